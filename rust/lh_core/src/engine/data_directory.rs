@@ -1,5 +1,16 @@
 //! Opens a data directory, and stores its identity (`IDENTITY`) and role. `directory_lock.rs` lets one server at a time
 //! use it.
+//!
+//! ```text
+//!   IDENTITY   the identity, as lines such as `run_shards 4`; a backup has the same file under the name BACKUP
+//!   SHARDS     only after shards were added: their present number, which overrides that in the identity
+//!   log/       the segments of the log; the first is created before the identity
+//! ```
+//!
+//! A directory can be a *copy* in two ways. A backup, or a directory restored from one, has a new identity that names
+//! the original in `copy_of`. Files that were copied by other means keep their identity, and are recognized because the
+//! file `IDENTITY` is younger than the time written in it ([`copied_ms`]). Both kinds get a
+//! [`DataDirectory::copy_number`], so that they do not create the same ids as the original.
 
 use std::{
     collections::BTreeMap,
@@ -229,6 +240,7 @@ pub fn read_member(path: &Path) -> io::Result<Option<([u8; 16], u64)>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(with_path(&error, &file)),
     };
+    // Each bit is flipped in turn. Only a variant with a checksum can prove to be the original text.
     let flipped = |bit: usize| {
         let mut other = bytes.clone();
         other[bit / 8] ^= 1 << (bit % 8);

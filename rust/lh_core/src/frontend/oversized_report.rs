@@ -3,6 +3,10 @@
 //! changing the outcome (04/TW-49).
 //!
 //! Fields are processed as they arrive, so that a report of any length takes no more memory than a normal one.
+//!
+//! `push` parses the protobuf encoding field by field. A short field is kept as it is, and of a long field only the
+//! length and the beginning are kept. A long log, error or exception is a message itself, so a nested truncator treats
+//! its fields in the same way. `finish` decodes the short fields, and fills in replacements for the long ones.
 
 use bytes::{Buf, Bytes, BytesMut};
 use lh_machine::{

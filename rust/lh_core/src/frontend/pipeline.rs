@@ -2,6 +2,16 @@
 //!
 //! The first check that fails decides the error, so the order is specified (08 section 1): shutdown, authentication,
 //! tenant, permissions, quota and overload. The message is read only after these checks.
+//!
+//! ```text
+//!   Pipeline::start ──► Pipeline::dispatch ──► Frontend::authorize ───┬─► Frontend::dispatch ──► handler of the route
+//!   (route, shutdown,                          (tenant, permissions,  └─► Frontend::dispatch_on_call
+//!    authentication)                            quota, overload)
+//! ```
+//!
+//! `start` serves the health service and the test clock without these steps. All steps are synchronous, unless the
+//! identity provider must be asked for the owner of a token. They return a [`ResponseFuture`], which either has a ready
+//! response (a refusal, or the start of a stream) or reads the message and runs the handler.
 
 use std::{
     convert::Infallible,
@@ -178,7 +188,9 @@ impl Pipeline {
 /// The response to one call. Updates the metrics when it is ready.
 pub struct MeteredResponse {
     response: ResponseFuture,
+    /// Measures the call; `None` for polls, and for calls outside the contract's service.
     call: Option<CallTimer>,
+    /// Makes a stopping server wait for this response, until the value is dropped.
     _owed: Option<OwedResponse>,
 }
 

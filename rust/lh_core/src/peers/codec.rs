@@ -1,4 +1,15 @@
 //! Encodes and decodes the requests between servers: a [`ShardMessage`] in one direction, its response in the other.
+//!
+//! ```text
+//!   calling server                                  called server
+//!   encode_request      ──── PeerCall ────►         decode_request: a message for its shard, and a PendingResponse
+//!   deliver_response    ◄─── PeerReply ───          PendingResponse::wait
+//!   fail_request, if no response will come
+//! ```
+//!
+//! The reply channel of a message cannot be sent. So the calling server keeps the original message until the response
+//! arrives, and the called server builds an equal message with a new channel. A *server call* is addressed to the
+//! server itself instead of a shard; it uses the same envelopes, and its response travels like that of a read.
 
 use std::time::Duration;
 

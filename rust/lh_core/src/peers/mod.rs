@@ -87,7 +87,8 @@ struct PeersState {
     address: String,
     listener: Option<AbortHandle>,
     connections: BTreeMap<u64, PeerConnection>,
-    /// Streams that other servers have opened, with the address that each has named. Dropping an entry ends its stream.
+    /// Streams that other servers have opened, by server and kind of stream, with the address that each has named.
+    /// Dropping an entry ends its stream.
     accepted_streams: BTreeMap<(u64, i32), (String, oneshot::Sender<Infallible>)>,
 }
 

@@ -1,4 +1,6 @@
 //! Defines what servers exchange: Raft messages, the leader of each shard, and requests to that leader.
+//!
+//! A *peer* here is another server, and is identified by its number. Raft's ids of replicas stay inside the shard.
 
 use std::sync::{
     Arc, LazyLock,
@@ -213,7 +215,7 @@ pub struct GroupStatus {
 /// What a leader knows about another peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerProgress {
-    /// Raft id of the peer.
+    /// Number of the peer's server.
     pub id: u64,
     /// Entry up to which the peer has the log, at least.
     pub matched: u64,

@@ -19,7 +19,8 @@ pub enum ShardError {
     /// The machine rejected the command; nothing has changed.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// The shard cannot serve now (starting, stopping, not the leader). Not executed.
+    /// The shard cannot serve now (starting, stopping, without a leader). A command may still take effect if it was
+    /// proposed already, as when the leader changes or the server stops.
     #[error("{0}")]
     Unavailable(String),
     /// The shard accepts no more requests now. Not executed; the caller should retry later.

@@ -1,4 +1,9 @@
 //! Applies committed batches: every command in order, then the effects, then the replies.
+//!
+//! Most replies are sent at once. If a command has sent messages to other shards that its caller must see applied, its
+//! reply waits in [`PendingReplies`] until they are acknowledged. A command whose tree has moved gets no reply here: it
+//! is proposed again, so that it reaches the tree's new shard. Followers apply entries in `follower.rs`, and execute a
+//! batch's effects and replies only if they had proposed it while they were leading.
 
 use lh_machine::{
     Command, Effects, OutboxMessage, RefusedStart, Rejection, Reply, State, TaskDispatch, ThrownEvent, TimerUpdate,

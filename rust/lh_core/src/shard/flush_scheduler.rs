@@ -1,4 +1,14 @@
 //! Decides when a shard's store is flushed and its log is compacted.
+//!
+//! One flush runs at a time, in these stages:
+//!
+//! 1. `flush_if_due` begins it when changes are old enough, memory is short, a search waits, or the log should shrink.
+//! 2. `encode_flush_slice` encodes a part of its set in each turn (`is_encoding`), then hands the set to the flush job.
+//! 3. The job writes the set to the store, and `on_flushed` notes that (`is_written`).
+//! 4. `release_memory` completes it between two batches: it evicts runs if necessary, and notifies the waiters.
+//!
+//! An ordinary flush makes changes readable in the store, but need not make them durable. Only after a flush with
+//! `persist` is the log compacted.
 
 use std::sync::Arc;
 

@@ -5,6 +5,17 @@
 //! shards of this server share the thread. The records for later entries are fetched along: one read of the store for
 //! each entry would take longer than the leader needs for the entry, and the next leader must apply all queued entries
 //! first.
+//!
+//! An entry moves from `unapplied_entries` to `applying`. If one of its commands lacks records, `apply_next` sets
+//! `fetching` and returns; after `on_fetched`, the next call continues with that command.
+//!
+//! A former leader may bring an *uncertain batch*, which it had proposed but not seen committed. There are three
+//! outcomes:
+//!
+//! * The batch is committed. The follower applies it, and replies to its callers.
+//! * An entry of a later term is committed instead. The commands were not executed, and go to the next leader.
+//! * Neither happens in time. The callers are told that their commands may still take effect, and later the batch is
+//!   dropped (`retry_held`).
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -234,6 +245,7 @@ impl Follower {
         match consensus.leader_id() {
             _ if message.is_abandoned() => {}
             _ if consensus.is_leader() || mutants::is_on(Mutant::NothingHandedOn) => self.hold_request(message),
+            // The exception is a command that another shard has sent on, see `ShardMessage::is_sent_on`.
             leader if message.is_forwarded() && !(message.is_sent_on() && leader != 0) => {
                 message.reject(ShardError::NotLeader)
             }

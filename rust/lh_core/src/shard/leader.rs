@@ -6,6 +6,16 @@
 //!                │       ▲              (batch_builder.rs)  (commit.rs)
 //!                └ unfetched ┘
 //! ```
+//!
+//! Before it joins a batch, an admitted command may also wait in these places, in this order:
+//!
+//! 1. `missed_definitions`, while the shard of a new leader lacks definitions that it has missed.
+//! 2. `unfetched` and then `fetching`, if its records are not in memory. A *fetch* reads them from the store in the
+//!    background and *pins* them, so that they are not evicted before the command is applied or rejected.
+//! 3. `heavy`, if it would delay other commands. It joins a batch from there, without passing through `ready`.
+//!
+//! `load` counts the commands in all these places. Reads take another way: they wait in `read_index` until a quorum has
+//! confirmed that this replica still leads, and are then served from the applied state.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -12,6 +12,13 @@
 //!
 //! The loop works in *turns* of a few milliseconds, between which the other shards and connections of its thread run. A
 //! *tick* is the step of Raft's logical clock, and also starts the periodic checks.
+//!
+//! A replica starts as a [`Follower`]. After winning an election, it keeps that role until it has applied the first
+//! entry of its own term, so `consensus.is_leader()` becomes true before the role is [`Leader`]. The loop ends when:
+//!
+//! * the server *stops*: new requests are rejected, and a last flush follows the commands that are under way;
+//! * the replica *closes*: the server continues without it, and gets its inbox and requests as a [`ClosedReplica`];
+//! * the shard *fails* (`core.has_failed`): the loop ends without a flush, and the requests in the inbox are rejected.
 
 use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
@@ -60,6 +67,7 @@ enum Role {
 pub struct Replica<C> {
     core: ReplicaCore<C>,
     role: Role,
+    /// Set once the replica stops or closes. It has the callers that wait for the stop, and may be empty.
     stopping: Option<Vec<oneshot::Sender<()>>>,
     next_tick: Instant,
     former_leaders: FormerLeaders,
@@ -250,6 +258,7 @@ impl<C: Consensus> Replica<C> {
         let pending_since = self.core.flushes.pending_since().filter(|_| self.core.can_flush());
         let flush_at = pending_since.map(|since| since + self.core.parts.flush_after);
         let wake_at = flush_at.into_iter().chain(poll_search_at).fold(self.next_tick, Instant::min);
+        // Work that proceeds in slices remains, or the leader spins for its sync. No event would wake the loop for it.
         let stays_runnable = self.core.flushes.is_encoding()
             || !self.fetched.is_empty()
             || self.may_release() && self.core.parts.state.has_deferred_drops()
@@ -411,6 +420,7 @@ impl<C: Consensus> Replica<C> {
         self.stop(None);
     }
 
+    /// Begins to stop; `is_finished` decides when the loop ends.
     fn stop(&mut self, reply: Option<oneshot::Sender<()>>) {
         self.stopping.get_or_insert_default().extend(reply);
         match &mut self.role {
@@ -481,6 +491,7 @@ impl<C: Consensus> Replica<C> {
         }
     }
 
+    /// Applies a committed entry. A follower queues it first, because its records may have to be fetched.
     async fn commit(&mut self, entry: CommittedEntry) {
         if self.core.has_failed {
             return;

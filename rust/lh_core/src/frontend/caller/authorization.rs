@@ -1,4 +1,9 @@
 //! Checks what a Principal may do: the grant in the route table against its ACLs (08 section 4).
+//!
+//! A *grant* is a resource with an action, such as RUN over ACL_TASK. A check has one of three results: the call is
+//! refused, it is allowed for all definitions, or it is allowed only for certain names, such as the prefix `billing-`.
+//! The request has not been read at that point, so the last result is a [`NameFilter`], which is applied to each
+//! message later. If a message names only a TaskRun, its handler looks up the TaskDef and applies the filter.
 
 use bytes::Bytes;
 use lh_machine::pb::{

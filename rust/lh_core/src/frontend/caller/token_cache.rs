@@ -98,6 +98,7 @@ impl TokenCache {
             None => self.introspect(&mut entries, hash, token, address),
         };
         drop(entries);
+        // An owner that is due for a refresh is still valid, so the call does not wait for the introspection.
         match (cached, introspection) {
             (Some(cached), _) => self.to_outcome(&cached.owner),
             (None, Err(refusal)) => AuthOutcome::Rejected(refusal),

@@ -2,6 +2,16 @@
 //!
 //! Each command that could add a task to a queue takes one waiting poll of it; a non-empty queue takes as many polls as
 //! it has entries. A wrong guess returns the poll to its position, and costs the shard one more batch.
+//!
+//! `plan` looks only at the `candidates` and at the queues that the batch's commands may feed. A queue leaves the
+//! candidates with each plan, and must come back whenever it might match a poll:
+//!
+//! * Normally `on_batch_applied` adds it again, if it still has entries.
+//! * If it got too few polls, it is in `short_of_polls`, and comes back with `on_poll_waiting`.
+//! * If the run of an entry is not in memory, it is in `fetching` and gets no claims until `on_fetched`.
+//!
+//! A *hint* is a task that a command of the batch is expected to add. A *holder* is the worker that has a run in
+//! memory.
 
 mod holders;
 mod steps;
@@ -232,6 +242,7 @@ impl ClaimPlanner {
         polls
     }
 
+    /// Turns the polls for a queue into claim commands, up to the first entry whose records must be fetched.
     fn claim(&mut self, state: &State, queue: QueueKey, polls: Vec<ClaimTask>, plan: &mut ClaimPlan) {
         let (tenant, task_def) = &queue;
         let queued = state.entry_count(tenant, task_def);

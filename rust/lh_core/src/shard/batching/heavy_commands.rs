@@ -1,6 +1,13 @@
 //! Schedules heavy commands, which would delay all others: large ones, slices of long computations, and those that
 //! advance runs of looping WfSpecs (03/E-307). They have queues of their own, and get a share of the shard's time while
 //! other commands are active. Large commands are then split into chunks.
+//!
+//! After a batch with a heavy command, the queue of that command *rests* for a multiple of the batch's duration: with a
+//! factor of 2, a batch of 1 ms is followed by 2 ms that belong to other commands. A shard is *idle* if it has had no
+//! other commands for a while. Then no queue rests, and only commands that exceed a log entry are split.
+//!
+//! For each batch, `batch_builder.rs` calls `take` for whole commands, `take_to_split` and `split` to begin the next
+//! large command, and `next_chunk` for one chunk of it. `on_batch_applied` then starts the rests.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -209,6 +209,8 @@ impl SegmentReader {
         Ok(())
     }
 
+    /// Reads the records of a segment, and notes where its last complete write ends. Records wait in `incomplete` until
+    /// the last record of their write has been read, so that a write counts entirely or not at all.
     fn records(&mut self, name: &str, header: SegmentHeader, bytes: &[u8]) -> Result<(), LogError> {
         let seed = format::checksum_seed(&self.cluster, header.sequence);
         let mut end = LogEnd { offset: SEGMENT_HEADER as u64, chain: header.chain, write: header.write };
@@ -279,6 +281,7 @@ impl SegmentReader {
         Ok(has_records)
     }
 
+    /// Adds a record of a complete write to the recovered state of its shard.
     fn take(&mut self, name: &str, offset: usize, record: LogRecord) -> Result<(), LogError> {
         if let Some(segment) = self.scan.segments.last_mut() {
             segment.record_entry(&record);
@@ -322,6 +325,7 @@ impl SegmentReader {
         Ok(())
     }
 
+    /// Drops the compacted entries, and checks that the remaining entries of each shard follow them without a gap.
     fn finish(mut self) -> Result<LogScan, LogError> {
         let oldest = self.scan.segments.first().map_or(0, |segment| segment.sequence);
         for (number, shard) in &mut self.scan.shards {

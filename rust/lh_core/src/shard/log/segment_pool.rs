@@ -2,6 +2,10 @@
 //!
 //! Filling 16 MiB with zeros while commands wait would stall all shards. The next segment therefore always exists
 //! before the current one is full. A recycled segment is a retired one that was renamed.
+//!
+//! [`SegmentPool`] does the work on the files. [`PreparedSegments`] is the log's end of the job that owns the pool:
+//! once the header of segment 7 is synced, it requests segment 8, and `open_segment` later takes that file from a
+//! channel, waiting for it if necessary.
 
 use std::{
     collections::VecDeque,
@@ -57,6 +61,7 @@ pub trait SegmentSource: Send {
 pub struct SegmentPool {
     disk: Arc<dyn Disk>,
     segment_bytes: u64,
+    /// Numbers of the retired segments whose files still exist, the oldest first.
     recyclable: VecDeque<u64>,
     prepared: Option<u64>,
 }
@@ -200,6 +205,7 @@ struct SegmentPrepareJob {
     disk_space: SharedDiskSpace,
     failure: FailureHandler,
     has_failed: bool,
+    /// The segment to prepare next. It stays set while the disk is too full, and so does `DiskSpace::Failed`.
     requested_segment: Option<u64>,
     inbox: mpsc::Receiver<SegmentRequest>,
     outbox: mpsc::Sender<(u64, io::Result<Box<dyn DiskFile>>)>,

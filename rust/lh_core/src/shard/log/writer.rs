@@ -1,4 +1,12 @@
 //! Writes and compacts the log: one write and one sync for any number of records of any shards.
+//!
+//! The log is a series of numbered segment files. When the current segment is full, the log *rolls* to the next one,
+//! which begins with a *preamble*: the hard state and the compaction point of each shard (its *marks*). An old segment
+//! is therefore needed only for its entries, and is *retired* once all shards have compacted them and no reader needs
+//! it.
+//!
+//! A retired file is usually recycled, so its old bytes stay on the disk until they are overwritten. To erase data,
+//! [`Log::expire`] marks all present segments as *expired*, which means that they are deleted when they are retired.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -79,6 +87,7 @@ impl Log {
     ) -> Result<(Self, RecoveredShards), LogError> {
         let scan = recover::scan(disk, &config.cluster)?;
         let prepared = match scan.prepared {
+            // The prepared segment contains an incomplete write, so it must be created again.
             Some((sequence, true)) => {
                 let name = format::segment_name(sequence);
                 disk.remove(&name).map_err(LogError::io(&name))?;

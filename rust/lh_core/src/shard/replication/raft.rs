@@ -7,6 +7,10 @@
 //!
 //! A *peer* here is a replica, as in Raft. Its id is the number of its server, unless it was added with
 //! [`MemberChange::AddReplica`]: such a replica has a higher id than the server's former replicas ([`super::peer_id`]).
+//!
+//! The replica feeds this type with `step` (a message), `tick` and `propose`, and collects the results with `ready`:
+//! messages to send, records to sync and committed entries. It reports back with `on_persist_ready` after a sync, and
+//! with `advance_apply_to` after it has applied an entry. As in the library, a leader or vote of 0 means none.
 
 use std::{
     cmp::Ordering,
@@ -90,7 +94,7 @@ pub struct Raft {
     ticks: usize,
     /// Tick of the latest message of each peer.
     last_active: BTreeMap<u64, usize>,
-    /// Tick at which a leader last reported that it has compacted entries which this peer needs.
+    /// Tick at which a leader last reported that it has compacted entries which this peer needs. New entries clear it.
     data_copy_needed_tick: Option<usize>,
     /// The group has replaced this replica by a new member on the same server, which needs a new copy of the store.
     is_superseded: bool,
@@ -123,6 +127,7 @@ impl Raft {
         };
         let hard_state = settings.hard_state;
         let is_sole_voter = members.voters == [peer] && members.learners.is_empty();
+        // No other peer can ask a sole voter for applied entries, so they count as compacted.
         let compacted_to = if is_sole_voter { settings.applied_entry } else { settings.compacted_to };
         let committed = |entry: &&LogEntry| entry.is_membership && entry.index <= hard_state.commit;
         let membership_index =
@@ -344,6 +349,7 @@ impl Consensus for Raft {
         // A new leader serves nothing until it has applied its log, so a peer with many unapplied entries waits longer.
         let backlog = (raft.raft_log.last_index() - raft.raft_log.applied) as usize;
         let ticks = 1 + candidates_before * CAMPAIGN_STAGGER_TICKS + (backlog / ENTRIES_PER_TICK).min(ELECTION_TICKS);
+        // The election timer is advanced so that it expires in `ticks`. Peers with lower ids campaign first.
         raft.election_elapsed = raft.randomized_election_timeout().saturating_sub(ticks);
     }
 
@@ -363,6 +369,8 @@ impl Consensus for Raft {
         let message = |kind: MessageType, to| {
             encode_message(&Message { msg_type: kind as i32, from: raft.id, to, term: raft.term, ..Message::default() })
         };
+        // Without a leader, a peer addresses the candidate that it has voted for. A follower addresses its leader, and
+        // a leader addresses all other peers.
         match raft.leader_id {
             0 if raft.vote == 0 || raft.vote == raft.id => Vec::new(),
             0 => vec![message(MessageType::MsgHeartbeatResponse, raft.vote)],

@@ -1,8 +1,9 @@
 //! Handles `WorkerSession`, the one stream of a worker process (04/TW-34l).
 //!
-//! `streams` has its poll streams · `calls` its reports, progress and watches, which the handlers of the unary RPCs
-//! execute · `attempts` the attempts for which its heartbeats count · `claims` finds the attempts that a broken
-//! session has lost
+//! * `streams` has the poll streams of the session.
+//! * `calls` has its reports, progress and watches, which the handlers of the unary RPCs execute.
+//! * `attempts` has the attempts for which its heartbeats count.
+//! * `claims` finds the attempts that a broken session has lost.
 //!
 //! Like a poll stream, a session has no task of its own: HTTP/2 polls the response body, which does all the work. So
 //! nothing is read from a worker that does not read, and its session holds no more memory than it had.

@@ -2,6 +2,14 @@
 //!
 //! A worker sends the request of a poll once, when it opens a stream. Afterwards it sends only *credits*, each of which
 //! asks for one more task.
+//!
+//! The session calls `change` for each request of the worker, `poll_deliveries` to learn of tasks, and `respond` to
+//! turn credits into polls and to collect tasks. A stream ends in one of three ways:
+//!
+//! * After a *half-close*, its polls are withdrawn. Tasks that were claimed already are still sent, followed by its
+//!   end.
+//! * When the worker *cancels* it, it is dropped at once, and the claims of its unsent tasks are undone.
+//! * After an error, such as a `refusal`, the next response ends it with that status, and the session continues.
 
 use std::{
     collections::BTreeMap,
