@@ -115,6 +115,7 @@ impl Cron {
             return Err(format!("it has {count} fields, not minute, hour, day of month, month and day of week"));
         };
         let mut findings = Findings::default();
+        // The filters below move parts such as `L` and `5#2` into `relative_days`, and pass the other parts on.
         let mut relative_days = RelativeDays::default();
         let is_debian = dialect == Dialect::Debian;
         let plain_weekdays = weekday.split(',').filter(|part| !(is_debian && relative_days.add_weekday(part)));
@@ -147,6 +148,7 @@ impl Cron {
             if machine_version.is_at_least(STARTS_AFTER_GAPS) && self.lies_in_gap_before(from, zone) {
                 return Some(from.as_millisecond());
             }
+            // The search assumes the UTC offset at `from`. If that changes before the match, it restarts at the change.
             let offset = zone.to_offset(from);
             let found = self.next_local(offset.to_datetime(from))?;
             let at = offset.to_timestamp(found).ok()?;

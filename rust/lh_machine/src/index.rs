@@ -1,4 +1,15 @@
 //! Derives the index entries of a run from its records. Searches scan these entries (spec 07, S-5..S-10).
+//!
+//! Entries are never edited one by one. The `of_` functions compute the entries that an object should have now, as
+//! pairs of key and value, and the entries to write or delete follow from a comparison with the earlier keys. A key
+//! contains what a search filters by, so a run that changes its status gets another key:
+//!
+//! ```text
+//!   tenant, IndexKind::WfRun, WfSpec name, status number, start time, "parent-id_child-id"
+//! ```
+//!
+//! [`IndexKind`] lists the components of each kind. The functions that end in `_in` read stored records instead, for
+//! the callers that have no index to use.
 
 use std::{borrow::Cow, collections::BTreeMap};
 

@@ -98,8 +98,11 @@ struct CommandChanges {
     /// Whether to shorten the values of objects that exceed the maximum size of a record before machine version 8.
     /// Receivers of webhooks must be able to accept each change.
     shortens_values: bool,
+    /// Changes of WfRuns that are RUNNING.
     first: Vec<Change>,
+    /// Changes of all other objects, such as TaskRuns and Variables.
     middle: Vec<Change>,
+    /// Changes of WfRuns with any other status.
     last: Vec<Change>,
 }
 

@@ -49,6 +49,7 @@ struct TenantFeed {
     /// Set if the log entry has moved runs here from another shard: the position up to which that shard's changes
     /// precede the next changes of this feed.
     follows: Option<FeedPosition>,
+    /// Whether `retention` has changed since the last flush set.
     is_changed: bool,
 }
 

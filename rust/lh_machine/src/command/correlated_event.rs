@@ -211,6 +211,9 @@ fn empty(tenant: &str, id: &pb::CorrelatedEventId) -> Run {
 /// Sends each waiting NodeRun its next event, if there is one (05/E-50, E-88). Returns the updated newest event, even
 /// if it was deleted by its first correlation. If the definition was replaced and no longer accepts a content, the
 /// event remains without effect. [`series::next_indexes`] explains `first_new`.
+///
+/// An index counts the events of the series: those in `earlier`, and then `event`, whose index is `newest`. All waiting
+/// NodeRuns are taken out of the record, and those that get no event are put back.
 fn correlate(
     state: &mut State,
     stamp: &Stamp,

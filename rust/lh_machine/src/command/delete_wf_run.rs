@@ -1,4 +1,11 @@
 //! Executes DeleteWfRun: deletes a run with its records and index entries, in parts if it is large (03/E-941..944).
+//!
+//! `delete` removes NodeRuns in the order of thread and position, and then WorkflowEvents. If some may be left, the run
+//! stays with a single `Delete` deadline, whose thread and position say where `fire_timer.rs` continues. The last part
+//! deletes the run itself. The end of a retention period takes the same route.
+//!
+//! So does a run that continues as new, which has `history.renewal` set. It keeps its permits and its children, and
+//! after the last part it begins again instead of disappearing. DeleteWfRun clears `renewal` to prevent that.
 
 use crate::{
     Effects, Rejection, Reply, Stamp, State,
@@ -154,6 +161,7 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
         let related_runs = context.related_runs;
         return state.put_back(run, related_runs);
     }
+    // The children outlive the run. Their list moves to an ancestor, or stays behind under the id of a deleted root.
     let left: Vec<ChildRun> = std::mem::take(&mut run.children).into_values().collect();
     if id.parent_wf_run_id.is_some() {
         state.mark_deleted(&run.key, Children::new());

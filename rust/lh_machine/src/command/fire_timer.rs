@@ -1,4 +1,12 @@
 //! Executes FireTimer: processes the deadlines of a run that are due (03/E-306, 04/TW-52).
+//!
+//! A run has many deadlines but one timer, whose time is `armed_ms`. The command takes the first route that applies:
+//!
+//! 1. The id stands for a permit pool, or for an auxiliary record such as a schedule, which handles the timer itself.
+//! 2. The retention period has ended, or a deletion is under way: the run is deleted, unless its retention is extended.
+//! 3. The timer fires early because the clock was set back, and the run's waits are restarted.
+//! 4. The timer is stale, or is early and has no wait to restart: the run does not change.
+//! 5. `handle` processes each deadline that is due, and the run advances.
 
 use super::{auxiliary_record, correlated_event, delete_wf_run, run_wf::key_runs, scheduled_wf_run};
 use crate::{
@@ -182,6 +190,7 @@ fn handle(run: &mut Run, due: &internal::Deadline, was_missed: bool, context: &m
         }
         Some(Kind::TaskTimeout(timeout)) => {
             let at = TaskRunRef { node_run: node_ref, reminder: timeout.reminder };
+            // The deadline is stale if the attempt has ended, or has stored a checkpoint since the deadline was set.
             if last_attempt_is(run, at, timeout.attempt_number, TaskStatus::TaskRunning)
                 && run.task(at).is_some_and(|task_run| task_run.total_checkpoints == timeout.checkpoints)
             {

@@ -1,4 +1,9 @@
 //! Executes ReportTask, a worker's report on its attempt (04 section 6), and DescribeFailure, which may precede it.
+//!
+//! The report of a RUNNING attempt is stored, the task is retried if necessary, and the run advances. An early
+//! activation that comes with the report is applied after that. The report of an attempt that has timed out is a *late
+//! report*, which counts only if the run still waits for it. Any other report of an existing attempt succeeds without
+//! effect, so that a worker can repeat its reports.
 
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
@@ -190,6 +195,7 @@ fn interpret(report: &pb::ReportTaskRun) -> Result<ReportedOutcome, Rejection> {
         .map_err(|_| Rejection::invalid(format!("{} is not a TaskStatus.", report.status)))?;
     let sent = report.result.clone();
     let status = match (status, &sent) {
+        // TASK_SCHEDULED is the value of a status that was not set, so the result decides.
         (TaskStatus::TaskScheduled, None | Some(Sent::Output(_))) => TaskStatus::TaskSuccess,
         (TaskStatus::TaskScheduled, Some(Sent::Error(_))) => TaskStatus::TaskFailed,
         (TaskStatus::TaskScheduled, Some(Sent::Exception(_))) => TaskStatus::TaskException,
@@ -260,6 +266,8 @@ fn find_attempt(state: &State, run_key: &[u8], report: &pb::ReportTaskRun, at: T
     }
 }
 
+/// Stores the outcome in the attempt. An output that does not fit the task's schema or type turns a success into a
+/// failure.
 fn record_result(
     run: &mut Run,
     at: TaskRunRef,

@@ -1,5 +1,16 @@
 //! Executes RescueThreadRun: a thread that ended in ERROR retries its node, or
 //! continues after it (spec 03 section 8.1).
+//!
+//! A request takes the first of these routes that applies:
+//!
+//! 1. If workers must replay the run first, `replayed.rs` begins that, and the rescue follows their answers.
+//! 2. If the rescue is for the failed event handlers of a Python workflow, `rescue_handlers` retries or dismisses them.
+//! 3. Otherwise `rescue_failed` reopens the runs of a forced rescue, and `rescue_all` calls `execute` for each thread.
+//!
+//! `execute` either lets the rescue wait for permits (`delayed_rescue.rs`) or calls `rescue_copy`, which works upwards:
+//! it also revives the threads and parent runs that have failed because of the thread. It changes copies of the runs,
+//! so that a rejection leaves no trace. `activation::rescue::applies` is true of a failed run with activations, which
+//! is rescued as a whole. In any other run, each revived thread enters a node again.
 
 mod confinement;
 mod forced;
@@ -95,6 +106,7 @@ fn rescue_all(
     let (id, skip_current_node) = (run.id(), request.skip_current_node);
     let version = MachineVersion::from_stamp(stamp);
     let uses_latest = request.uses_latest && version.is_at_least(REPAIR_OPTIONS);
+    // The whole run is retried, so the threads to rescue are found by following its failure down to child runs.
     let is_whole = !skip_current_node && activation::rescue::applies(&run) && check(&run, 0).is_ok();
     let mut threads = if is_whole { targets::all(state, &run) } else { vec![(id.clone(), request.thread_run_number)] };
     let has_result = skip_current_node && !request.supplied_result.is_empty() && version.is_at_least(SUPPLIED_RESULTS);
@@ -188,6 +200,7 @@ pub(crate) fn execute(
             && delayed_rescue::delay_without_ancestors(&mut run, rescued, &mut context);
         Ok(is_delayed.then(|| run.clone()))
     };
+    // `delayed` is a rejection, a copy in which the rescue waits for permits, or `Ok(None)` if it need not wait.
     let outcome = delayed.transpose().unwrap_or_else(|| rescue(&run, rescued, &mut context));
     match outcome {
         Ok(mut run) => {
@@ -326,7 +339,8 @@ pub(crate) fn rescue(run: &Run, request: &RescuedThread, context: &mut Context<'
 }
 
 /// Works like `rescue`, and appends the copies of rescued ancestors, which must not take effect if a run below them
-/// fails.
+/// fails. A thread enters its failed node again (its `origin`, if it has one), or the next node if the step is skipped.
+/// A skip with a supplied result also enters the failed node, whose task then succeeds at once with that result.
 #[allow(clippy::vec_box, reason = "runs are boxed wherever they are kept")]
 fn rescue_copy(
     run: &Run,

@@ -58,6 +58,7 @@ impl CommandBehavior for internal::RunWf {
         let AcceptedStart { spec, id, values } = accept(self, state, tenant, MachineVersion::from_stamp(stamp))?;
         let run_key = key::run(tenant, &id);
         let early_events = EarlyEvents::take(state, &run_key);
+        // `below` lists the children that exist under this id already, for example those of a deleted run with that id.
         let below = match &early_events {
             Some(early_events) => early_events.children().clone(),
             None => state.take_deleted(&run_key),

@@ -7,8 +7,22 @@
 //!
 //! A *holder* is an attempt or a run that has a permit or waits for one. A limit can bound the holders that run at the
 //! same time (`running`), and the starts within a period (`starts`). So the record of a holder that has ended may stay,
-//! to count as a start. A record has `granted_ms == 0` while its holder waits, and `started_ms == 0` until the holder
-//! starts.
+//! to count as a start. The fields of a record encode its state:
+//!
+//! ```text
+//!   state     after                        fields                            counts in
+//!   waiting   request                      granted_ms == 0                   waiting
+//!   granted   decide                       granted_ms > 0, started_ms == 0   running, unstarted
+//!   started   on_started                   started_ms > 0                    running, starts
+//!   ended     give_back                    has_ended, started_ms > 0         starts
+//! ```
+//!
+//! `started_ms` is `NOT_COUNTED` instead if the limit does not bound starts, once the period is over, or if the holder
+//! has ended without starting. Such a record counts only in `running`, and is removed when its holder has ended.
+//!
+//! Requests and returns only change records; `permit_pools.rs` then calls [`PermitPool::decide`], which grants permits.
+//! Records are changed only through `insert`, `change` and `remove`, in which `count` updates the derived sets and
+//! sums.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +59,9 @@ pub struct PermitPool {
     records: PackedRecords<PermitRecord>,
     /// Sequence numbers by the hash of the holder.
     by_holder: BTreeMap<u128, u64>,
+    /// Sequence numbers of the waiting holders.
     waiting: BTreeSet<u64>,
+    /// The same holders in the order in which they get permits.
     work_order: WorkOrder,
     /// Number of holders that have a permit.
     running: usize,
@@ -361,7 +377,8 @@ impl PermitPool {
         start_ends_ms.into_iter().chain(held_until_ms).min()
     }
 
-    /// Returns the holder that gets the next permit.
+    /// Returns the holder that gets the next permit. `granted` counts the grants of this command, so that each grant
+    /// draws another random number from `seed`.
     fn next_holder(&self, seed: u64, granted: usize) -> Option<u64> {
         if self.next.is_some() {
             return self.next;
@@ -400,6 +417,7 @@ impl PermitPool {
         self.records.insert(sequence, &record);
     }
 
+    /// Removes a record whose holder has ended, unless it still counts as a start.
     fn remove_if_unused(&mut self, sequence: u64) {
         let counts = |record: PermitRecord| !record.has_ended || record.granted_ms != 0 && record.started_ms > 0;
         if !self.records.get(sequence).is_some_and(counts) {
@@ -436,6 +454,7 @@ impl PermitPool {
         let change = |number: &mut usize| *number = if is_added { *number + 1 } else { *number - 1 };
         let weigh = |sum: &mut usize| *sum = if is_added { *sum + weight(record) } else { *sum - weight(record) };
         let is_waiting = record.granted_ms == 0;
+        // A run that waits to become active again (`is_returned`) is not new, so it takes no part in replacements.
         if !(record.has_ended || record.is_replaced || record.is_returned && is_waiting) {
             let since_ms = if record.was_running { record.requested_ms } else { i64::MAX };
             set(&mut self.replaceable, (since_ms, sequence), is_added);

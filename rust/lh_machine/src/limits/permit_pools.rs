@@ -2,6 +2,18 @@
 //!
 //! A pool is in the shard that the hash of its name selects, like a correlation key (decision 035). All pools are in
 //! memory, so that a changed limit applies to them at once.
+//!
+//! ```text
+//!   shard of the holder                              shard of the pool
+//!   needs a permit        ── RequestPermit ──────►   on_request
+//!   proceeds or ends      ◄─ PermitDecision ──────   decide: granted, refused or replaced
+//!   starts                ── UsePermit ──────────►   on_use
+//!   has ended             ── ReturnPermit ───────►   on_return
+//! ```
+//!
+//! Each handler takes the pool out of the state and changes it. `decide` then sends the decisions, sets the pool's one
+//! timer, and puts the pool back. The name of a pool begins with the name of its limit and what the limit counts `by`,
+//! each followed by a slash; the rest stands for the value.
 
 use std::collections::BTreeMap;
 
@@ -242,6 +254,7 @@ fn decide(state: &mut State, stamp: &Stamp, tenant: &str, name: &str, mut pool: 
         let message = Message::PermitDecision(PermitDecision { pool, holder, kind, limit_uid });
         effects.pending_messages.push(PendingMessage { target_shard, tenant: tenant.to_owned(), message });
     }
+    // A timer that is armed too early stays, because it only causes one more decision.
     let is_due = pool.armed_ms != 0 && pool.armed_ms <= stamp.now_ms;
     let is_late = decisions.next_ms.is_some_and(|next_ms| pool.armed_ms > next_ms);
     if is_due || is_late || pool.is_empty() {

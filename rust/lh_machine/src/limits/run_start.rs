@@ -4,6 +4,17 @@
 //! so it is *undecided* until it has passed the limits that refuse, which it asks first: no read or search finds it,
 //! and a second start with its id is repeated later. If a command changes the run anyway, a client has seen it, so the
 //! run then waits instead of being refused (04/L-11).
+//!
+//! `schedule` sends the first request for a permit, and each answer of a pool arrives at `on_decision`:
+//!
+//! * Granted: `request_or_start` requests what is still missing. Once the run has all permits, it becomes RUNNING, or
+//!   executes the rescues that have waited for them (`delayed_rescue.rs`).
+//! * Refused: the run is deleted, or fails if a node has started it. If it can no longer be refused, it asks again.
+//! * Replaced: the run is cancelled.
+//!
+//! A run with a delay is STARTING too, but requests no permit until `end_delay`. Two flags in `RunLimits` describe a
+//! new run: `may_be_refused`, and `is_undecided` if the refusal would delete it. Both are cleared once the run no
+//! longer waits for a limit that refuses, or when `admit` makes it visible.
 
 use super::{Requester, delayed_rescue, permits, requester::MAIN_THREAD};
 use crate::{
@@ -155,7 +166,7 @@ fn refusing_limit(run: &Run, context: &Context<'_>) -> Option<String> {
     (!names.is_empty()).then(|| names.join(" or "))
 }
 
-/// Returns the permits of a run that has ended or is being deleted.
+/// Gives the permits of a run that has ended or is being deleted back to their pools.
 pub fn return_permits(run: &mut Run, context: &mut Context<'_>) {
     // A cancellation may have ended an undecided run, which must become visible now.
     admit(run);
@@ -205,6 +216,7 @@ pub(crate) fn on_decision(
 
 /// Returns whether a limit may still refuse the run.
 pub(super) fn may_be_refused(run: &Run, version: MachineVersion) -> bool {
+    // A refusal would delete a run that clients may have seen already.
     let would_vanish = version.is_at_least(EARLY_REFUSALS) && !is_undecided(run) && run.wf_run.parent_trigger.is_none();
     !only_waits(run) && !would_vanish && limits(run).is_some_and(|limits| limits.may_be_refused)
 }

@@ -44,7 +44,9 @@ pub fn require_depth(id: &pb::WfRunId, version: MachineVersion) -> Result<(), Re
 struct CheckedInputs {
     spec: Arc<CompiledWfSpec>,
     values: BTreeMap<String, pb::VariableValue>,
+    /// Names of the inputs that are masked in the new run.
     masked: Vec<String>,
+    /// The inputs as clients see them in the NodeRun.
     shown: BTreeMap<String, pb::VariableValue>,
 }
 
@@ -115,6 +117,9 @@ pub(crate) fn command(
 }
 
 /// Evaluates all inputs, then starts the child, which is advanced within the same command.
+///
+/// In a Python workflow, an id that the node specifies is a *key*. If a child already has that key, the node starts
+/// nothing and finishes with the id of that child. In other WfSpecs, an id that is in use fails the node.
 pub(super) fn arrive(
     run: &mut Run,
     node_ref: NodeRunRef,

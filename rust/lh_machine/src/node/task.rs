@@ -1,4 +1,17 @@
 //! Executes TASK nodes: a TaskRun with its attempts, their queue entries, retries and the final failure (spec 04).
+//!
+//! The status of a TaskRun is that of its last attempt:
+//!
+//! ```text
+//!   PENDING ──schedule_attempt──► SCHEDULED ──claim──► RUNNING ──report or timeout──► ended
+//!      ▲                                                                                │
+//!      └────────────────────── end_attempt appends a retry ─────────────────────────────┘
+//! ```
+//!
+//! An attempt stays PENDING during its backoff, for which the run has a `TaskRetry` deadline, or while it is withheld,
+//! as in a stopped thread. A SCHEDULED attempt is in its task queue, or waits for the permits of limits first. Claims
+//! and reports are commands of their own (`claim_task.rs`, `report_task.rs`). Once the last attempt has ended without a
+//! retry, `progress` gives the node its output or its failure.
 
 use super::{
     NodeProgress, error_text,
@@ -336,7 +349,11 @@ fn is_returned(attempt: &pb::TaskAttempt) -> bool {
     attempt.status() == TaskStatus::TaskFailed && error.r#type() == pb::LhErrorType::InternalError
 }
 
-/// Schedules or prepares the next attempt. Returns false if there is none.
+/// Gives back the permits of the attempt that has ended, and schedules or prepares the next attempt. The result is
+/// false if there is no next attempt.
+///
+/// An attempt that was handed back (`is_returned`) is repeated without a backoff. It raises `total_attempts`, so that
+/// it uses up no retry, and it does not lengthen later backoffs.
 fn retry(run: &mut Run, at: TaskRunRef, advice: RetryAdvice, context: &mut Context<'_>) -> bool {
     let tenant = run.tenant.clone();
     let is_given_up = run::activation::gives_up(run, at);

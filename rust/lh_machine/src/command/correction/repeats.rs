@@ -35,6 +35,8 @@ const NAMES_MAX: usize = 10;
 
 /// Returns the reason against another rerun, unless all earlier reruns have failed without completing anything.
 pub(super) fn of_reruns(state: &State, run: &Run) -> Option<String> {
+    // Each id is paired with the run whose rerun it must be; the run that has taken over need not be a rerun. A run
+    // that cannot be found is a reason too, because it may have completed the work before it was deleted.
     let mut pending: Vec<_> = run.history.reruns.iter().map(|id| (id, Some(run.id()))).collect();
     pending.extend(run.history.taken_over_by.as_deref().map(|id| (id, None)));
     let mut seen = BTreeSet::new();
@@ -68,6 +70,8 @@ pub(super) fn of_steps(
     let (own_operation, own_child) = (operation(nodes.get(&failed)?), awaited_child(nodes.get(&failed)?));
     // Without rivals, the workflow function has got the error at once, so its later steps have handled it.
     let is_handling = run.history.activations.iter().flat_map(|it| &it.failure).any(|failure| !failure.has_rivals);
+    // Work is beside the failed step if another thread has done it, except to handle the failure, or if it belongs to
+    // the same operation, as a retry of the step does.
     let is_beside = |at: NodeRunRef, record: &NodeRecord| {
         let is_handler = at.thread == 0 && is_handling
             || run.thread(at.thread).is_some_and(|it| it.r#type() == ThreadType::FailureHandler);

@@ -1,5 +1,10 @@
 //! Executes RerunWfRun: starts a new run with the history of another one up to a step, which is executed again
 //! (03/E-755).
+//!
+//! `restore` finds the step and rebuilds the *moment*, the state of the old run before that step. `copy` gives that
+//! state the id of the new run. Up to there, the command only reads, so a dry run (`is_dry`) makes the same checks and
+//! then returns the old run. Otherwise the two runs are linked, the request's variables are written, and the new run is
+//! scheduled. The rerun of a failed run *takes over*: the old run and its relatives can no longer be rescued.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -261,7 +266,12 @@ fn declaring_thread(run: &Run, thread: i32, name: &str) -> i32 {
     thread
 }
 
-/// Returns the step that the command refers to, the state before it, and the idempotency keys that stay.
+/// Returns the node at which the rerun begins, the state before it, and the idempotency keys that stay.
+///
+/// In a Python workflow, that node may precede the `step` that the command names. If the step has failed a run with
+/// several branches, it is the activation that has received the error (`failing`). If the request changes variables and
+/// the step is a signed form, it is the activation that has prepared the form (`asking`). Otherwise it is the step's
+/// `first_node`. With `avoids_repeats`, the rerun must also pass the checks of `repeats.rs`.
 fn restore(
     state: &State,
     run: &Run,

@@ -2,6 +2,14 @@
 //!
 //! Such a deferred request is called a *repair* here, even if it concerns only one run. The run that the request names
 //! is the *owner*, which keeps the request and the reports of the replays. If any replay is refused, no run changes.
+//!
+//! 1. `begin_rescue` finds the runs that the rescue continues, stores the repair in the owner, and requests a replay of
+//!    each run that needs one. These runs are its *members*. For `begin_rerun`, the new run is owner and only member.
+//! 2. When a replay has ended, a `ReplayEnded` message calls `conclude`, which waits until all members have answered.
+//! 3. If all have accepted and the request is no dry run, their new states are installed and the rescue is executed.
+//!
+//! In the stored `ReplayedRepair`, an empty `runs` means that the repair has ended and only its status remains. While
+//! it is pending, an empty `request` means that it is a rerun.
 
 use prost::Message;
 
@@ -246,6 +254,7 @@ pub(crate) fn conclude(
     let is_own = |run: &Run| replay::pending(run).is_some_and(|replay| replay.owner.as_ref() == Some(id));
     let members: Vec<_> = repair.runs.iter().map(|id| find(state, tenant, id).filter(|run| is_own(run))).collect();
     let is_open = |run: &&Run| replay::pending(run).is_some_and(|replay| !replay.has_ended);
+    // If a member is gone, or no longer replays for this owner, the repair is refused without waiting for the others.
     if members.iter().all(Option::is_some) && members.iter().flatten().any(is_open) {
         return;
     }
@@ -276,6 +285,7 @@ pub(crate) fn conclude(
         status.set_state(replay_status::State::Refused);
         status.reports.insert(0, refused(id, rejection.message));
     }
+    // An owner that has not ended is rescued for its failed handlers, which may wait for failed children.
     if is_applied && !has_failed && !repair.request.is_empty() {
         change(state, stamp, (tenant, id), effects, |run, context| {
             history::interventions::record_rescue(run, false, context)
@@ -297,6 +307,7 @@ fn decided(repair: &ReplayedRepair, answers: &[Result<ReplayAnswer, String>]) ->
         let report = answer.as_ref().map(|answer| answer.report.clone());
         status.reports.push(report.unwrap_or_else(|refusal| refused(id, refusal.clone())));
     }
+    // Refusals come first, so that the truncation keeps them, led by those that a forced rescue would get too.
     status.reports.sort_by_key(|report| (report.refusal.is_empty(), report.needs_force));
     status.reports.truncate(REPORTS_MAX);
     let is_refused = status.reports.iter().any(|report| !report.refusal.is_empty());

@@ -1,5 +1,20 @@
 //! Executes StartWfRun: starts a run, or finds or replaces the latest one of its key, and posts an event to it
 //! (03/E-1660 to E-1671).
+//!
+//! A *key* is a name that the caller chooses, such as `order-17`, under which several runs may follow each other; only
+//! `record_key`, `run_key`, `earlier_key` and the module `key` refer to the store. The first run has the key as its id,
+//! and a later run gets `later_id`. `key_runs.rs` remembers the requests that have arrived for the key.
+//!
+//! Once the request agrees with the `current` run of the key, `apply` takes one of three routes:
+//!
+//! * The request is a repetition, because the key remembers it or the run has its event. Nothing changes, and the
+//!   response names the run that the request has reached before.
+//! * The current run stays, as `if_open` or `if_ended` says. It gets the event, if the request has one.
+//! * A new run starts, and the current run, if there is one, is retired. If the request has an event, the new run first
+//!   inherits the unclaimed events of a run that could still have continued, and then gets that event.
+//!
+//! An event is *lost* if its run was replaced before reading it. As an exception to the first route, the repetition of
+//! such an event is delivered to the open run of the key.
 
 use std::collections::BTreeSet;
 
@@ -171,11 +186,13 @@ fn event_label(event: &pb::PutExternalEventRequest) -> String {
     format!("{}/{}", event_name(event), event.guid())
 }
 
+/// Returns what the key remembers of this request, if the request has arrived before.
 fn earlier_arrival<'a>(state: &'a State, record_key: &[u8], request: &StartWfRunRequest) -> Option<&'a KeyRequest> {
     let id = request_id(request);
     key_runs::requests(state, record_key).iter().rfind(|earlier| !id.is_empty() && earlier.id == id)
 }
 
+/// Returns the event of the request, if the run has it already.
 fn posted_event<'a>(run: &'a Run, request: &StartWfRunRequest) -> Option<&'a pb::ExternalEvent> {
     request.event.as_ref().and_then(|event| run.events.external(event_name(event), event.guid()))
 }

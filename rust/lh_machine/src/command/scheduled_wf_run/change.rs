@@ -57,6 +57,7 @@ impl CommandBehavior for ChangeSchedule {
             schedule_start(&mut record, next_ms);
         }
         if let Some(schedule) = record.kind.schedule_mut() {
+            // `new` was copied before the due starts were made, so the history of starts is taken from the record.
             let Schedule { refused, starts, latest_run, latest_run_ms, latest_start_shard, .. } =
                 std::mem::take(schedule);
             *schedule =
@@ -175,6 +176,7 @@ pub fn require_dates(version: MachineVersion) -> Result<(), Rejection> {
     Err(Rejection::new(RejectionCode::FailedPrecondition, text.to_owned()))
 }
 
+/// Returns the `known` schedule, or a new one, with the fields that the command sets. Nothing is validated here.
 fn changed(change: &ChangeSchedule, known: Option<&Schedule>, now_ms: i64) -> Schedule {
     let mut new = known.cloned().unwrap_or_else(|| Schedule { created_ms: now_ms, ..Default::default() });
     let (command, options) = (new.command.get_or_insert_default(), new.options.get_or_insert_default());

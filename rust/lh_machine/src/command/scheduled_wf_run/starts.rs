@@ -2,6 +2,27 @@
 //!
 //! A start that must not overlap waits while the schedule asks the shard of its latest run whether that run is open.
 //! The schedule keeps no status of the run, so rescues, deletions and changes of the policy need no further messages.
+//!
+//! A *start* is the entry of one due time, or of a client's request, in `Schedule::starts`. Its outcome is Waiting,
+//! Started, Skipped (because of an overlap), Missed (too late to catch up on) or Failed (refused by the run's shard).
+//!
+//! This file has both ends of the exchange between the shard of a schedule and the shard of a run:
+//!
+//! ```text
+//!   shard of the schedule                                    shard of the run
+//!   send            ── RunWf ──────────────────────────────► starts the run
+//!   record_refusal  ◄─ StartRefused ──────────────────────── send_refusal, if it cannot
+//!   watch, request  ── WatchScheduledRun ──────────────────► on_watch
+//!   on_run_status   ◄─ ScheduledRunStatus ────────────────── on_watch, report_end, report_rerun
+//! ```
+//!
+//! The last two messages both carry a `ScheduledRun`, whose fields select its meaning:
+//!
+//! * Without further fields, the question is whether the latest run is open, and `is_open` is the answer. An open run
+//!   is marked `is_watched_by_schedule`, so that its end sends a second answer, in which `is_open` is false.
+//! * With `is_relayed`, that question takes a detour through the shard that has sent the start.
+//! * With `is_requested`, the question is whether the id that a client has chosen is in use, and `is_open` says that.
+//! * With `rerun_of_ms`, the status answers no question: a rerun has taken the place of the run of that time.
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -89,11 +110,16 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         Some(Self { schedule, options, timetable, key: &record.key, tenant: &record.tenant, context })
     }
 
-    /// Handles the time `due_ms`, however long ago that was. Returns the next one, which is computed from this one, so
+    /// Handles the time `due_ms`, however long ago that was. Returns the next time, which is computed from this one, so
     /// that none is left out unnoticed.
+    ///
+    /// `was_missed` means that no server was running at `due_ms`, or that a ChangeSchedule is catching up. It only
+    /// selects how many late starts in a row are made, which `catch_up_starts` counts. The late starts beyond that
+    /// number get a single entry with the outcome Missed.
     fn on_due(&mut self, due_ms: i64, was_missed: bool) -> Option<i64> {
         let (now_ms, version) = (self.context.now_ms, self.context.machine_version);
         self.timetable.adopt_calendar_days(self.schedule, due_ms);
+        // The policy for catching up may drop late starts. This is the first time from `due_ms` on that it keeps.
         let first_kept = match self.options.catch_up() {
             CatchUp::Latest if due_ms <= now_ms - MISSED_AFTER_MS => Some(self.timetable.last(due_ms, now_ms)),
             CatchUp::None if due_ms <= now_ms - MISSED_AFTER_MS => self.timetable.next(now_ms - MISSED_AFTER_MS),
@@ -138,6 +164,7 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         ScheduleStart { time: Some(time), wf_run_id, ..Default::default() }
     }
 
+    /// Sends a start at once if runs may overlap. Otherwise the start waits for the latest run, unless too many do.
     fn add(&mut self, start: ScheduleStart) {
         if self.options.overlap() == Overlap::Allow {
             let id_is_generated = !is_manual(&start);
@@ -167,7 +194,10 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         self.waiting().first().map(|index| self.schedule.starts.remove(*index))
     }
 
-    /// Makes the waiting starts that may be made, and asks for the status of the run that the next one depends on.
+    /// Sends the waiting starts in order, until one depends on a run that may be open; then asks for that run's status.
+    ///
+    /// `has_latest_ended` means that the latest run is known to have ended. That holds for the first start only,
+    /// because its run becomes the latest one.
     fn start_waiting(&mut self, mut has_latest_ended: bool) {
         while !self.waiting().is_empty() {
             let may_be_open = !std::mem::take(&mut has_latest_ended) && self.options.overlap() != Overlap::Allow;
@@ -241,6 +271,7 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         }
     }
 
+    /// Sends a start to the shard of its run, and records it as Started. `on_refused` may correct that later.
     fn send(&mut self, mut start: ScheduleStart, id_is_generated: bool) {
         let (Some(request), Some(id)) = (request_of(self.schedule), &mut start.wf_run_id) else { return };
         // The parent may have changed while the start was waiting.
@@ -319,6 +350,7 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         starts.insert(starts.partition_point(|it| place(it) <= place(&start)), start);
     }
 
+    /// Changes the outcome of a start from Started to Failed. If the record no longer has the start, it is added again.
     fn on_refused(&mut self, refused: &StartRefused) {
         let is_it = |it: &ScheduleStart| {
             (it.outcome(), time_ms(it)) == (Outcome::Started, refused.scheduled_ms)
@@ -385,7 +417,8 @@ pub(crate) fn record_refusal(
     receive(state, stamp, &record_key(tenant, &refused.schedule_id), effects, |it| it.on_refused(refused));
 }
 
-/// Continues with the waiting starts, if the message is about the latest run or its rerun.
+/// Handles the answer about a requested id, or continues with the waiting starts if the message is about the latest run
+/// or its rerun. The status of an earlier run is ignored.
 pub(crate) fn on_run_status(state: &mut State, stamp: &Stamp, tenant: &str, run: &ScheduledRun, effects: &mut Effects) {
     receive(state, stamp, &record_key(tenant, &run.schedule_id), effects, |scheduler| {
         if let Some(id) = run.wf_run_id.as_ref().filter(|_| run.is_requested) {
@@ -435,6 +468,8 @@ pub(crate) fn on_watch(state: &mut State, tenant: &str, watch: &ScheduledRun, ef
     }
     let run_key = key::run(tenant, id);
     let is_own = |run: &&Run| run.history.scheduled.as_ref().is_some_and(|time| time.schedule_id == watch.schedule_id);
+    // A requested id is in use if a run has it, or if it is a key that has a later run. A run with a `renewal` is about
+    // to continue as new, so it counts as open.
     let is_open = match state.run(&run_key).filter(is_own) {
         Some(_) if watch.is_requested => return, // the request is a repetition
         None if watch.is_requested => state.has_run(&run_key) || key_runs::latest_id(state, tenant, id) != *id,
