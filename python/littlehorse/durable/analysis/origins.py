@@ -8,6 +8,10 @@ Only the source decides, and not the object, because every process must come to 
 
 An expression is literal if everything that it *evaluates* is literal. It may merely hold any function, as in
 `HANDLERS = [send]`. But a function that it calls, as in `RATE = compute()`, must read only constants and pure modules.
+
+Two methods call each other: `_is_constant` follows a variable to its statements, and `_is_literal` follows a statement
+or an expression to the variables that it names. Both pass on `is_evaluated`, and `_visited` ends cycles. Each public
+query begins with an empty `_visited`. The `OriginRules` say how strict the search is.
 """
 
 from __future__ import annotations
@@ -320,7 +324,7 @@ class Origins:
                 return False
             case ast.Lambda() if not is_evaluated:
                 parts = [(node.args, False)] if self._is_strict else []
-            case ast.AsyncFunctionDef():
+            case ast.AsyncFunctionDef():  # calling it executes nothing of its body
                 return True
             case ast.FunctionDef():
                 parts = [(part, True) for part in (*node.decorator_list, *node.args.defaults, *_executed(node))]
@@ -331,6 +335,7 @@ class Origins:
                 callee = variable_at(namespace, path)[0].value if path else None
                 if is_evaluated and callee in (set, frozenset):
                     return False
+                # A call evaluates its callee. It evaluates its arguments too, unless it only holds them, like `dict`.
                 only_holds = bool(path) and (path[-1] in _HOLDERS or is_record_class(callee))
                 parts = [(child, is_evaluated or not only_holds or child is node.func) for child, _ in parts]
             case ast.Attribute() | ast.comprehension() | ast.For() | ast.Starred() | ast.FormattedValue():

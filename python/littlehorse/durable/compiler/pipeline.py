@@ -15,6 +15,12 @@
 The digests of the bundle go into the WfSpec last. Passes record refusals instead of raising them, so that one error
 lists them all.
 
+The passes change the trees and the graph in place, so a route that fails begins again with freezing:
+
+1. If the workflow may be standalone, `_compile` first tries to expand it, and to cover all of its code with shortcuts.
+2. If some line needs a worker after all, a pass raises NeedsWorker, and `_compile` runs again without the expansion.
+3. If the search for shortcuts fails with an error of its own, everything is repeated with `omits_shortcuts` set.
+
 A *refusal* is a reason why the workflow cannot be deployed. The *expansion* rewrites a workflow that may be standalone
 with the few kinds of statements that shortcuts support. A *setting* is a global whose value may differ between
 machines.

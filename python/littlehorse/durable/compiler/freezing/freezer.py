@@ -5,6 +5,23 @@
 which calls `entry_of` for each class and function in it. The units are numbered in the order of these calls, which is
 therefore part of the digest.
 
+The first row that applies to an object decides what it becomes:
+
+| Object | Unit |
+|---|---|
+| a global that is a service | `_service_entry` |
+| an object of `machine/` | none, since it has an entry such as `rt:Task` |
+| a variable in a `global` or `nonlocal` statement | worker-supplied |
+| a task or a workflow | a value with its signature |
+| a module | an import |
+| a class or a function of the project | its definition: `_class_unit`, `_function_unit` |
+| a function of the project inside a library's decorator | `_decorated_unit` |
+| anything else that a worker can import | an import |
+| other data | a constant: `_value_unit` |
+
+A unit is added to the table before its content is frozen, so that a cycle of references ends at the known unit. If the
+content then cannot be frozen, the unit becomes worker-supplied. A *user* is the unit that refers to an object.
+
 Some findings invalidate units that already exist, such as a class that turns out to need the worker's program. They are
 recorded as *revisions*, and freezing starts again with them. The *origin* of a unit says whether its value is a
 literal, was computed at import, or may change. A *policy* is the options of a library's decorator (`decorators.py`).
@@ -439,6 +456,7 @@ class Freezer(UnitTable):
         if not (_is_constant(unit, origin) or is_code or constants.holds_coroutines(value)):
             return self.worker_supplied(unit.variable, value)
         source = unit.variable and self.origins.defining(unit.variable)
+        # Unrelated variables may hold the same number, text or annotation object, so these get a unit per variable.
         is_known_by_variable = is_type or constants.is_atom(value)
         key = "value", source.key if source and is_known_by_variable else id(value)
         if key in self._known:

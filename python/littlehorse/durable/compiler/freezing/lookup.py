@@ -162,6 +162,9 @@ class Lookup(ScopedTransformer):
 
     def _member(self, outer: Binding, attribute: str) -> Binding | None:
         """Returns what an attribute of `outer` stands for, or None if the attribute is only read during a run."""
+        # With `replaces_path`, the member is frozen by itself, as `prices__net`. That is done for a task, a replaced
+        # function, a member of asyncio or of the project's modules, and a field of a computed record. Any other member
+        # of a module or a class, such as `math.pi`, is known to the compiler, but frozen code reads it from its owner.
         owner = outer.value
         name = f"{outer.name}__{attribute}"
         if type(inspect.getattr_static(owner, attribute, None)) is TaskMethod:  # its instance is not frozen

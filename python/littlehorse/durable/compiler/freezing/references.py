@@ -8,6 +8,9 @@
 `prices__net` and `RATE` become globals of the frozen function, and the rest of the module `prices` is not frozen. The
 logger is worker-supplied, so the code looks it up in `_live_`. Docstrings and unused annotations are left out, so that
 editing them makes no new version.
+
+An `async` method is usually *deferred*: it is frozen only if the code names it somewhere. So the visitor also collects
+all attribute names, and all strings that may be names, in `Methods.named`.
 """
 
 from __future__ import annotations
@@ -219,6 +222,7 @@ class References(DecoratorUses):
             entry = self._table.worker_supplied(binding.variable, value).entry
         if binding.variable is not None and not self._unit.is_library:
             self._record_read(binding.name, binding.variable, entry, node.lineno)
+        # A worker-supplied class that is only read gets a global name like any frozen object.
         is_variable = self._table.is_worker_supplied(entry) and not (isinstance(value, type) and is_read)
         if is_variable and not self._annotation_depth:  # the worker's program may assign it at any time
             looked_up = ast.Subscript(ast.Name("_live_", ast.Load()), ast.Constant(entry), node.ctx)

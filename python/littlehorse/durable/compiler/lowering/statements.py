@@ -8,8 +8,22 @@ with jumps between them:
                                         count += 1
                                         return "jump", 1, 0
 
+Each block returns an action to the frame (`machine/frames.py`). `"await", has_more(), 4` suspends the function, and
+block 4 gets the result. `"jump", 2, 0` continues at block 2, which follows the loop. The last number of a jump is its
+*depth*: the number of `try` statements that stay open.
+
 `for`, `with` and `except*` are first rewritten with `while` and `try`, as the language reference defines them. A `try`
-statement adds its handler to `_f_.blocks`, and the frame goes there when an exception or a jump leaves it.
+statement adds its handler to `_f_.blocks`, and the frame goes there when an exception or a jump leaves it. Despite its
+name, `_f_.blocks` has no numbered blocks: it is the stack of the open `try` statements at run time. `_handlers` is the
+compiler's picture of that stack, from which each jump gets its depth. `_try` has an example.
+
+The base classes `Blocks` and `Expressions` provide these methods:
+
+* `_emit` appends statements to the *current* block. `_jump(a, then=b)` ends that block with a jump to `a`, and makes
+  `b` the current block. `_continue_in(a)` does both with the same block.
+* `_value` returns an expression without awaits. For each await, it ends the current block, records a site, and makes
+  the block that gets the result the current block.
+* `_keep` and `_keep_operand` evaluate an expression now into a hidden variable, so that its value survives an await.
 
 Blocks are numbered in the order of the calls of `_new_block`, so changing that order changes the digest of a version.
 
@@ -130,7 +144,12 @@ class Statements(Expressions):
         self._add(statements(template, self._statement, **fillings), self._statement)
 
     def _add(self, body: Sequence[ast.stmt], source: ast.stmt | None = None) -> None:
-        """Lowers and appends statements. Those on the line of `source` are treated as parts of that statement."""
+        """Lowers and appends statements. Those on the line of `source` are treated as parts of that statement.
+
+        The statements of a template have the line of the statement that they replace. With `source`, the await of
+        `__aexit__` thus belongs to the user's `async with`, and not to a generated `if`. `_if` and `_try` pass `source`
+        on, because the templates consist of these statements.
+        """
         outer = self._statement
         splits_all = self.is_main and self._options.is_standalone
         for node in body:
@@ -174,6 +193,11 @@ class Statements(Expressions):
         self._emit("S", S=[_NativeStatement(self._loop_jump).rewrite(node)])
 
     def _loop_jump(self, node: ast.Break | ast.Continue) -> str:
+        """Returns the text of the jump for a `break` or a `continue`.
+
+        It usually concerns the innermost loop. But the body of an inlined helper is wrapped in a loop, and its `return`
+        has become a `break` of that loop. `outer_breaks` has the number of the helper's own loops that lie in between.
+        """
         loop = self._loops[-1 - self._options.outer_breaks.get(node, 0)]
         return self._goto(loop.break_block if isinstance(node, ast.Break) else loop.continue_block, loop.depth)
 
@@ -181,7 +205,14 @@ class Statements(Expressions):
         """Lowers a statement without a body.
 
         If possible, the statement's site gets two extra blocks for repairs. A correction continues at `again`, which
-        repeats the statement. A skip continues at `after`, which follows the statement.
+        repeats the statement. A skip continues at `after`, which follows the statement. For `paid = await pay(total)`:
+
+            again:  return "await", pay(total), site
+            site:   paid = _v_
+                    return "jump", after, 0
+
+        A correction can reach only the workflow function and the coroutine functions inside it (`closures`). A skip
+        unbinds the variables that the statement would have `replaced`, here `paid`.
         """
         awaits = [inner for inner in own_nodes(node) if isinstance(inner, ast.Await)]
         is_correctable = len(awaits) == 1 and (self.is_main or self.node in self._options.closures)
@@ -204,6 +235,7 @@ class Statements(Expressions):
         if suspends(node):
             self._options.refuse(_AWAIT_FIRST, node.lineno)
             return
+        # `_value` has made the block after the last await the current block, and sites are known by that block.
         site = self.sites.get(self._current)
         self._emit_native(node)
         if site is None:
@@ -235,7 +267,8 @@ class Statements(Expressions):
         read.ctx = ast.Load()
         result = self._temporary()
         self._emit("T = V", T=result, V=read)
-        node.value = self._value(node.value)  # its temporaries record the statement with the old target
+        # A hidden variable records the text of its statement, so the value is lowered before the target is replaced.
+        node.value = self._value(node.value)
         node.target = ast.copy_location(ast.Name(result, ast.Store()), node)
         self._emit("S; T = V", S=[node], T=target, V=result)
 
@@ -321,7 +354,23 @@ class Statements(Expressions):
         self._continue_in(end)
 
     def _try(self, node: ast.Try) -> None:
-        """Lowers a `try` statement. If it has both `except` and `finally`, it becomes two nested statements."""
+        """Lowers a `try` statement. If it has both `except` and `finally`, it becomes two nested statements.
+
+            try:                                    _f_.blocks += (("except", handler),)
+                                                    return "jump", inside, 1
+                BODY                    inside:     BODY
+                                                    return "jump", otherwise, 0
+            except Declined:            handler:    if not _rt_.is_caught(Declined): return "jump", next_clause, 1
+                CLAUSE                              CLAUSE
+                                                    return "jump", end, 0
+                                        next_clause: return _f_.resumed_action()
+            else:                       otherwise:  ELSE
+                ELSE                                return "jump", end, 0
+
+        When the frame enters a handler, it replaces the handler's item in `_f_.blocks` with `("interrupted", action)`.
+        The action is the exception, the jump or the return that was leaving the body. `resumed_action` continues that
+        action: it raises an exception that no clause has caught, or goes on after a `finally` block.
+        """
         handler = self._new_block()
         otherwise = self._new_block()
         end = self._new_block()

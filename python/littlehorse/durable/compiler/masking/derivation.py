@@ -13,6 +13,14 @@ not frozen is assumed to derive from all its arguments.
 
 A *source* is where data enters a run, such as a parameter or the outcome of a task (`format/flows.py`). A *datum*
 stands for all objects that one expression creates (`derived_values.py`).
+
+Interpreting a call does not enter the callee. It only adds the arguments to the variables of a `Call`, and returns the
+result that is known so far (`derived_calls.py`). In each round, `run` interprets the body of every `Call`, including
+those that the round itself finds. Any change sets `_has_grown`, which asks for a further round. `flows` then follows
+each recorded value back to its sources.
+
+`_raised` collects the exceptions of the current `try` body or function. Its `parts` are the exception objects, and its
+`inputs` are the values that the message of a library's exception may quote.
 """
 
 from __future__ import annotations

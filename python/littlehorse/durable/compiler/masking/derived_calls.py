@@ -213,6 +213,7 @@ class Calls(Values):
             elif callee.cls is not None:
                 result |= self._apply(at, self._bound(at, {callee}, "__call__"), arguments)
                 result.add(self._datum(at, _values_of(arguments)))
+            # An opaque datum is its own part. It may be any function, unless it is data that has entered the run.
             elif code is not None or (callee in callee.parts[ANY] and not callee.source):
                 unfrozen[id(code), frozenset(self._parts_of({callee}) & self._callbacks)].append(callee)
         for group in unfrozen.values():
@@ -234,6 +235,8 @@ class Calls(Values):
 
     def _library(self, at: Hashable, receiver: Value, arguments: Arguments, effect: Effect) -> Value:
         """Returns the result of code that is not frozen. It may call the functions that it gets."""
+        # `given` has all arguments, and `passed` those that the callee may keep, which excludes a key to look up.
+        # `items` collects the existing objects that the result may contain, or may be.
         given = union(_values_of(arguments))
         passed = union(value for key, value in arguments if key != 0 or not effect.has_key)
         items = (passed | self._parts_of(passed) | self._parts_of(receiver)) if effect.shares else set()

@@ -111,6 +111,8 @@ class Edges:
         """
         slots = self.slots_of(sink)
         live = self._function.live[sink.pc] | self._variables.captured
+        # A worker could not rebuild an assigned local that the WfSpec lacks, or a variable that is still the item of a
+        # loop whose cursor the point does not keep.
         lost_variables = (path.values.keys() & live) - self._function.temporaries - self._stored.keys()
         live_items = {loop.target for loop in self._variables.loops.values()} & live
         lost_items = live_items - {slot.target for slot in slots.values() if isinstance(slot, Loop)}
@@ -118,6 +120,7 @@ class Edges:
             raise Unsupported
         writes: dict[str, Term] = {}
         for name, slot in slots.items():
+            # A worker takes a copy from its variable, so both must still be equal if the path has assigned either.
             if isinstance(slot, Kept) and slot.is_copy:
                 if {name, slot.name} & path.values.keys() and path.read(name).term != path.read(slot.name).term:
                     raise Unsupported

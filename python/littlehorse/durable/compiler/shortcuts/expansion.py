@@ -99,6 +99,7 @@ class _Expander(Hoisting):
             return node
         self._line = line_of(node)
         with contextlib.suppress(Unsupported):
+            # The replacement is visited again, until Unsupported says that no rule applies to a statement any more.
             return self.visit_all(self._replacement(node))
         return self.generic_visit(node)
 

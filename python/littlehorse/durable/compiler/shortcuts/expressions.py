@@ -8,6 +8,11 @@ therefore part of the WfSpec.
 
 A *path* is one way through the code from an await to the next. It collects the *conditions* under which the server
 computes the same as Python (`conversions.py`). `values.py` explains the origin of a value.
+
+`evaluate` tries four groups in turn: a constant (`known`), an object that exists already (`_reached`), a new or chosen
+object (`_built`), and the result of an operator or a built-in function (`_computed`). `_reached` and `_built` return
+None for an expression outside their group. Evaluating is not free of side effects: `require` and the conversions add
+conditions to the path, and `only_if` limits them to the case in which Python would evaluate the operand.
 """
 
 from __future__ import annotations

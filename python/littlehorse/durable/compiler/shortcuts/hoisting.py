@@ -8,6 +8,10 @@
 
 A *helper* is a coroutine function that the workflow calls. Its body stands in a loop, so that its `return` statements
 can leave it as `break`.
+
+`_hoisted` takes out one part per call. It first tries to replace the whole expression, and then its operands from left
+to right. Between these methods, Unsupported means only that there is nothing to hoist in a node, so the search goes on
+with the next operand. It stops at an await, and at an operand that Python may skip, as after `and`.
 """
 
 from __future__ import annotations

@@ -7,7 +7,11 @@ All terms read the variables as they are at the start of the path, so its edge c
 
 The server changes a list by assigning a changed copy to its variable. That equals Python's behaviour only if the object
 has no second name, and no worker has seen it. So only standalone workflows change objects, and only in variables that
-are not in `Locals.aliased`.
+are not in `Locals.aliased`. The item `a` in that set says that the object of `a` may have a second name, as after
+`b = a`. The item `a.` says the same of its fields or items, as after `a.lines = lines`.
+
+Executing a statement changes more than the path. All paths share `variables`, in which they record the aliases, the
+loops and the annotations that they infer.
 
 A *path* is one way through the code from an await to the next, and a *term* is an expression that the server evaluates
 (`terms.py`). A *temporary* is a local variable that lowering has added, and a *cursor* is the position of a `for` loop.
@@ -84,7 +88,11 @@ class Path(Expressions):
             self.values |= dict.fromkeys(self._cursors().keys() - live, NO_VALUE)
 
     def read(self, name: str) -> Value:
-        """Returns a variable or a temporary."""
+        """Returns a variable or a temporary.
+
+        What the path has assigned takes precedence. Otherwise the value is that from the start of the path: the result
+        of the await, a temporary that the server keeps, a caught exception, or a variable of the WfSpec.
+        """
         slot = self.start.slots.get(name)
         value = self.values.get(name, slot)
         if isinstance(value, Value):
@@ -198,6 +206,7 @@ class Path(Expressions):
                 self.assign(single, self._call_list_method(self.items(holder), "pop", arguments))
             case ast.Assign([single], value):
                 self.assign(single, self._value_for(single, value))
+            # Before the await in `items.append(await f())`, lowered code looks the method up, which fails for None.
             case ast.Expr(ast.Attribute(ast.Call(ast.Attribute(ast.Name("_rt_"), "inspected"), [holder]), _)):
                 self.require(is_present(self.items(holder).term))
             case ast.Expr(ast.Call(ast.Attribute(holder, method), arguments, [])):
@@ -351,6 +360,8 @@ class Path(Expressions):
         """Records which variables share an object after `value` is assigned to the variable `name`."""
         aliased = self.variables.aliased
         source, *fields = value.origin or SHARED
+        # `source` is the variable that the value comes from, or a marker of `values.py`. An assignment from or to a
+        # variable in `moved` only hands the object on, so it creates no alias if the object had a single name.
         is_only_holder = not fields and source in self.variables.stored and source not in aliased
         is_moved = is_only_holder and (name in self.variables.moved or source in self.variables.moved)
         if value.is_shared and not is_moved:

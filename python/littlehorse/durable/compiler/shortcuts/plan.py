@@ -8,6 +8,16 @@ they *pause* at a node that does nothing but take the next edge.
 
 A *path* is one way through the code from a point to the next, and becomes one edge. A *handler* here is an `except` or
 `finally` block. A cancellation is *deferred* if the operation that it should have cancelled has ended anyway.
+
+The methods call each other along a path, and each end adds an edge:
+
+    _explore ─► _enter ─► _follow ─► _end_block ─► _arrive              an await
+                  ▲        │    ▲        │
+                  │        _branch       ▼
+                  └────────────────── _leave ─► _pause, _raise, _end
+
+`_leave` takes a jump, an exception or a `return` into the next block or handler. Any method may raise Unsupported,
+which the innermost `_attempt` records as a gap of that path only.
 """
 
 from __future__ import annotations
@@ -72,9 +82,12 @@ class Plan:
         self._graph = graph
         self._function = function
         self._gaps: dict[Point, list[int]] = {}
+        """The lines that need a worker, by the start of their paths. A point is a key once it has been explored."""
         self._entered_handlers: set[int] = set()
         self._forced_pauses: set[int] = set()
+        """The blocks at which every path must pause, as `_raise` explains."""
         self._forks = 0
+        """How often the paths from the current point have divided. `_new_route` resets the count."""
 
     def explore(self) -> None:
         """Finds the shortcuts of all points.
@@ -169,6 +182,8 @@ class Plan:
     def _end_block(self, path: Route, statement: ast.Raise | ast.Return) -> None:
         """Follows an exception, or the action that a block returns."""
         depends_on_handlers = isinstance(statement, ast.Raise) or isinstance(statement.value, ast.Call)
+        # What a `raise` or the end of a handler does may depend on how a running handler was entered. The path then
+        # divides into one case for each possibility.
         cases = path.cases(statement) if depends_on_handlers else []
         for case in cases:
             with self._attempt(case):

@@ -218,6 +218,7 @@ class _PointFinder:
         """Visits the blocks in the order of the source."""
         blocks = self._function.blocks
         queued = {first_block}
+        # Each item has the first line of a block, its number, and the slots at its start.
         pending: list[tuple[int, int, dict[str, Slot]]] = [(0, first_block, {})]
         while pending:
             _, pc, slots = heapq.heappop(pending)
@@ -276,7 +277,7 @@ class _PointFinder:
             path.start.slots[name] = self._slot(path, name, is_head=isinstance(statement, ast.If))
 
     def _slot(self, path: Path, name: str, is_head: bool) -> Slot:
-        """Returns how the server keeps a temporary that a path has assigned.
+        """Returns how the server keeps a temporary that a path has assigned, or None if it cannot keep it.
 
         `is_head` says that the assignment is in a condition, such as the head of a lowered `for` statement.
         """

@@ -5,7 +5,13 @@
     await steps[name]()         only the run knows the callee, so each task in `steps` gets a call site without a line
 
 An `await` of any kind has a call site too, so that a step can record the calls that have led to it. Call sites are
-numbered in the order in which they are added, so changing that order changes the digest of a version.
+numbered in the order in which they are added, so changing that order changes the digest of a version. That order is:
+
+1. the calls that start operations, which the constructor of `CallSites` finds before the code is lowered,
+2. the call sites without a line (`_add_hidden_calls`), and
+3. the awaits and yields, which `add_site` adds after lowering. A `Site` is the record that lowering has made of them.
+
+So `await charge(order)` has two call sites. That of the call has the node, and that of the await has none.
 """
 
 from __future__ import annotations

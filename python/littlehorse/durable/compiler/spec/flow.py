@@ -179,7 +179,15 @@ class _Flow(ast.NodeVisitor):
             self._fork(self._enter(call_site, walk.front))
 
     def visit_Await(self, node: ast.Await) -> None:
-        """Moves the front to the end of the branches that the operand starts, or else joins all open branches."""
+        """Moves the front to the end of the branches that the operand starts, or else joins all open branches.
+
+        Every call is first recorded as a branch. The branches that were open before are set aside as `outer`, so that
+        three cases can be told apart:
+
+            await charge()              the branch was no branch after all, so its end becomes the front
+            await gather(a(), b())      a new stop joins only the branches of the operand
+            await started_earlier       the operand starts nothing, so a new stop joins the `outer` branches
+        """
         walk = self._walk
         outer = walk.take_branches()
         self.visit(node.value)
@@ -338,6 +346,7 @@ class _Flow(ast.NodeVisitor):
             front |= self._follow(handler.body, failing)
         if suspends(*node.finalbody):
             last = self._follow(node.finalbody, front | walk.raised | walk.returned)
+            # Each way out that is in use now leaves from the end of the `finally` block. An empty set stays empty.
             front = front and last
             walk.raised = walk.raised and last
             walk.returned = walk.returned and last
