@@ -11,6 +11,19 @@ by these entries. A unit that needs another one while it is built, as a class ne
 
 All runs of the version in this process share the dict. So its content is recorded after loading, and
 `Program.changed_constant` finds out whether an activation has changed it.
+
+Objects other than those of the units have entries too:
+
+| Entry | Object |
+|---|---|
+| `u:2.3` | the part of the constant `u:2` that has row 3 |
+| `u:4.total` | a method, an inner class or a watched container of the class `u:4` |
+| `rt:Task` | an object of `machine/` |
+| `live:[...]` | an object inside a worker-supplied variable (`worker_supplied.py`) |
+| `error:[...]` | the stand-in for an exception class that the version does not know |
+
+"Own" has two senses in the names here. `own`, `_own` and `_is_own` concern the code that this worker has compiled from
+its program, which may be another version. `own_entry` and `_is_own_class` concern what the loaded version defines.
 """
 
 from __future__ import annotations
@@ -127,6 +140,7 @@ class Entries(Table):
         self._worker_supplied = WorkerSuppliedVariables(
             units, own.variables if is_own else _common_variables(units, own)
         )
+        # The objects that are loaded. A version with the worker's own code begins with the worker's shared classes.
         self._entries: dict[str, Any] = dict(own.classes) if is_own and shares_classes else {}
         if is_own and shares_classes and own.caches and bundle.data_digest == own.bundle.data_digest:
             self._entries |= own.caches
@@ -135,8 +149,10 @@ class Entries(Table):
         """The call sites of the awaits in the user's code, by the id of the code object and the next block."""
         self.services = ServiceCopies()
         self._service_names: list[tuple[object, str | None]] = []
+        """The copies inside services, each with its entry or None. `_name_objects` applies these names."""
         self._service_members: dict[tuple[str, str], object] = {}
         self._loading: set[Entry] = set()
+        """The units that are being built. A unit that needs one of them must not load it again."""
         self._bindings: dict[Entry, list[tuple[Namespace, str]]] = {}
         """The global names of each entry."""
         self._constants: list[object] = []
@@ -193,6 +209,7 @@ class Entries(Table):
         """Whether all runs share objects that they could change."""
         self._class_dicts = [vars(cls) for cls, _ in self._class_attributes]
         self._attribute_names = [name for _, name in self._class_attributes]
+        # `_share` has recorded only empty contents, because loading may still change the containers.
         self._unchanged = self._shared_parts()
         self._defaulting = [(name, table, dict(table)) for name, table, _ in self._defaulting]
         self._originals = [

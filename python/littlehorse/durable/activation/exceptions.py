@@ -7,6 +7,11 @@ workflow only has `except Declined`, the version does not know `CardExpired`. Th
 
 An attribute whose class is unknown becomes a `Copy` with the same fields. One that has not arrived, because it is
 masked or too large, becomes a `Copy` without any.
+
+`ExceptionReader._error` builds each exception, including those inside attributes. It translates the received class
+names to the version's names, since a class may have moved, and decodes the attributes with `_value`. A scalar attribute
+is stored as it is. Any other is a list that begins with a tag, such as `["object", CLASS, ATTRIBUTES]`. In the names of
+variables, `received` is what the task has sent, and `own` is what the version has.
 """
 
 from __future__ import annotations
@@ -210,6 +215,7 @@ class ExceptionReader:
         title = received[0].rpartition(".")[2]
         names = self._known_names(received)
         attributes = self._fields(data.get("attributes", {}), title)
+        # These two are also sent as `fields`. A readable field is better than an attribute that is only a `Copy`.
         for name in ("exceptions", "content"):
             if isinstance(attributes.get(name), Copy) and name in fields:
                 del attributes[name]

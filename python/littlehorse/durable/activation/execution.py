@@ -8,7 +8,19 @@ The usual activation delivers the result of one task, and starts the next task. 
 mask, a repair, an event) branches off that path behind a cheap test.
 
 The path is divided into *stages*, between which an activation can pause while others of its batch catch up.
-`worker/batching/activation_threads.py` explains why that is faster.
+`worker/batching/activation_threads.py` explains why that is faster. The stages are the methods `read_request`,
+`run_workflow`, `write_steps`, `write_rows`, `add_variables` and `complete_result`.
+
+An activation ends in one of four ways:
+
+* The run continues. The result has the next steps, and a *change* with the rows of the new state.
+* The run is over. The last step returns, continues as new, or raises an exception for which no rescue is prepared.
+* A technical error or a Fault fails the run. `_fail` replaces the result, and no change is stored.
+* There is no result. The caller repeats the activation after MustHold, MustReorder and ProgramChanged. CannotExecute
+  says that this worker cannot serve the run.
+
+Two names are misleading. `_Activation._entered` has the operations that begin with this result, whereas `scope.entered`
+concerns open `with` statements. `result.has_timed_out` asks the server for a savepoint, for any reason.
 """
 
 from __future__ import annotations
@@ -106,6 +118,7 @@ def activate_in_stages(
             yield
             if state.program.is_changed:
                 raise ProgramChanged
+        # Activations take turns on a thread, so each installs its own scope while it runs.
         of_thread = scope.__dict__  # each access to an attribute would look the thread up again
         idle_scope = of_thread["current"]
         of_thread["current"] = own_scope

@@ -6,6 +6,18 @@ sent them in one activation or in several.
 
 When the workflow function ends, the remaining branches are cancelled. After a technical error, they are left as they
 are, because a rescue may continue them.
+
+What an outcome does depends on its kind:
+
+| Outcome | Effect |
+|---|---|
+| the first of a run | calls the workflow function (`start`) |
+| a result | settles the operation; a timer first expires the timers that are due earlier |
+| an event | goes to its `receive` or its handler, or is put back as unread if nothing waits for it |
+| a failure | raises its exception in the branch, unless `Repairs` postpones it |
+| a cancelled operation | ends the operation as cancelled |
+| a skipped or outdated operation | moves the frame behind its statement, or back to it (`Repairs.redirect`) |
+| the cancellation of the run | cancels the workflow function, or after its end the remaining unprotected branches |
 """
 
 from __future__ import annotations
@@ -83,8 +95,11 @@ class Delivery:
         self.is_cancelled_too_late = False
         """Whether the cancellation of the run has come when all its branches had ended."""
         self._cancelled_in = state.notes.get("cancelled_in")
+        """That note as it was before this activation. It equals the run's id if the run was cancelled earlier."""
         self._timers: list[Operation] | None = None
+        """The timers that were open when the first of them was reported, the earliest last; None until then."""
         self._begun_events: list[str] = []
+        """The events whose handlers have begun in this activation."""
         self._postponed: list[tuple[Operation, OperationOutcome]] = []
         self.outcomes = request.outcomes[:]
         """The outcomes in the request."""
@@ -119,6 +134,8 @@ class Delivery:
     def deliver_all(self, outcomes: Sequence[OperationOutcome]) -> None:
         """Delivers outcomes in their order. Raises Fault and MustReorder."""
         current = scope.current
+        # A cancellation that follows other outcomes is noted before they are delivered. `new_handlers` is None
+        # otherwise, so it also tells the loop below that such a cancellation is among the outcomes.
         if len(outcomes) > 1 and _RUN_CANCELLED in [outcome.kind for outcome in outcomes[1:]]:
             current.new_handlers = {}
             self._note_cancellation()

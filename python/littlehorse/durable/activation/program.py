@@ -5,7 +5,8 @@ which name rows refer to an object (`state/table.py`), at which line a frame wai
 constant.
 
 *Settings* are the values of constants that come from a worker's environment, such as `FEE = int(os.environ["FEE"])`.
-A run keeps its settings, so a version may be loaded several times, once for each set of settings.
+A run keeps its settings, so a version may be loaded several times, once for each set of settings. These loads are
+called `variants` here, and are unrelated to the variants that different releases compile from a source.
 """
 
 from __future__ import annotations
@@ -248,6 +249,7 @@ class Program(Entries):
         for (entry, before), value in zip(self._originals, self._constants, strict=True):
             if not _are_same(gc.get_referents(value), before):
                 return self._global_name(entry)
+        # No container has changed, so a class attribute was assigned. These are the last items of `_shared_parts`.
         attributes = zip(reversed(self._class_attributes), reversed(now), reversed(self._unchanged), strict=False)
         return next((f"{cls.__name__}.{name}" for (cls, name), new, old in attributes if new is not old), "a global")
 

@@ -16,6 +16,18 @@ Three cases need more care:
 * A timeout around the retried work is *renewed*, because it has expired while the run was waiting for an operator.
 * A failure in a race has *rivals*: branches whose outcomes could let the workflow continue without the retried work.
   The server then keeps these outcomes back until the retry has ended.
+
+An activation uses `Repairs` in this order:
+
+1. Before any outcome is delivered, the constructor records what could catch each failure, and `restart_timeouts` renews
+   the timers of a rescued run.
+2. `Delivery` asks `postpones` about each failure, and `has_renewed` about each timer. It passes a skipped or outdated
+   operation to `redirect`.
+3. If the run fails, `describe_failure` and `lasting_cancellations` complete the result. If it continues,
+   `still_postponed` names the failures that the server must send again.
+
+`format/notes.py` explains the notes that carry these facts to later activations. The `detail` of a timer is a pair of
+times in seconds: when it is due, and when it began.
 """
 
 from __future__ import annotations
@@ -196,6 +208,7 @@ class Repairs:
         self.has_timed_out = False
         """Whether a timeout has expired in this activation."""
         self._without_result: list[int] = []
+        """The skipped operation whose missing result has failed the run, if any. The next rescue retries it."""
         self._postponed: list[int] = self._notes.pop("postponed", [])
         if self._notes.pop("postponed_in", None) != request.run_id or request.is_rescued:
             self._postponed = []  # a rescue or rerun retries them, or the server sends them again (03/E-1912)
@@ -305,6 +318,7 @@ class Repairs:
         still_failed = (
             other for other in failed if other.error is not None or (other.number in stopped and not other.done())
         )
+        # The operation `is_behind` if an earlier failure of the same `each` is still postponed.
         first = next(still_failed, operation)  # earlier failures may have been retried or skipped
         is_behind = first is not operation and not first.done()
         if operation.number not in stopped and (not is_behind or any(map(_may_handle, self._own_frames(operation)))):
@@ -435,6 +449,8 @@ class Repairs:
     def describe_failure(self, failure: ActivationFailure, error: BaseException) -> None:
         """Adds what the server must know to rescue a run that fails with an error."""
         causes = list(related(error, set()))
+        # `failure.operations` is what a rescue retries. It already has the failed operations behind the error.
+        # Without any, the cause may be an outcome that could not be read, or a timeout.
         if self._without_result:
             failure.operations.extend(self._without_result)
         elif failure.operations:

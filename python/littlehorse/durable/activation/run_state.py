@@ -137,6 +137,7 @@ class RunState:
         self.heap = new_heap(program)
         self.loop = Loop()
         self.id = b""
+        """The id of the latest change; empty for a run that has no stored state yet."""
         self.notes: Notes = {}
         self.whole_bytes = 0
         """Size of the latest whole state."""
@@ -266,6 +267,7 @@ class RunState:
 
         If the chain of changes has grown too long, the whole state is written instead, without its garbage.
         """
+        # An empty `base` marks a whole state, which needs no earlier change.
         base = self.id
         # The key "machine" holds the lowest `STATE_VERSION` that can read this change.
         header = {"machine": self._version() if self.loop.unread else 1, "count": self.heap.count, "notes": self.notes}

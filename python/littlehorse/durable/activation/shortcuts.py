@@ -139,6 +139,7 @@ class Shortcuts:
                 if outcome.follows_shortcuts:
                     self._move(outcome, {variable.name: variable for variable in reversed(hidden)}, start)
                 return outcomes
+        # No outcome says where the function is, and shortcuts may have moved it, or may have taken its first steps.
         if self._request.branch == MAIN_BRANCH and (notes.get("is_behind") or self._loop.main is None):
             return self._keep_for_later(outcomes, hidden)
         return outcomes
@@ -200,6 +201,7 @@ class Shortcuts:
         if isinstance(main.waiter, Operation):
             del mark_changed(loop.operations)[main.waiter.number]
         call, frame.inner = self._call(outcome, point)
+        # A new operation registers itself under the next free number, but this one must have the number of the outcome.
         operation = Operation(call, MAIN_BRANCH, (outcome.node_name, b""))
         call.operation = operation
         loop.operations[outcome.operation] = loop.operations.pop(operation.number)
@@ -211,6 +213,7 @@ class Shortcuts:
         for depth, (kind, block) in enumerate(point["handlers"]):
             blocks.append(self._interrupted(frame, depth, hidden) if block is None else (kind, block))
         frame.blocks = tuple(blocks)
+        # A value above 0 is the deferral of a postponed cancellation. For 0, `outcomes` delivers the cancellation now.
         if CANCELLING in hidden and hidden[CANCELLING].value.int:
             main.cancels = 1
             main.deferral = hidden[CANCELLING].value.int
@@ -301,6 +304,8 @@ class Shortcuts:
             return
         names = self._program.facts["variables"]
         corrected = {names.get(variable.name) for variable in self._request.variables if variable.is_corrected}
+        # `end` is the stop of a range, or else the list. A range has a `step`, and a list has none. If the server has
+        # not written `end`, the frame's old cursor still has it.
         if f"{stored}-end" not in hidden:
             end = self._value(name).items.stop if step else self._value(name).items
         else:
@@ -320,8 +325,10 @@ class Shortcuts:
         """
         if self._program.plan.shortcut_operands:
             self._note_digests(result)
+        # While large variables are "withheld", the server has outdated values.
         if len(entered) != 1 or (point := self._point_of(entered[0])) is None or "withheld" in self._notes:
             return
+        # `_exact` sets "pause" after checking large variables, and each activation that skips the check counts it down.
         if point["needs"] and (pause := self._notes.pop("pause", 0)):
             if pause > 1:
                 self._notes["pause"] = pause - 1

@@ -3,6 +3,20 @@
 A *branch* is an asyncio task or a timer, and the server has a thread for each branch that waits for it. After
 `await gather(ship(), mail())`, there are three steps: the thread of the workflow function is *parked* at the node of
 the `gather`, and two new threads *enter* the nodes of the tasks. When their branches end, these threads end too.
+
+`Steps.add` first adds the cancellations. It then looks at each branch that has moved in this activation, or that is
+*idle* because its thread has delivered an outcome and left its node:
+
+| The branch | Its thread |
+|---|---|
+| awaits its own operation, which the server lacks | enters the node, unless a maximum makes the operation queue |
+| awaits its own operation, which the server has | stays where it is |
+| awaits something else, or a queued operation | is parked |
+| has ended | ends |
+
+Two fields say what the server has. `Operation.arguments` becomes None when the operation is sent. `Task.node` is the
+node of the branch's thread, and is empty while the branch has no thread. Such a branch needs no step to be parked or to
+end, but may get a thread that shows its exception.
 """
 
 from __future__ import annotations
@@ -104,6 +118,8 @@ def _timers_above(operation: Operation, timers: dict[Any, list[int]]) -> Iterato
     It follows the futures that wait for the operation and would pass a cancellation down to it, and stops at a
     `shielded` block. `timers` has the numbers of all timeouts by the asyncio task that they cancel.
     """
+    # Timers and branches are numbered by one counter, in the order of their creation. Of a task's timeouts, only those
+    # count that began `after` its innermost `shielded` block, and `before` the branch through which the search came.
     pending: list[tuple[Future, float]] = [(operation, math.inf)]
     seen = set()
     while pending:

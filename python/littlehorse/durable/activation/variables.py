@@ -63,6 +63,7 @@ class Variables:
         """The results of `serialized`, each with its value. They stay valid because the workflow has stopped
         running."""
         self._withheld: set[str] | None = None
+        """The locals that the server has only as a description. `add_changed` reads and writes them as a note."""
         self._debt = 0
         self._total_bytes = 0
         self.worker_objects: WorkerObjects | None = None
@@ -117,6 +118,7 @@ class Variables:
             if contents or not skips_empty or variable.name in self._received:
                 value = contents[0] if contents else None
                 is_small = state.heap.measure(cells[position], SMALL_PARTS_MAX) is not None
+                # A withheld variable may have become small, and only `_add_large` takes it out of `_withheld`.
                 if is_small and not self._withheld:
                     self._add(result, variable, value, self.serialized(variable, value))
                 else:

@@ -16,6 +16,10 @@ The client in `SERVICES["bank"].client` may have the path `live:["Client", null,
 The next worker follows these steps from its own variable, and so finds its own client. A step into a list has the
 position and the traits of the member, as in `#1 0c5e7a41` (`state/_list_members.py`). *Traits* are digests of the texts
 that distinguish the member from the rest of the list. A variable is *fixed* if no function assigns it.
+
+When the heap writes a row, it asks `name_of` whether to store a path instead of the object, and `original_of` for the
+path of an instance that is stored by value. When another worker loads the row, `at` follows the path. If it leads to no
+such object, the run gets a placeholder of the class `Absent`.
 """
 
 from __future__ import annotations
@@ -234,9 +238,11 @@ class WorkerSuppliedVariables:
         self._units = {unit_entry(index): unit for index, unit in enumerate(units) if unit["kind"] == "live"}
         self._bindings = dict(bindings)
         self._is_complete = False
+        """Whether `_find_all` has looked up every variable. Until then, each is looked up when it is first used."""
         self._class_entries: dict[int, str] = {}
         """Where each class was found last time, by its id."""
         self._data = set(_DATA)
+        """The classes that are known to be stored by value. `is_data` adds the records of the project."""
         self.classes: set[int] = set()
         """The ids of the frozen classes."""
         self.caches: dict[str, object] = {}
@@ -416,18 +422,20 @@ class WorkerSuppliedVariables:
         Returns None if the object is stored by value, or if no variable leads to it.
         """
         cls = type(value)
-        if cls is Absent:
+        if cls is Absent:  # it keeps the path, which another worker may be able to follow
             return str(value.name)
         if issubclass(cls, type):
             return self.entry_of_class(value)
         if cls in self._data:
             return None
+        # Settings may hold secrets, and a cached instance has an identity, so this test precedes storing by value.
         if (is_settings_class(cls) or self._is_cached_instance(value)) and (supplier := self._supplier_of(value)):
             return WORKER_PATH_PREFIX + json.dumps([cls.__name__, None, supplier, _CALL])
         if hasattr(sys.modules.get(cls.__module__), FROZEN_MODULE) or self.is_data(cls):
             return None
         if (entry := self._entry_of(value)) is not None:
             return WORKER_PATH_PREFIX + json.dumps([cls.__name__, None, entry])
+        # The object is not a fixed variable itself, so it gets a path only if the heap cannot store it by value.
         has_form = (cls in BY_CLASS and cls is not object) or issubclass(cls, BaseException)
         if has_form or (is_plain_instance(value) and self._is_own(cls)):
             return None
@@ -462,6 +470,7 @@ class WorkerSuppliedVariables:
             return None
         if isinstance(found, _InCache):
             raise NotStorable(f"{described(cls)} that the cache of {found.function}() has, and that equals only itself")
+        # An assignable variable or a bare position in a list may later hold another instance. A digest detects that.
         may_be_replaced = "is_rebound" in self._units[found.entry]
         steps = []
         for step, traits in self._steps_with_traits(found):

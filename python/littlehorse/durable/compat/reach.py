@@ -65,7 +65,9 @@ class Reach:
         """The names whose things may have had another order, or may not all have been used."""
         self._classes: list[type] = []
         self._entered: list[object] = []
+        """The functions that this pass has searched, each with the constants that it got as arguments."""
         self._callers: list[object] = []
+        """The functions that are being searched, the workflow first. A recursive call is not followed."""
         self._is_certain = True
         """Whether the first compiler has certainly reached the code that is being visited, and in this order."""
         self._doubts = 0
@@ -204,7 +206,12 @@ class Reach:
         self._callers.pop()
 
     def _block(self, statements: Sequence[ast.stmt], scope: Scope, is_outermost: bool = False) -> None:
-        with self._certain_if(True):
+        """Visits statements up to the first jump.
+
+        After `if DEBUG: return`, the first compiler may have dropped the rest of the block as unreachable. So a
+        statement with both uncertain code and a jump makes the following statements uncertain.
+        """
+        with self._certain_if(True):  # only restores `_is_certain` after the block
             for statement in statements:
                 doubts = self._doubts
                 self._visit(statement, scope)

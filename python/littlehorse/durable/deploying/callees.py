@@ -259,6 +259,7 @@ class Callees:
             self._binding.major_versions[child.name] = latest.id.major_version
             self._compare_exceptions(child, schemas_of(latest))
             return
+        # `texts` describes how the latest version differs, so the major version that is in use is tried instead.
         for started in self._in_force.children():
             earlier = self._find_workflow(child.name, started.major_version) if started.name == child.name else None
             if earlier is not None and not any(self._child_texts(child, earlier, defaulted)):

@@ -13,6 +13,16 @@ is the result of `charge` at call site 3, and `!charge#3` is its failure.
 
 A secret may also take a way that the source code does not show, such as a global of the worker. So a run keeps
 *fingerprints* of its masked texts, and masks any value that contains such a text, or that cannot be searched for one.
+
+A source is in one of three states, which the notes "masked" and "partly" record (`format/notes.py`):
+
+* It is public if it is in neither note.
+* It is *partly* masked if it is in both. Its `PartialMask` has the paths of the secret fields, and the fields that are
+  still public. With only `order.card` masked, a value that derives from `order.city` is shown. The empty path stands
+  for the whole value.
+* It is masked as a whole if it is only in "masked".
+
+Two special sources mask more: `charge#` stands for the results of `charge` at all call sites, and `*` for everything.
 """
 
 from __future__ import annotations
@@ -152,6 +162,7 @@ class Masks:
         return bool(self._sources)
 
     def _add(self, *sources: str) -> None:
+        """Masks sources as a whole, and drops their partial masks. A caller may set a new partial mask afterwards."""
         self.is_active = True
         self._sources.update(sources)
         for source in sources:
@@ -283,6 +294,8 @@ class Masks:
         sources = sources_in(self._flows["by_field"]) if masks and "by_field" in self._flows else None
         if sources is None:
             return None
+        # These are the partly masked sources that the value may be itself. After a migration, a result counts as
+        # masked as a whole.
         own = {
             source
             for source in sources
@@ -291,7 +304,7 @@ class Masks:
         if self._derives_from_masked(set(sources) - own):
             return None
         paths = [path for source in sorted(own) for path in masks[source]["hidden"]]
-        if [] in paths:
+        if [] in paths:  # the empty path masks the whole value
             return None
         data = data_of_message(VariableValue.FromString(written))
         has_other_shape = data is not None and not all(list(parts_at(data, path)) for path in paths)

@@ -115,14 +115,15 @@ class DeploymentCheck:
         self._tasks: dict[str, Schemas] = {name: task.schemas() for name, task in self._definitions.items()}
         self._with_binding = {workflow.name for workflow in deployment.workflows if workflow.call_rules.needs_binding}
         self._unsent = {name: _without_known_default(request) for name, request in self._requests.items()}
-        self._latest: dict[str, WfSpec | None] = {}
+        self._latest: dict[str, WfSpec | None] = {}  # the cache of `_replaced`
+        # A function is *outdated* in this deployment if a higher release has already deployed it.
         self._outdated = {name for kind, name in plan.releases.higher if kind == "workflow"}
         self._outdated_tasks = {name for kind, name in plan.releases.higher if kind == "task"}
         self._is_breaking: dict[str, bool] = {}
         """For each workflow that other programs call, whether its new schemas need a major version."""
         self._child_results = ChildResults(self._call, self._workflows)
-        self._renewing: list[Version] = []
-        self._foreign_tasks: dict[str, Schemas] = {}
+        self._renewing: list[Version] = []  # the versions in use that may continue as new; `run` sets it
+        self._foreign_tasks: dict[str, Schemas] = {}  # the cache of `_tasks_of_other_programs`
         functions = [definition.function for definition in (*deployment.tasks.values(), *deployment.workflows)]
         functions += [callee.function for callee in deployment.callees if not deployment.includes(callee)]
         self._names = ProgramNames(deployment.bundles.values(), functions, deployment.package)
@@ -350,7 +351,7 @@ class DeploymentCheck:
         with_schemas = {name: schemas for name, schemas in self._workflows.items() if schemas}
         yield from boundaries.restart_problems(version, with_schemas, self._unsent)
         yield from boundaries.renewed_child_problems(version, self._renewing, self._workflows, defaulted)
-        if not self._is_own(version):
+        if not self._is_own(version):  # the checks below concern only versions that this program's workers execute
             self._note_renamed_workflow(version)
             yield from self._removals.problems(version, expected if version.schemas else version.queues)
             return
