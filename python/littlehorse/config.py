@@ -111,6 +111,8 @@ class LHConfig:
         self._tls_pauses: dict[str, float] = {}
         """Times of the monotonic clock until which the extension leaves a server to gRPC (09/E-1871)."""
 
+    # While a test redirects the program to its server, a config that the program has created earlier gets its settings
+    # from that test. A config that was created during the same test keeps its own.
     @property
     def _settings(self) -> client_settings.ClientSettings:
         test = redirection.current

@@ -85,6 +85,7 @@ class Journal:
         self._notes: list[Entry] = []
         self._writing = asyncio.Lock()
         self.tasks: list[TaskCheckpoints] = []
+        """The tasks whose checkpoints were read, the oldest first. After `load`, the last is the current task."""
         self.records: dict[str, Record] = {}
         self.begun: set[str] = set()
         """Tools without an outcome."""

@@ -7,6 +7,15 @@ The loop starts over after each crash, approval or retry. Each such execution is
 return their recorded outcomes. A *scope* is a part of the agent that is replayed as a whole: the entire loop, or one
 execution of a graph's node. The *content* is the key up to the digest of the step's arguments, and the *occurrence*
 counts the steps with equal content.
+
+A pass runs from `_run` to the end of the library's loop. A step in it takes one of these routes:
+
+* If the journal has its record, the step is replayed.
+* Otherwise the `Supervisor` must admit it. It is then executed and recorded.
+* A step inside another step is only called, because the record of the outer step covers it.
+* An approval or a question returns its recorded answer. Without a valid answer, it waits until the pass is cancelled.
+
+If the pass ends with an error, `_after_error` decides which steps the next pass executes again.
 """
 
 from __future__ import annotations
@@ -210,7 +219,11 @@ class Loop:
         return result
 
     async def _after_error(self, error: Exception) -> int:
-        """Forgets the steps that have caused an error. Returns the delay before the retry in milliseconds."""
+        """Forgets the steps that have caused an error. Returns the delay before the retry in milliseconds.
+
+        Each of the `failed` steps uses up an attempt. The `others` are executed again without doing so. An earlier
+        error that the loop has handled is in neither group unless it is a cause, so the next pass replays that error.
+        """
         causes = set(map(id, causes_of(error)))
         journal = self._steps.journal
         is_final = isinstance(error, NEVER_RETRIED)

@@ -5,6 +5,9 @@ imported or unpickled. If the class is missing or has changed, the value is retu
 
 A result is recorded in its JSON form, which is what the model reads. State is recorded by its attributes, because that
 form can lack fields, hide secrets, or change when it is validated again.
+
+Scalars and lists are recorded as they are. Any other value becomes an object whose only key names its encoding, so
+`(1, b"a")` is recorded as `{"tuple": [1, {"bytes": "61"}]}`. `decode` reads the output of all three encoders.
 """
 
 from __future__ import annotations

@@ -1,6 +1,14 @@
 """Executes the steps of one pass through the loop of an agent, or returns their recorded outcomes.
 
 The loop of an agent starts over after each crash, approval or retry. Each such execution is a *pass*.
+
+A step ends with a result, with an exception, or by a cancellation. There are two kinds of cancellations:
+
+* The agent itself cancels a step, as a hook or a deadline does. That is recorded like any other outcome.
+* The whole pass is *interrupted*, for example because it must wait for an approval, the worker is stopping, or a
+  checkpoint has failed. The reason is kept in `_interruption`, and the loop is cancelled, because the agent's code
+  could catch an ordinary exception. `run_loop` then raises the reason. The cancelled steps get no outcome, so the next
+  pass executes them again.
 """
 
 from __future__ import annotations
@@ -70,10 +78,12 @@ class Steps:
         self.context = context
         self.errors: list[StepError] = []
         self._running: set[asyncio.Future[None]] = set()
+        """A future for each step that is being executed. It is done once the outcome has been recorded."""
         self._writes: set[asyncio.Task[None]] = set()
         self._loop: asyncio.Task[Any] | None = None
         self._interruption: BaseException | None = None
         self._has_executed = False
+        """Whether this pass has executed a step. A stopping worker ends the pass only after it has made progress."""
         self.is_restart: Callable[[BaseException], bool] = lambda _: False
         """Whether the library calls a tool again after an exception, which is therefore not recorded."""
 

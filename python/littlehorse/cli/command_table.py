@@ -1,4 +1,10 @@
-"""Builds the parser of `lh`: modules declare the arguments of commands, and `grammar` gives them their names."""
+"""Builds the parser of `lh`: modules declare the arguments of commands, and `grammar` gives them their names.
+
+A command has two names. Its module declares it under the earlier spelling, such as `lh rescue`, which is its name in
+`COMMANDS`. The grammar gives it a noun and a verb, such as `lh runs rescue`, and refers to the first name as
+`declared_as`. `build_parser` declares the commands, and then adds each verb as a parser that inherits these arguments.
+Importing the modules takes time, so with `only` it declares just the commands that the command line can mean.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Connects the client to the server. Both variants are written by hand, because they wait in different ways."""
+"""Connects the client to the server. Both variants are written by hand, because they wait in different ways.
+
+`call` makes one call, and `fetch_with` lends the connection to synchronous code that makes several. `persist` repeats a
+read during an outage. `call_many` sends a batch on the direct channel (`direct.py`) if that is ready, and otherwise
+through gRPC. It then repeats the requests that the direct channel has left to gRPC, that another server may take, or
+for which the server has requested a delay.
+"""
 
 from __future__ import annotations
 

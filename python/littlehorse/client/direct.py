@@ -3,6 +3,14 @@
 gRPC makes the first call to a server, and the first after the server was unavailable. So it still diagnoses what is
 wrong with a connection, and a program that makes a single call never loads the extension. gRPC also
 makes the calls that need a new token, so nothing here waits for one.
+
+`has_answered` chooses between the two routes. A successful call through gRPC sets it, after which `is_ready` connects
+the extension. An unavailable server or a refused token clears it. If the extension cannot connect at all,
+`_is_supported` becomes False, and the channel uses gRPC for good.
+
+The asynchronous channel collects the calls of one turn of the event loop in `_unsent`, and hands them to the extension
+together. The extension makes a file descriptor readable when it has results, which `_receive` gives to the futures in
+`_calls` by their numbers.
 """
 
 from __future__ import annotations

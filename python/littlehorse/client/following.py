@@ -170,8 +170,10 @@ class StepTracker:
 
     def _begin(self, seen: SeenSteps) -> None:
         self._seen = seen
+        """What an earlier follower has yielded. These steps are recorded here too, but are not yielded again."""
         self._statuses: dict[StepKey, int] = {}
         self._first_open: dict[int, int] = {}
+        """By thread, the position after its latest step that has ended. Earlier steps need not be fetched again."""
         self._thread_count = 0
         self._latest_ms = 0
 

@@ -3,6 +3,11 @@
 A *job* is a single task that a client starts without a workflow of its own. The task may be given as a decorated
 function, a plain function or a name, so its parameters come from the function if this program has it, and otherwise
 from the TaskDef. An *external* task is only declared in this program, and implemented by another one.
+
+`JobCall.to_job` takes one of two routes. `_inputs` matches the arguments of an ordinary call to the inputs of the
+TaskDef. `_inputs_with_binding` serves the functions whose calls have an argument binding (`definitions/calls.py`). Both
+convert each argument with `_input`. In this module, a *parameter* belongs to the Python function, and `declared` or
+`variable` is the corresponding input of the TaskDef, which may be older than the function.
 """
 
 from __future__ import annotations
@@ -265,7 +270,16 @@ class JobCall:
         return inputs, options
 
     def _input(self, value: Any, parameter: Parameter | None, declared: VariableDef) -> VariableValue:
-        """Converts an argument. Raises InvalidRequest."""
+        """Converts an argument. Raises InvalidRequest.
+
+        The more this program knows about the task, the more is checked. The cases are, in this order:
+
+        1. Without an annotation, the schema that the server has stored helps to convert the value.
+        2. A ready VariableValue, the argument of an external task, and a value whose annotation accepts anything are
+           only converted to the declared type.
+        3. A function without `@task` gets only JSON, so a value that needs type notes is refused.
+        4. The argument of a decorated task is checked against its annotation, and keeps its type notes.
+        """
         annotation = Any if parameter is None else parameter.annotation
         definition = self._definition()
         is_external = definition is not None and definition.is_external

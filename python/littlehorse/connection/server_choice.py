@@ -1,4 +1,12 @@
-"""Selects one of several servers of a cluster, and another one when it fails, freezes or is cut off (03/E-1330)."""
+"""Selects one of several servers of a cluster, and another one when it fails, freezes or is cut off (03/E-1330).
+
+The choice changes in two ways:
+
+* After a call has found the server unavailable, `forget` drops the choice. The next call probes the servers again, and
+  tries that server later than the others.
+* If a call is only late or finds no leader, `check_soon` probes the server in the background. The client leaves it only
+  if another server answers and has better health. `left` records that, so that waiting calls can give the server up.
+"""
 
 from __future__ import annotations
 

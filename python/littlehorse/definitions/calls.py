@@ -12,6 +12,10 @@ What remains is its *argument binding*, which travels as one further input:
     {"positional": 0, "keywords": ["provider", "tenant_id"], "kwargs": {"tenant_id": "acme"}}
 
 Only decorators, `*args` and `**kwargs` can tell two argument bindings apart, so the calls of other functions have none.
+
+The caller divides a call with `CallRules.split`, and the worker puts it together again with `joined`. If a decorator
+gets the call (`is_wrapped`), an argument that does not fit its parameter is no error, because the decorator may replace
+it. Such an argument travels in the binding instead of its input.
 """
 
 from __future__ import annotations
@@ -188,6 +192,7 @@ class CallRules:
     def _written(
         self, parameters: Sequence[Parameter], values: Sequence[object], write: Callable[[Parameter, object], T]
     ) -> dict[str, T]:
+        """Returns the inputs for some arguments, or an empty dict if all of them must travel in the binding instead."""
         pairs = zip(parameters, values, strict=True)
         if self.is_wrapped and any(value is None and null_selects_default(parameter) for parameter, value in pairs):
             return {}

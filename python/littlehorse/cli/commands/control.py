@@ -228,6 +228,10 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
     A first thread that failed because of another one would fail again at once, so the original failure is rescued.
     `--skip` skips the step of the given thread.
+
+    `--dry-run`, `--dismiss` and `--result` have routes of their own. Otherwise a `RescuePlan` says where the failure
+    began. The request is sent as it was typed if `--thread` names another thread, or if the caller may not read the
+    run and therefore has no plan.
     """
     wf_run_id, note = parse_wf_run_id(arguments.wf_run), f"Next: lh runs describe {arguments.wf_run}"
     if arguments.dry_run:
@@ -255,6 +259,7 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     if refusal and not _is_handler(connection, request):
         raise CliError(refusal)
     if (plan := None if arguments.thread else plan) is not None:
+        # A retry goes to the original failure. A skip keeps its request, and only gets a note on what it has skipped.
         origin = planned_request(plan, arguments.skip)
         if not arguments.skip:
             request = origin

@@ -2,6 +2,16 @@
 
 Functions with `@workflow` and `@task` are registered with all that they use. The TaskDef `charge-card` that a workflow
 of the builder uses is registered from the function `charge_card` of the same file, or from `TASKS["charge-card"]`.
+
+The command has three routes. `_deploy_json` sends a WfSpec from a JSON file as it is. `_check` only reports what a
+deployment would break. `deploy_module`, which `lh work --deploy` uses too, has these steps:
+
+1. It compiles all workflows, and checks the decorated functions against the open runs. An error here changes nothing.
+2. It registers the decorated functions with their limits and schedules, and then the workflows of the builder.
+3. It stores the limits on variables, and with --prune deletes what the source no longer has.
+
+In this module, `decorated` is the `Deployment` of the decorated functions, and `workflows` or `built` are the
+`Workflow` objects of the builder.
 """
 
 from __future__ import annotations

@@ -103,6 +103,9 @@ async def follow_event(
     If `seconds` is 0, an event that has reached its step counts as taken, and `is_lost` is None while it may yet be
     lost.
     """
+    # The server *claims* an event when it reaches a step, but the workflow may still end without having finished with
+    # it. `sent` always has the best answer so far, which is returned at the deadline or after an error. Its arguments
+    # say whether the event is new, whether it is taken, which runs have it, and whether it is lost.
     began, end = time.monotonic(), deadline(seconds)
     sent = SentEvent.to_run(event, is_new) if event is None or not seconds else SentEvent(is_new, False, (), None)
     if sent.is_taken and is_new:

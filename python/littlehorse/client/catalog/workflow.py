@@ -6,6 +6,9 @@ The description comes from the first of these sources that exists:
     the schemas in the WfSpec    for a Python workflow
     the signature in its source  for a Python workflow that an earlier release has compiled
     the declared types           for all other workflows
+
+`Workflow._described` has the schemas from one of the first three sources, and is empty for the last. With the first
+two, the workflow `is_checked`: the server checks and converts its inputs. With a signature, this module checks them.
 """
 
 from __future__ import annotations

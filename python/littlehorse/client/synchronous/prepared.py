@@ -198,6 +198,7 @@ class PreparedStart(ABC, Generic[R]):
             return self._run_with_key(request, refused)
         except Unreachable as broken:
             return self._existing_run(request, broken, find_after_outage(self._connection, request, broken, end))
+        # A start with options cannot wait in the same call, and the server or the connection may not support that.
         if found is None:
             return self._send(request)
         run = self._new_run(request, found)

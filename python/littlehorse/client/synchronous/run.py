@@ -111,7 +111,7 @@ class Run(Generic[R]):
         """What `as_completed` has read, while the body of its loop has this run. It spares `result` a call."""
         self._started_ms: int | None = None
         """The start of the run, or 0 if only its existence is known. Events are not for a later run with its id."""
-        self._may_be_replayed = False
+        self._may_be_replayed = False  # set by `rescue(migrate=True)`: the run stays failed until a worker replays it
         self.wf_run_id = id
         """The id as a message of the contract, for direct calls of RPCs."""
         self.is_new: bool = is_new
@@ -358,7 +358,7 @@ class Run(Generic[R]):
                 if name is None or event_name(name) == event.id.workflow_event_def_id.name:
                     content = read(event.content, annotation)
                     yield Event(name or event.id.workflow_event_def_id.name, content, moment(event.created_at))
-            if run is not None and run.thread_runs:
+            if run is not None and run.thread_runs:  # a run that continues as new gets another start time
                 earlier, began = began, run.thread_runs[0].start_time
                 if earlier is not None and earlier != began:
                     text = f"Run {self.id} has continued as new and deleted its events, so some may be missing"

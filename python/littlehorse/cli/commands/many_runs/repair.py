@@ -1,4 +1,17 @@
-"""`lh repairs`: rescues, resumes, stops or deletes all WfRuns that match a filter, after a trial with one of them."""
+"""`lh repairs`: rescues, resumes, stops or deletes all WfRuns that match a filter, after a trial with one of them.
+
+The server executes a repair as a background job. These commands create it, change its state, and poll it:
+
+    "tries" ──► "tried" ──► "works" ──► "done"
+
+A repair "tries" one run. After a good result it has "tried", and waits until the operator orders another trial, or lets
+it work on the remaining runs. The operator can make it "paused", and the server makes it "stopped" if its action does
+not help. `server/jobs/repair_job.py` has the exact rules.
+
+Each run gets one of the `RESULTS`: the action was "good", the run is in the "same" trouble again, something "other" has
+happened, or the action was "refused". A *pending* run will migrate later. The server counts it as good, so the output
+subtracts it from that count.
+"""
 
 from __future__ import annotations
 

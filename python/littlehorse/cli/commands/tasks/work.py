@@ -1,4 +1,20 @@
-"""`lh work`: runs the workers for the tasks of a Python file or module."""
+"""`lh work`: runs the workers for the tasks of a Python file or module.
+
+The command usually runs in several processes. The first becomes the *supervisor* (`supervisor.py`): it never imports
+the program, but starts the same command line again in child processes, and replaces them when necessary. A child finds
+SUPERVISOR_PIPE in its environment, and reports its `OwnStatus` through that pipe. Under a debugger, or inside another
+program, the workers run without a supervisor unless an option needs it.
+
+    work ─► _supervise                                        in the supervisor
+    work ─► _work_once ─► _work_and_exit ─► _work             in the process that imports the program
+
+The workers stop for one of three reasons:
+
+* A signal ends the command.
+* The process *retires*, as after --max-tasks (`retirement.py`). It asks the supervisor for a successor, and exits.
+* With --reload, a file has changed. The three functions then return True, and `work` asks for a successor. After an
+  error in the program, `_work_once` waits for such a change instead of ending the command.
+"""
 
 from __future__ import annotations
 
@@ -369,7 +385,9 @@ async def _work_and_exit(
     if reloader is not None:
         settings.DELIVERY_SECONDS = 0  # a server for development ends together with its workers
     undelivered_before = undelivered_counts.copy()
-    code: int | None = 1 if reloader is None else None  # with --reload, an error does not end the command
+    # The exit code, or None if the command goes on. The first value applies if `_work` raises, which does not end a
+    # command with --reload.
+    code: int | None = 1 if reloader is None else None
     try:
         must_restart = await _work(workers, greeting, reloader, status, arguments)
         if (undelivered := undelivered_counts - undelivered_before) and reloader is None:
@@ -413,6 +431,7 @@ async def _work(
     asyncio.get_running_loop().set_default_executor(TaskThreads(None))  # for `asyncio.to_thread`
     status.update(own_signals=[number for number in signals.program_signals() if number not in signals.stop_signals()])
     is_signalled = signals.handle_stop_signals()
+    # Each of these tasks stops the workers when it ends. The first waits for a signal.
     ends: list[asyncio.Task[object]] = [asyncio.create_task(is_signalled.wait())]
     async with contextlib.AsyncExitStack() as stack:
         if not await _start(workers, stack, ends[0]):
