@@ -3,6 +3,10 @@
 No code is frozen here, and nothing is stored: the function runs in the caller's event loop. A `Mailbox` takes the place
 of the server for events, requests and forms. The functions of `primitives.py` find it in a context variable, which
 child workflows and other branches inherit.
+
+A test either awaits the call of a workflow, or wraps the call in a `DirectRun`, which provides the mailbox. In both
+cases the call goes through `run_directly`, and so do the calls of child workflows. A child's id is that of its parent,
+an underscore and its own key or random name, as in `order-17_payment`.
 """
 
 from __future__ import annotations
@@ -172,7 +176,10 @@ class NoSender(RuntimeError):
 
 
 class Continued(SystemExit):
-    """Unwinds a direct call that continues as new. It derives from SystemExit, which a TaskGroup does not wrap."""
+    """Unwinds a direct call that continues as new. Its argument is a function that makes the next call.
+
+    It derives from SystemExit, which a TaskGroup does not wrap.
+    """
 
 
 class DirectAnswer(NamedTuple):
@@ -184,7 +191,15 @@ class DirectAnswer(NamedTuple):
 
 
 class Mailbox:
-    """What has been sent to a direct run and its children, and what they have emitted and started."""
+    """What has been sent to a direct run and its children, and what they have emitted and started.
+
+    Items wait in one queue per *address*:
+
+    * An event has the address `(name, correlation key or None)`, and the item is its content.
+    * A request has the address `(REQUEST_PREFIX + name, None)`, and the item is its content with a future for the
+      reply.
+    * The answer to a user task has the class of its form as its address, and the item is a `DirectAnswer`.
+    """
 
     def __init__(self, objects: Iterable[object] = (), resources: Any = None, starter: str = "") -> None:
         self.objects, self.resources = list(objects), resources
@@ -273,7 +288,10 @@ class Mailbox:
 current_mailbox: contextvars.ContextVar[Mailbox | None] = contextvars.ContextVar("mailbox", default=None)
 
 current_call: contextvars.ContextVar[tuple[str, str, object] | None] = contextvars.ContextVar("call", default=None)
-"""The id of the innermost direct call of a workflow, the name of that workflow, and its asyncio task."""
+"""The id of the innermost direct call of a workflow, the name of that workflow, and its asyncio task.
+
+An empty name means that a `DirectRun` has chosen the id, which the first call of a workflow then takes as its own.
+"""
 
 _keyed_children = contextvars.ContextVar[dict[str, tuple[str, asyncio.Task[object]]] | None]("children", default=None)
 """The child runs of the current call by their keys, each with the name of its workflow and its asyncio task."""
@@ -326,7 +344,7 @@ async def _run_generations(name: str, key: str | None, call: Callable[[], Awaita
             finally:
                 if mailbox is not None:
                     mailbox.signed_forms.pop(id, None)
-                if mailbox is not None and "_" not in id:
+                if mailbox is not None and "_" not in id:  # only the id of a child has an underscore
                     await mailbox.end_handlers()
             require_uncancelled()
     finally:

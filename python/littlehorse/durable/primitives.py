@@ -379,6 +379,8 @@ class shielded:
     """
 
     def __enter__(self) -> None:
+        # The task's `cancel` is replaced during the block. The replacement lets through only the cancellations that
+        # come from inside the block, and `__exit__` repeats the others.
         self._task = cast(Any, asyncio.current_task())
         self._cancel = self._task.cancel
         self._task.cancel = self._cancel_later

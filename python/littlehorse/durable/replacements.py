@@ -6,6 +6,10 @@ The workflow's module now has a mock where the compiler expects a task. This mod
 definitions and imports in the module's source. The workflow is then compiled with the real task's name, types and
 options, and the worker calls the mock in place of the task's function. A *fake* is a plain function that a test has put
 there instead of a mock.
+
+`task_behind` finds the task for a mock or a fake. A mock is recognised by its class, but a fake looks like any other
+function, so a test server must first have found it with `record_fakes`. The worker gets the task from `as_mocked` or
+`with_replacement`, whose *switch* looks up the current replacement at each call.
 """
 
 from __future__ import annotations

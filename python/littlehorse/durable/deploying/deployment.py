@@ -1,4 +1,14 @@
-"""Registers workflows with everything that they use: tasks, events, forms, child workflows, limits and schedules."""
+"""Registers workflows with everything that they use: tasks, events, forms, child workflows, limits and schedules.
+
+A `Deployment` is used in three stages, which `deploy` shows together:
+
+1. Creating it compiles the listed workflows, and collects the tasks and children that they call. This needs no server.
+2. `check` reads from the server, and returns what the registration would do to open runs and to other programs.
+3. `register` makes the claim of its `Plan`, and then writes the tasks, the workflows (children first), the limits and
+   the schedules. Functions for which the server has a higher release are left as they are.
+
+Workers take the functions that they execute from `task_functions`.
+"""
 
 from __future__ import annotations
 

@@ -323,6 +323,7 @@ def _register(
     if options.retention_seconds is not None:
         wanted.retention_policy.seconds_after_wf_termination = options.retention_seconds
     set_failed_retention(wanted, options.failed_retention_seconds)
+    # The versions that may serve the job: the new version, or else the existing versions if none is registered.
     candidates = [latest]
     if latest is not None:
         latest.backoff = options.backoff
@@ -350,6 +351,7 @@ def _register(
     for workflow in filter(None, candidates):
         if (request := workflow.request(job)) is not None:
             return workflow, request
+    # The stored version lacks the branch that was sent, because an older server has dropped a part of its backoff.
     raise ValueError(f"The jobs of {task_def.id.name} cannot have their backoff, because {NEEDS_UPGRADE}")
 
 

@@ -75,11 +75,11 @@ class Semaphore(_Acquirable):
             self._hand_out()
         return True
 
-    def _hand_out(self) -> None:
+    def _hand_out(self) -> None:  # takes a permit on behalf of each waiter that it wakes
         while self._value > 0 and self._waiters.wake_one():
             self._value -= 1
 
-    def _give_back(self) -> None:
+    def _give_back(self) -> None:  # returns the permit of a waiter that was cancelled after its wake-up
         self._value += 1
 
     def release(self) -> None:

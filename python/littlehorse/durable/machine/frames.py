@@ -10,6 +10,13 @@ A lowered function returns a frame, whose `step` executes the block with the num
 
 The variables are the cells of `step`. So a suspended call is only a number, some cells and a list of open `try`
 statements, all of which a run can store. `format/README.md` shows the blocks of a small workflow.
+
+`Frame.resume` collects the frames that await each other in a stack, and `_run` executes that stack. In each round,
+`Frame._advance` gets an action from the innermost frame. For a wait, `_run` sets that frame's `inner`. For a jump, a
+return or an exception, `Frame._unwind` finds the `except` or `finally` clause that must run, or ends the frame.
+
+A *block* is a numbered part of a lowered function, but the attribute `blocks` lists open `try` statements. A *handler*
+is an `except` or `finally` clause here, and never the handler of an event.
 """
 
 from __future__ import annotations
@@ -35,7 +42,10 @@ class Frame(Tracked):
     """One call of a lowered function.
 
     `pc` is the number of the next block, and None once the call has ended. `inner` is the awaitable or the iterator
-    that the frame waits for. `blocks` is the stack of its open `try` statements, outermost first:
+    that the frame waits for. `is_awaiting` says whether its latest suspension was an `await`, as opposed to a `yield`
+    or `yield from`. `is_running` is set while the frame is in the stack of a call of `resume`.
+
+    `blocks` is the stack of its open `try` statements, outermost first:
 
     * `("except", pc)` and `("finally", pc)` mean that the frame is in the body of a `try` whose handler begins at `pc`.
     * `("interrupted", action)` means that a handler is running. `action` is the jump, return or exception that has led
@@ -108,6 +118,8 @@ class Frame(Tracked):
         stack = [self._entered()]
         while isinstance(inner := stack[-1].inner, _Delegate) and not is_closing:
             stack.append(inner._entered())
+        # An innermost frame without `inner` has stopped at a `yield`, or has not begun. The task leaves the running
+        # handlers at such a stop (see the end of this method), and enters them again here.
         if (inner is None or is_closing) and (self.blocks or len(stack) > 1):
             _count_open_handlers(current, stack, 1)
         if self.inner is None:
@@ -125,6 +137,7 @@ class Frame(Tracked):
         return suspension
 
     def _entered(self) -> Frame:
+        """Marks the frame as running, and records that it and its parts may change. Returns the frame."""
         touch(self).is_running = True
         touch(self.blocks)
         touch(self.inner)
@@ -251,6 +264,7 @@ def _without_machine(error: BaseException) -> Any:
 
 
 def _send(inner: Any, value: Any, error: BaseException | None) -> Any:
+    """Passes a value or an error to an iterator as `yield from` does, and returns what the iterator yields next."""
     if error is None:
         return next(inner) if value is None and hasattr(inner, "__next__") else inner.send(value)
     if isinstance(error, GeneratorExit):

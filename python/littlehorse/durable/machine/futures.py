@@ -5,6 +5,14 @@ when another worker is about to finish the charge. Dropping that result would hi
 `await` returns the result, and the cancellation is raised at the next `await` that is not part of a cleanup
 (03/E-2901). `Task.deferral` holds that state, and `catchers.py` raises the cancellation earlier where a `try` statement
 would miss it.
+
+`Task.cancel` has three routes:
+
+* It postpones the cancellation, by recording it in a shield (`shields.py`) or in `deferral`.
+* It passes the cancellation on to the future that the task awaits, whose end then wakes the task.
+* If there is no such future, or the future is done, it sets `must_cancel`, and the task's next step raises the error.
+
+Except in `Task.event` and the stored names, a *handler* is an `except` or `finally` block in this module.
 """
 
 from __future__ import annotations

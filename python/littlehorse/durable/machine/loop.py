@@ -3,6 +3,11 @@
 The loop has no selector and no timers of its own. An activation settles the operations whose outcomes have arrived, and
 `Loop.run` executes callbacks until none is ready. Every task then waits for the server, directly or through other
 futures, and the run is stored as all objects that the loop leads to.
+
+The loop also holds what outlasts a single task: events that nothing has taken yet (`put_back`, `take_unread`), the
+conditions of `until`, and the cleanup after the workflow function has ended (`wind_down`). A *handler* is the function
+of an `@on` here, and a *listener* is the open operation through which the server delivers its events. `Handle` is
+unrelated to both: it is asyncio's name for a scheduled callback.
 """
 
 from __future__ import annotations

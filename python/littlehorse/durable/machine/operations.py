@@ -134,6 +134,9 @@ class Call(Resumable):
     """An operation that starts when it is awaited, like a coroutine.
 
     `target` is a Definition, the name of an event, or a form. `place` numbers the call in the frozen code, if known.
+
+    A call is new while it has `args`, and is being awaited while it has an `operation`. With neither, it has ended or
+    was closed, and cannot be awaited again.
     """
 
     __slots__ = ("args", "kind", "kwargs", "operation", "place", "target")
@@ -270,6 +273,8 @@ class Operation(Future):
             self.is_late = scope.is_deadline and self._follows_cancellation()
         elif self.kind == CHILD:
             scope.cancelled_again.append(self)
+        # A user task ends at once, and so does an uninterruptible task that a timeout cancels. `scope.postponed` has
+        # the operations whose failures have already arrived.
         is_threaded = self.kind == TASK and not self.target.is_interruptible
         if self.kind == ASK or (is_threaded and scope.is_deadline and self.number not in scope.postponed):
             return super().cancel(msg)

@@ -3,6 +3,8 @@
 Frozen code calls the machine without passing a context, so the machine finds the event loop, the running task and the
 clock in the thread-local object `scope`. Each activation begins with an empty `ScopeState`. Whatever must last until
 the next activation belongs in the `Loop` or in the notes of the run.
+
+A *handler* is the handler of an event here, except in `new_handlers`, which counts `except` and `finally` blocks.
 """
 
 from __future__ import annotations

@@ -175,6 +175,8 @@ class MemoryRun:
         if not (self.postponed or result.postponed):
             return outcomes
         numbers = set(result.postponed)
+        # The result lists all failures that are postponed from now on. Any other failure that was postponed returns to
+        # the front of the inbox.
         self.inbox[:0] = [outcome for outcome in self.postponed if outcome.operation not in numbers]
         self.postponed = [outcome for outcome in (*self.postponed, *outcomes) if outcome.operation in numbers]
         self.blocked_operations += [failure.operation for failure in result.handler_failures]
@@ -191,6 +193,7 @@ class MemoryRun:
             elif call is not None and step.is_cleanup:
                 self.on_cancelled_again(call)
             return
+        # A branch waits for one operation at a time, so any other step makes it leave the call that is still open.
         left = self.open.pop(self._operation_of_branch.pop(step.branch, 0), None)
         if left is not None:
             self.on_left(left)

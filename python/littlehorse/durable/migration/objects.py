@@ -188,6 +188,7 @@ class ClassChange:
         self._old = old
         self._new = new
         self._name = new.cls.__name__
+        # A field was renamed if an old field is gone, a new field has appeared, and the two share a name or an alias.
         self._new_names = {
             before: after
             for before in sorted(old.aliases.keys() - new.aliases.keys())
@@ -265,6 +266,8 @@ class ClassChange:
         after = layout.values(new)
         added = (layout.names - self._known) | self._newly_constructed
         for name in sorted(added - after.keys()):
+            # A default would be wrong if a constructor computes the attribute, or if the model already holds the name
+            # as an extra field. An attribute of the class can stand in for a default, but an empty slot cannot.
             is_unknown = name in self._newly_constructed or name in (after.get("__pydantic_extra__") or ())
             is_inherited = name in layout.members and type(layout.members[name]) is not MemberDescriptorType
             if is_unknown or not (name in layout.defaults or is_inherited):

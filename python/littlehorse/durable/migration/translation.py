@@ -6,6 +6,13 @@ The new version then loads these rows like any others, and `complete` looks at e
 
 The *table* gives rows the names of a version's objects (`state/table.py`), and a *shape* takes an object apart into the
 *parts* of its row. `Pairs` says what corresponds in the two versions.
+
+`own_name` translates the named objects, such as classes and constants. `shape_of` translates all other objects:
+
+* A function gets its new number, and the cells that its new code needs (`_moved_function`).
+* A frame, call, operation or asyncio task gets its new block, call site or node (`_moved`). This changes the old object
+  in place.
+* The instance of a class that has a counterpart gets its parts from a `ClassChange`.
 """
 
 from __future__ import annotations

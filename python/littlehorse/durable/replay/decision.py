@@ -15,6 +15,10 @@ call. (`__init__.py` defines the other terms.) The plays are:
    only the operator can decide.
 4. If these plays have begun with a stored state, further plays from the input show whether the fix lies before that
    state.
+
+`decide` calls `_choose_verdict`, which tries one *beginning* (the input or a stored state) after another. A `_Search`
+makes plays 1 to 3 from one beginning, and `_with_earlier_fix` adds step 4. Wherever a beginning is a parameter, None
+stands for the input.
 """
 
 from __future__ import annotations
@@ -96,6 +100,7 @@ def decide(common: Script, read_state: Callable[[RecordedStep], Sequence[StateCh
         # The workflow has collected these errors, and has failed only later.
         verdict = _choose_verdict(replace(common, collected=refusal.changed), read_state)
     outdated = _outdated_failures(verdict.play)
+    # The verdict retries no call, but depends on outdated errors. Retrying their calls is better if it raises no doubt.
     if outdated and not (is_rerun or verdict.play.script.withheld):
         with contextlib.suppress(CannotMove):  # the first verdict stands, with the note below
             retrying = _choose_verdict(replace(common, collected=outdated), read_state)
@@ -176,7 +181,7 @@ def _searches(common: Script, read_state: Callable[[RecordedStep], Sequence[Stat
             continue
         others.append(search)
         if missed is not None and missed not in starts:
-            starts.append(missed)
+            starts.append(missed)  # this loop will reach it
     yield from sorted(others, key=lambda search: -search.script.start.arrival if search.script.start else 0)
 
 
@@ -234,6 +239,8 @@ class _Search:
         unexplained = [call for call in original.matcher.unused if call.has_effect or call in failed]
         has_other_arguments = any(call.differs and call.kind in WORK for call in original.calls.values())
         self.is_faithful = not (unexplained or original.has_invented or has_other_arguments)
+        # "Confirmed" means before the wrong moment, and has nothing to do with the operator. The confirmed calls are
+        # those made in these moments, and those whose outcomes have led to these moments or to the wrong moment.
         confirmed = original.moments[: self._wrong]
         self.script.confirmed = {moment.step_key for moment in confirmed}
         self._confirmed_calls = {call.recorded for moment in confirmed for call in moment.calls}
@@ -382,7 +389,10 @@ class _Search:
         return None
 
     def verdict(self) -> Verdict:
-        """Returns how the run would continue from this beginning."""
+        """Returns how the run would continue from this beginning. Raises CannotMove.
+
+        It uses the early play if the new code gets through it, and otherwise a late play.
+        """
         # If a handler has failed and was given up, an operator may have sent its event again. The new code should
         # begin only after such handlers, or else it would handle that event twice.
         errors = self._original.handler_errors.items()
@@ -432,6 +442,7 @@ class _Search:
         step_keys = {early.moments[call.moment].step_key for call in early.omitted}
         late = self._play_late(self._moment_after({*past, *(events if accumulated else ())}, step_keys))
         names = None if late is None else differing_names(values_of_play(early), values_of_play(late))
+        # `names` is None if there is no late play, and empty if both plays arrive at the same values.
         if past or early.omitted:
             if names is not None and not names:
                 return Verdict(early)

@@ -9,6 +9,12 @@ A call with changed arguments gets the outcome of the call that the old code has
 the first customer, the second customer moves into that position, and also draws the recorded `uuid4()`. The play would
 then count the first customer's payment for the second. So neither the position nor a drawn value shows that two calls
 concern the same item. Their other arguments must show it, or else the replay is refused even with force.
+
+`require_certain_items` refuses a play in three cases:
+
+* Finished work has no counterpart in the play, and an unfinished loop may still reach it.
+* A call with changed arguments has got the outcome of recorded work, which may have concerned another item.
+* An open call that would be executed for real resembles finished work that has no counterpart.
 """
 
 from __future__ import annotations

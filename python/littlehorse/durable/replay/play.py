@@ -7,6 +7,9 @@ open call. These open calls are what the real run will wait for.
 
 An operator's corrections are applied in their recorded order too. A correction that was meant for the retry of a call
 is *backdated* to the moment that has computed this call, for which the play must start over.
+
+`run` repeats `_advance`, which chooses the next outcome or correction. `_react` executes its activation. `_match`
+then puts each new call into `_ready`, `_listeners`, `_stopped` or `_omissible` for `_advance`, or else leaves it open.
 """
 
 from __future__ import annotations
@@ -55,7 +58,7 @@ from littlehorse.worker.calling.activations import run_to_end
 _NO_OPERATION = 2**64 - 1
 """Stands for the operation of an event that nothing waits for, which the run then keeps."""
 
-_NOWHERE: StepKey = -1, 0
+_NOWHERE: StepKey = -1, 0  # the key of a moment that reacts to no recorded step
 
 _OMITTED_MAX = 1_000
 """Maximum number of new calls before the wrong moment that a play skips. An endless loop could make any number."""
@@ -127,7 +130,7 @@ class Play(MemoryRun):
         super().__init__(script.old, script.request.run_id, script.changes)
         self.script = script
         self.switch = switch
-        self.is_new = False
+        self.is_new = False  # whether the play has switched to the new code
         self.moments: list[Moment] = []
         self.calls: dict[int, PlayedCall] = {}
         """All calls so far, by the numbers of their operations."""
@@ -144,14 +147,14 @@ class Play(MemoryRun):
         self.last_state = self.state
         self.backdated = backdated
         self._all_changes = list(script.changes)
-        self._withheld = script.withheld if script.original else set()
-        self._raised: dict[int, tuple[int, BaseException]] = {}
-        self._begun: list[OpenCall] = []
+        self._withheld = script.withheld if script.original else set()  # the original play gets all failures
+        self._raised: dict[int, tuple[int, BaseException]] = {}  # by `id`: each exception after its first moment
+        self._begun: list[OpenCall] = []  # the calls of the current activation, until `_match` takes them
         self._ready: list[tuple[tuple[int, float, int], int]] = []
         """The open operations with recorded outcomes, as a heap."""
-        self._stopped: deque[PlayedCall] = deque()
-        self._omissible: deque[PlayedCall] = deque()
-        self._listeners: dict[int, PlayedCall] = {}
+        self._stopped: deque[PlayedCall] = deque()  # cancelled calls that get no recorded outcome, and end at once
+        self._omissible: deque[PlayedCall] = deque()  # calls that are omitted (see `_match`), and end at once
+        self._listeners: dict[int, PlayedCall] = {}  # waits for events, which get a recorded call only on delivery
         self._now_ms = 0
         self._read_record()
 

@@ -9,6 +9,14 @@ only if nothing that the worker knows of could cause that.
 
 The tasks of a small `gather` are a join, so only the last result causes an activation. The worker reports the other
 results by themselves, and keeps them for the request of that activation (03/E-5081).
+
+`EarlyActivation.execute` therefore has four possible ends. It returns bytes for the report only in the first:
+
+* The activation has run, and is sent with the report.
+* The activation is not executed (`_now_ms`, `_take_state`), so the server schedules an ordinary activation task.
+* The task's result waits for the rest of its join (`_leave_to_join`).
+* The activation has run, but has raised or was too slow or too large. Its outcome is kept in `Previews.late` for some
+  seconds, and answers the ordinary activation task if that task comes to this worker.
 """
 
 from __future__ import annotations

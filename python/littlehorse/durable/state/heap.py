@@ -7,6 +7,8 @@ their parts again, and compares by identity. If `items = [1, 2]` has row 7, and 
 
     {"7": ["~", 2, 2, [8]], "8": ["dict", "key", "value"]}
 
+Row 7 is now a *patch*, which replaces the parts from index 2 up to index 2 by a reference to the new row 8.
+
 A large heap compares only the objects that the activation may have reached (`machine/tracking.py`). `heaps.py`
 describes the methods, and `parts.py` the rows. The extension has the same heap in `lh_python/src/heap/`.
 """
@@ -67,6 +69,7 @@ class Heap:
         self._rows: Rows = {}
         """The rows of the latest write."""
         self._unwritten: list[Entry] = []
+        """The entries that have got a number in the current write, but no row yet."""
         self._reach: dict[int, set[int]] = {}
         """A cache of the rows that the data of a cell consists of, by the row of the cell."""
 

@@ -8,6 +8,14 @@ The numbers only say where to look, because the blocks may not come from our com
 rebuilt statements lead to the same block, and each block must be used exactly once. So the result always does what the
 blocks do. If the blocks have any other shape, UnknownShape is raised, and the reviewer sees the blocks themselves.
 
+`_Nesting._sequence` reads statements from block to block, until it meets the jump that ends the enclosing statement.
+`_compound` recognises the beginning of each statement that spans several blocks, by these shapes:
+
+* `return ("await", ...)` and its relatives are suspensions.
+* A lone jump begins a loop if other jumps lead to the same block. Otherwise it only continues in that block.
+* `if test: jump` is an `if` with the negated test, and a `match` with a single case that jumps is a `match`.
+* `_f_.blocks += ...` opens a `try` statement.
+
 In lowered code, `_f_` is the frame, `_v_` is the result of the last await, and `_rt_` is the package `machine/`.
 """
 
