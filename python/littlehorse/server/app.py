@@ -1,4 +1,15 @@
-"""Runs a server as a process, with its signals and exit codes."""
+"""Runs a server as a process, with its signals and exit codes.
+
+`main` calls `_run_once`, which starts a `Server`, waits for its end and stops it. What follows depends on that end:
+
+* After a requested stop, the process exits with 0.
+* If the server has stopped to take a new copy of its data (`Resync`), another `Server` starts in the same process.
+* After damage, a member of a cluster usually executes itself again, in order to replace its data (`_on_damage`).
+* After any other failure, the process exits with 1, or with `EXIT_CONFIG` if a restart would not help.
+
+SIGTERM and SIGINT end the process at once during the start. Later, they begin an orderly stop, and the same signal a
+second time ends the process.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 A handler evaluates its request against the stored metadata and returns a `MetadataChange`. If another writer has
 changed the same entries meanwhile, the handler evaluates again.
+
+A write has two stages: the metadata group stores it, and then *delivers* it to every run shard. `change` and `write`
+usually wait for both. A stopped shard would then block them, so a caller may pass `is_delivered`, which returns True
+once the delivery has gone far enough. The methods that end in `_unread` are for entries that no run shard reads.
 """
 
 from __future__ import annotations
@@ -93,7 +97,8 @@ class StoredDefinition:
 class MetadataChange(Generic[Response]):
     """Decision of a handler: the response, and the writes that it requires (none if `writes` is empty).
 
-    `is_stale`: the metadata changed during the evaluation, so it must be repeated.
+    A write with the value None deletes its key. `expects` has the version that each key must still have, where 0 means
+    that the key must not exist. `is_stale` means that the metadata changed during the evaluation, which is repeated.
     """
 
     response: Response
@@ -229,6 +234,8 @@ class Definitions:
         expects = list(change.expects.items())
         if is_delivered is None:
             return self._engine.meta_write(expects, change.writes, WRITE_TIMEOUT_MS)
+        # A timeout does not say which stage was slow, so the entries are then read back. If they are stored, only the
+        # delivery is left to wait for. Otherwise the write is repeated with a longer timeout.
         timeout_ms, may_be_stored = SHARDS_TIMEOUT_MS, False
         try:
             while True:

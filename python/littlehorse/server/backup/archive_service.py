@@ -207,6 +207,7 @@ class ArchiveService:
     def _copy_stores(self, target: CopyTarget, shards: set[int]) -> int:
         """Copies the stores of these run shards and the metadata; returns when their checkpoints were made. The copy
         of the files may end much later."""
+        # The backup leaves the block of `timed_stores` when it has made the checkpoints, which records the time here.
         moments_ms = []
 
         @contextmanager

@@ -11,6 +11,19 @@ moment when the log was copied: everything acknowledged before the backup began,
 In a cluster, one replica of a server may lag behind another one, so the end of its log may have a message between two
 shards as received but not as sent. A backup of a cluster therefore applies the log to the checkpoints, and ends each
 shard at an entry at which every received message has also been sent.
+
+All backups go through `_create`, which provides a directory, has it filled, checks it, and then renames or uploads it.
+They differ in how the checkpoints and the log are taken:
+
+* A single server copies the log, as in the diagram (`_write`). A copy for the archive is made in the same way.
+* A member of a cluster, or a server with new shards that are not in use yet, applies the log to the checkpoints and
+  writes an empty log (`_checkpoint_shards_in_use`).
+* A *piece* has some shards of a backup that several servers make together. Its log is copied only when the caller says
+  so (`_checkpoint_piece`).
+
+A `CopyTarget` is either a path, or a function that uploads a finished directory. The directory for an upload is inside
+the data directory, so the checkpoints are moved there instead of being copied (`is_moved`). In every sequence of
+stores, the run shards come first and the metadata store is last, so `len(stores) - 1` is the number of run shards.
 """
 
 from __future__ import annotations
@@ -67,6 +80,7 @@ REPEAT = "repeat the backup."
 
 
 StoresForBackup = Callable[[Callable[[], None]], AbstractContextManager[Sequence[Store | None]]]
+"""Takes a function that raises if the server stops, and provides the stores to copy for the duration of a block."""
 
 
 class BackupRunner:
@@ -93,8 +107,8 @@ class BackupRunner:
         self._replicas = replicas
         self._checkpoint = directory.path / "checkpoint"
         self._upload = directory.path / "upload.unfinished"
-        self._lock = threading.Lock()
-        self._request_lock = threading.Lock()
+        self._lock = threading.Lock()  # held while a backup or a copy for the archive is written
+        self._request_lock = threading.Lock()  # held by a backup, also while it waits for `_lock`
         self._stopping = threading.Event()
         self._uploads_end = math.inf
         for leftover in (self._checkpoint, self._upload):
@@ -174,6 +188,7 @@ class BackupRunner:
         # The listing fails before the long check if the bucket cannot be used.
         repository.names()
         original, created_ms = self._directory.path, self._engine.wall_ms()
+        # `create` returns only the size, so the function that uploads leaves its own result in this list.
         results = []
         self.create(lambda it: results.append(bucket_copy.upload(it, original, repository, created_ms, kept_until_ms)))
         return results[0]
@@ -214,6 +229,7 @@ class BackupRunner:
             yield
 
     def _write(self, target: Path, own_stores: StoresForBackup | None, *, is_moved: bool) -> None:
+        """Fills `target` with the stores and the log. Only a copy for the archive has `own_stores`."""
         try:
             with (own_stores or self._stores)(self.check_cancelled) as stores:
                 if own_stores is None and (self._has_peers() or self._shards_in_use() < len(stores) - 1):
@@ -272,8 +288,9 @@ class BackupRunner:
             log = self._engine.pin_log()
             stack.callback(log.release)
             checkpoint_stores(self._engine, stores, checkpoint, log_target=None)
-            # The first wait brings every entry that the checkpoints depend on, and the second wait brings every
-            # entry that the entries up to `indexes` depend on.
+            # A shard may have received a message that this server's replica of the sender has not sent yet. After the
+            # first wait, this server has the sending entry of every message in the checkpoints. After the second wait,
+            # it has the sending entry of every message that was received up to `indexes`.
             self._wait_for_commits()
             indexes = {group.shard: group.applied_index for group in self._groups()}
             self._wait_for_commits()
@@ -297,7 +314,7 @@ class BackupRunner:
         try:
             for group in self._groups():
                 if group.is_stored and group.shard != METADATA_SHARD:
-                    self._engine.flush(group.shard)
+                    self._engine.flush(group.shard)  # used as a barrier: it waits until the replica is up to date
             self._engine.meta_get(b"")  # any read of the metadata waits until this replica is up to date
         except RpcError as error:
             raise CopyError(f"The server cannot find out whether it has all data: {error.message}") from error

@@ -3,6 +3,13 @@
 A conversation is a series of steps: the caller sends a message, and the procedure answers it. The procedure has a
 thread of its own, and the caller polls for the answer, so no call between servers waits. A procedure ends when its
 caller leaves or falls silent. Messages are compressed JSON.
+
+Each call is a dict with the `id` of the conversation, and can be repeated safely:
+
+* `{"step": 2, "message": ...}` passes the second message. Later polls have the same step without the message. The
+  reply is empty until it has the `answer` to that step, or an `error`.
+* `{"step": 0}` keeps a procedure alive while its caller waits for other servers.
+* `{"leaves": true}` ends the procedure. The reply has `runs` until the procedure's thread has ended.
 """
 
 from __future__ import annotations

@@ -12,6 +12,14 @@ log can be applied (see `archive_files.py`).
 
 The engine retains all segments that the archive lacks, also during a restart: a file in the data directory names the
 first of them. When the disk gets short of space, they are deleted nevertheless, and a new part begins.
+
+A *copy* is a backup of stores inside a part. A full copy has all replicas of this server, and a partial copy has the
+new replicas. An empty copy has no files, and only records that a new shard began empty. One copy at a time is written
+on a separate thread (`_copying`), and a later step lists it in the manifest. `part.manifest` is the manifest that is
+being updated, and `part.written` is the manifest as it was last stored.
+
+`engine.retain_log(n)` keeps the segments from number `n` on. It returns the *extent* of the log: its first segment, its
+last segment, and the end of the data in that last segment.
 """
 
 from __future__ import annotations
@@ -163,7 +171,9 @@ class LogArchiver:
         """
         self._began_here = began_here
         self._expire_log = expire_log
+        # This process has deleted the part's segments before this number.
         self._log_from = 0
+        # When `other_parts` was last read.
         self._parts_read_ms = 0
         self.other_parts: list[ServerArchive] = []
         """The moments of the cluster's other parts, including the earlier ones of this server."""
@@ -317,6 +327,7 @@ class LogArchiver:
         is_own = (manifest.cluster, manifest.server) == (self._identity.cluster.hex(), self._identity.server)
         if extent is None or not is_own or manifest.run_shards > self.run_shards:
             return None
+        # The log must still have the part's last segment, reach at least as far as the part, and have the same bytes.
         first, *end = extent
         if not first <= manifest.last or end < [manifest.last, manifest.end]:
             return None

@@ -8,6 +8,13 @@ this server:                    a moment after all of them                      
 What one server writes is its piece of the backup, and the index lists all pieces and the chosen moment.
 
 A restore applies the logs up to that moment, and further where one shard depends on another, as for an archive.
+
+The called server first asks all servers which shards they can write (`_choose_writers`). If some shard has no writer,
+it makes the whole backup itself with `BackupRunner`. Otherwise `_collect` talks to `_write_piece` on each writer:
+
+1. It sends the target and the writer's shards. The writer makes its checkpoints, and answers with its time.
+2. It sends the chosen moment. The writer waits until that has passed, writes its piece, and answers with a description.
+3. For a bucket, `_upload` sends "complete" after it has written the index. The writer then deletes its expired pieces.
 """
 
 from __future__ import annotations
@@ -176,6 +183,7 @@ class ShardBackups:
                 caller.check()
                 time.sleep(POLL_SECONDS)
             for shard in shards:
+                # Both calls serve as barriers: they wait until this replica has all acknowledged entries.
                 self._engine.flush(shard) if shard != METADATA_SHARD else self._engine.meta_get(b"")
             in_use = self._cluster.slot_table().shards
 

@@ -1,4 +1,18 @@
-"""Represents this server as a member of a cluster, for its peers and for `lh cluster`."""
+"""Represents this server as a member of a cluster, for its peers and for `lh cluster`.
+
+A server that has never had peers does not listen for them. Its first `admit` opens that port and starts the threads of
+the group controller, the readiness check and the peer finder. Any other server does both in `start`. The controller
+then keeps calling `_member_states` and `_resync_if_needed`, which also do this module's periodic work.
+
+The list of servers is metadata, which is read in two ways. `members.all()` is up to date, but needs a leader.
+`known_servers()` reads this server's own replica, so it works without a leader, but may be outdated.
+
+A server is removed in three steps:
+
+1. `remove` marks it as LEAVING, and the groups begin to drop it.
+2. When no group has it any more, the leader of the metadata marks it as REMOVED (`_member_states`).
+3. The server learns of that through the metric `lh_removed`, and stops for good (`_resync_if_needed`).
+"""
 
 from __future__ import annotations
 
@@ -105,6 +119,7 @@ class Membership:
             lambda: draining_full_servers(member_states(self.known_servers()), self._unfit_leaders()),
         )
         self._needed: set[int] = set()
+        """The leaving servers that must stay in the metadata group for now. `_member_states` computes them."""
         self.readiness = Readiness(this.number, self._groups_in_use, self._catch_up, self.plan)
         self.threads = threads
         self.wanted_shards: Callable[[], int] = lambda: 0
@@ -122,7 +137,9 @@ class Membership:
         self.new_until = -math.inf
         """Time (s of `time.monotonic`) until which this server counts as having just begun without data."""
         self._claim = -math.inf, ""
+        """Until when another cluster's claim to this address is reported, and the text of that problem."""
         self._unstored_failures: dict[int, tuple[float, str]] = {}
+        """By server: until when a failure that the metadata lacks is reported, and its text."""
         self._stored_members: list[str] | None = None
         self._definitions = definitions
         self._finder = PeerFinder(
@@ -391,6 +408,7 @@ class Membership:
         return {server: entry.zone for server, entry in self.known_servers().items()}
 
     def _resync_if_needed(self, needs_data_copy: bool) -> None:
+        """Does the periodic work: updates local files and flags, ends a removed or duplicate server, and resyncs."""
         self.copy_provider.delete_if_idle()
         entries = self.known_servers()
         self._store_members(entries)

@@ -9,6 +9,9 @@ a sound majority ──► move the data to set-aside.unfinished ──► remov
 A server is sound if it has found no damage in its data. A damaged member gives up its data only once each of its shards
 has a sound majority without it. The new member has a new number, so nothing that the old member has promised or
 forgotten concerns it.
+
+The first line of the diagram runs in the damaged server (`DamageWatch.step`), and the last line in the new process,
+before its engine starts (`replace_if_damaged`). Both ask `ClusterSurvey.obstacle` whether the majority exists.
 """
 
 from __future__ import annotations
@@ -253,6 +256,7 @@ def replace_if_damaged(
 def _await_majority(config: ServerConfig, sources: list[Callable[[], list[str]]]) -> bool:
     """Returns whether the server has recorded damage and can be replaced. Raises StartError if it cannot start."""
     recorded = damage.recorded(config.data_dir)
+    # The variable is emptied instead of deleted, because `has_restarted_itself` tests for its presence.
     has_failed = bool(os.environ.get(START_FAILED))
     if has_failed:
         os.environ[START_FAILED] = ""

@@ -1,4 +1,16 @@
-"""Defines the stored state of a repair, which runs it selects, and what counts as its effect on a run."""
+"""Defines the stored state of a repair, which runs it selects, and what counts as its effect on a run.
+
+A repair has one of these states:
+
+* TRIAL: it treats a single run. A good result leads to AWAITING_DECISION, and any other result to STOPPED, except that
+  a migration passes over refused runs.
+* AWAITING_DECISION, PAUSED and STOPPED: it takes no further run until an operator chooses another state.
+* ACTIVE: it treats up to `rate` runs per second. The result "same" leads to STOPPED.
+* DONE: no run is left, or an operator has ended it.
+
+The result of a run is "good" if the action has had its effect, "same" if the run has failed as before or has not
+changed, "other" if something else has happened to it, and "refused" if the action could not be applied.
+"""
 
 from __future__ import annotations
 
@@ -104,13 +116,15 @@ class RepairJob:
     skips: bool = False
     rate: int = 5
     state: str = TRIAL
-    # Start time and id of the last run that was taken.
+    # The cursor: start time and id of the last run that was examined. With `runs`, `last_ms` is the number of that run.
     last_ms: int = 0
     last_id: str = ""
+    # The number of runs with each result.
     good: int = 0
     same: int = 0
     other: int = 0
     refused: int = 0
+    # The runs whose commands were accepted and whose results are not known yet, as they were before the command.
     watched: list[FailurePoint] = field(default_factory=list)
     results: list[dict[str, Any]] = field(default_factory=list)
     # Ids of runs that the repair lists, in place of a search; at most RESULTS_MAX.
@@ -267,6 +281,7 @@ class RepairJob:
             return FailurePoint(run_name(wf_run.id), 0, "", "") if is_eligible and has_node else None
         if self.failure not in ("", failure.failure):
             return None
+        # `node` may name the node at which the run has failed, or the step from which that failure came.
         root = root_failure(wf_run, nodes) if self.node and not self._is_node(failure.node) else None
         if (
             self.node
@@ -304,6 +319,8 @@ def result_of(
         return result_of_migration(row, id, before.text)
     if repair.does == STOP and wf_run.status in (STARTING, RUNNING) and _is_stopped(wf_run):
         return "good", "HALTING"
+    # A run that still has the status to which the action applies has not changed. For a rescue that status is ERROR,
+    # whose cause is compared below.
     if repair.does != RESCUE and wf_run.status == STATUS_BY_ACTION[repair.does]:
         return "same", status
     if repair.does == STOP:
@@ -314,7 +331,8 @@ def result_of(
         return "same" if now is not None and now.cause == before.cause else "other", text
     if wf_run.status == COMPLETED or repair.does == RESUME:
         return "good", status
-    # An activation may fail the run again.
+    # The rescued run is open. Its result stays unknown while its thread is at the failed node, or at an activation,
+    # which may fail the run again.
     waiting = (before.node, ACTIVATION_NODE)
     own = (it for it in nodes if it.id.thread_run_number == before.thread and not it.HasField("wait_for_child_wf"))
     is_unchanged = any(it.node_name in waiting for it in own)

@@ -6,6 +6,17 @@ itself when a run fails again for the same reason, or does not change.
 
 A run whose command was accepted stays in `RepairJob.watched` until its result is known. A result is a pair of a word,
 such as "good", "same" (the run has failed as before), "other" or "refused", and a description.
+
+Each *step* of the runner does the following for one repair (`_run_step`), whose states `repair_job.py` describes:
+
+1. If the repair filters by a task, it first collects the runs of that task. If it has an unfinished preview, it only
+   counts further runs. Both may take several steps.
+2. `_check_in_progress` records the results of the watched runs, which may change the repair's state.
+3. `_plan_next` examines the runs after the cursor (`last_ms`, `last_id`), and moves the cursor past them.
+4. `_execute` submits their commands. If that raises, it moves the cursor back, so that no run is missed.
+5. `_save` stores the repair, and keeps what an operator has changed meanwhile.
+
+`repair.step`, `_first_step` and `RetriedSteps` refer to the steps of a workflow instead.
 """
 
 from __future__ import annotations
@@ -166,6 +177,7 @@ class RepairRunner:
                 repair.state = DONE
         try:
             self._execute(tenant, repair, planned)
+            # A trial that watches no run after its command has had that run refused, and takes the next run at once.
             for _ in range(REFUSALS_PER_STEP_MAX):
                 if not planned or repair.state != TRIAL or repair.watched:
                     break
@@ -244,13 +256,18 @@ class RepairRunner:
             result = result_of(repair, before, row, retried.is_open)
         if row is None or not (repair.does in (RESCUE, RERUN) or repair.rescues):
             return result
+        # In a watched run, `text` holds the `PlannedAction.note` (see `_execute`). If this repair has started a real
+        # replay, the status of that replay also decides the result.
         requested = run_id_of(before.text) if repair.does == RESCUE and before.text else row[0].id
         status = retried.record(requested).history.replayed_repair.status
         is_replayed = status.began_ms >= repair.created_ms and not status.is_dry
         return result_after_replay(status, row, result) if is_replayed else result
 
     def _plan_next(self, index: RunIndex, repair: RepairJob) -> list[PlannedAction]:
-        """Returns the next matching runs with their commands, and stores the position of the last run examined."""
+        """Returns the next matching runs with their commands, and moves the cursor to the last run examined.
+
+        When no run is left or in progress, it also ends the repair, or lets its trial start over.
+        """
         wanted = {TRIAL: 0 if repair.watched else 1, ACTIVE: min(repair.rate, IN_PROGRESS_MAX - len(repair.watched))}
         limit, planned = wanted.get(repair.state, 0), list[PlannedAction]()
         if limit <= 0:
@@ -285,7 +302,7 @@ class RepairRunner:
         return examined == SCANNED_MAX
 
     def _candidates(self, index: RunIndex, repair: RepairJob) -> Iterator[Candidate]:
-        """Yields the runs after the last one that was taken."""
+        """Yields the runs after the cursor. Stops the repair if its filters have become invalid."""
         if repair.runs:
             yield from self._named_candidates(index, repair)
             return
@@ -450,6 +467,7 @@ class RepairRunner:
         return self._services.engine.propose(shard, [command.SerializeToString()], STEP_TIMEOUT_MS)[0]
 
     def _save(self, tenant: str, stored: StoredDefinition, repair: RepairJob) -> None:
+        """Stores a repair that was read as `stored`, unless it was deleted or another server has continued it."""
         earlier = repair.take_earlier_results()
 
         def evaluate() -> MetadataChange[None]:

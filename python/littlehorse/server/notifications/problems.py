@@ -87,6 +87,8 @@ class Problem:
 
     `key` identifies the cause, `page` is the address of the dashboard's page that shows it. The problem began at
     `first_ms` and still existed at `last_ms`. `after` names the deployment before it, for a message.
+
+    For the topic FAILURES, the first line of `key` is the name of the workflow, which `deployment_before` reads.
     """
 
     topic: Topic

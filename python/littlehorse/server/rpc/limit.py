@@ -2,6 +2,12 @@
 
 They are administrative RPCs. The subjects of a limit are the tasks or workflows to which it applies. The right to
 change a TaskDef or WfSpec includes the right to limit it.
+
+A limit comes either from a deployment, which sets `declared_by`, or from an operator. An operator may change the
+numbers of any limit, but the subjects only if no application owns the limit. The pause of a task is a limit too.
+
+Work that began before a limit has no permit yet. So a new limit is stored with `is_counting`, and a *count* then finds
+that work (`jobs/limit_counter.py`). PutLimit counts for a short time itself, and leaves the rest to a background job.
 """
 
 from __future__ import annotations

@@ -8,6 +8,10 @@ still open. A task keeps failing if its failures have lasted for some time, and 
 
 * Old calls are still retrying, and one of them, several, or a series of consecutive calls have failed often enough.
 * The latest calls show an outage: a total one, in which nearly all fail, or a partial one, in which a large share does.
+
+`_TaskSample.verdict` tests the two conditions in this order, with `_keep_failing` and `_failing_among_latest`. A
+*finished* call has a result or a business exception, so both count as successes. A *series* is a number of calls that
+were made one after another.
 """
 
 from __future__ import annotations

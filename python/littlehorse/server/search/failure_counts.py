@@ -5,6 +5,14 @@ day again when its run counts have changed. Other days are not read at all.
 
 A failure counts by its own time. Runs are stored by the day of their start, so all days are examined; failures from
 before the requested time are not kept.
+
+A `_Day` has the sums for the runs of one WfSpec version that started on one day in one shard. Its record of run counts
+serves as a version stamp: the sums are up to date if `_Day.counts` equals the stored record. A request has limited
+time, so it handles the outdated days in two passes:
+
+1. `_examine_newest` adds the few newest failures of each day to the old sums, so that a new cause appears at once.
+2. `_examine` adds up the whole day again in an `_Examination`, which later requests continue. Its sums replace the old
+   sums when it is complete. Until then, `known_groups` combines both, and `left_out` counts the missing runs.
 """
 
 from __future__ import annotations
@@ -360,7 +368,7 @@ def _failure(services: DataServices, index: RunIndex, shard: int, wf_spec: str, 
     if outcome.path and current and current[0][1] == RAISE:
         # The branch in which an operation has failed is only halted.
         origins = ((current[0][0], sys.intern(outcome.path[-1].node_name), run.status), *current[1:])
-    places = origins, () if current == origins else current
+    places = origins, () if current == origins else current  # `Failure.positions` and `Failure.counted`
     if failure is None:
         return Failure(hash(record), Cause(wf_spec, run.status, "", "", ""), run_name(run.id), ended, "", *places)
     cause = Cause(wf_spec, run.status, failure.title, failure.name, failure.cause)
@@ -371,7 +379,7 @@ def _failure(services: DataServices, index: RunIndex, shard: int, wf_spec: str, 
         if found is None or (root := root_failure(*found)) is None:
             break
         original, child, below = root.original_cause_id or root.cause_id, root.outcome.child, root
-    flags = bool(outcome.rerun), outcome.original.wraps_error
+    flags = bool(outcome.rerun), outcome.original.wraps_error  # `is_taken_over` and `wraps_error`
     return Failure(hash(record), cause, run_name(run.id), ended, failure.text, *places, original, *flags)
 
 

@@ -11,6 +11,9 @@ date, so repairs make its links agree with those shards again (`repairs.py`; the
 
 The silent servers are removed before any shard starts, since they could otherwise form a second majority. An
 interrupted recovery can be repeated.
+
+`ask` sends each server a list with the name of a step and its arguments, and returns the answers by server.
+`participant.py` executes these steps: "survey", "offer", "links", "definitions", "repair" and "install".
 """
 
 from __future__ import annotations
@@ -49,6 +52,8 @@ POLL_SECONDS = 1.0
 
 @dataclass(frozen=True, slots=True)
 class _Candidate:
+    """A state of a lost shard. `kind` says whether `server` has it as a replica or as a restored store."""
+
     server: int
     kind: str
     applied: AppliedRecord

@@ -150,6 +150,7 @@ def read_links(
 
 
 def _is_run(key: bytes) -> bool:
+    """Returns whether a key is that of a run's own record. The ids of child runs, if any, precede its kind."""
     position = len(tree_of(key))
     while key[position] > KIND_MAX:
         position = key.index(TEXT_END, position) + len(TEXT_END)

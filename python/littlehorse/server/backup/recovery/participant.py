@@ -1,6 +1,10 @@
 """Executes the steps of a recovery on one server. Only the last step changes its replicas.
 
 `coordinator.py` shows the order of the steps, and says what candidates, links and repairs are.
+
+A candidate is a small data directory with the store of one shard. `offer` copies this server's replica to `N.replica`,
+while a restored candidate exists already. `repair` copies the chosen candidate to `N.ready` and changes that copy, and
+`install` moves its store into the place of the replica.
 """
 
 from __future__ import annotations

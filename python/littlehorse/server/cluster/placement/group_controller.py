@@ -73,8 +73,11 @@ class GroupController:
         self.is_leaving = False
         """Whether this server is being removed from the cluster."""
         self._known: Mapping[int, MemberState] = {}
+        """The members as `_steps` last saw them, so that a stop can choose successors without reading the metadata."""
         self._first_seen: dict[str, float] = {}
+        """When each present problem was first found, by its text."""
         self._lasting: list[str] = []
+        """The problems that have lasted long enough to be reported. `monitor` also decides on a resync by this list."""
         self._has_failed = False
         self._stopping = threading.Event()
         self._threads = [

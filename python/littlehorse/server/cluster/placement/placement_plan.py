@@ -111,7 +111,10 @@ def _replace(placement: Placement, shard: int, leaving: Collection[int], wanted:
 
 
 def _add_or_remove(placement: Placement, shard: int, wanted: int, copies: int) -> Move | None:
-    """Returns the move that brings a shard closer to the right number of copies."""
+    """Returns the move that brings a shard closer to the right number of copies.
+
+    A shard with too few copies can lose one too: if it has four of five and no fifth can follow, it goes back to three.
+    """
     replicas = placement.replicas[shard]
     count = len(replicas)
     if count < wanted:
@@ -220,6 +223,8 @@ def _best_exchange(placement: Placement, source: int, target: int) -> Move | Non
         return None
     best, best_gain = None, 0.0
     for shard in sorted(placement.movable(source, target)):
+        # A move gains by the differences that it narrows, and loses by those that it widens. Each is weighted by the
+        # replica's cost, so a large idle shard is chosen for its data, and a small busy shard for its load.
         data, load = placement.cost(shard)
         gain = data / placement.mean_data * _clear_part(data_difference - data * data_factor, DATA_DIFFERENCE_MIN)
         gain += load / placement.mean_load * _clear_part(load_difference - load * load_factor, LOAD_DIFFERENCE_MIN)

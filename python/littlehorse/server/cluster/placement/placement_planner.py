@@ -1,4 +1,15 @@
-"""Plans which servers store and lead each run shard, on the leader of the metadata group."""
+"""Plans which servers store and lead each run shard, on the leader of the metadata group.
+
+Each `step` is one round, which works from the reports of the servers that respond:
+
+1. It gives each server a `ServerState`, from the server's entry and from how long it has been silent (`_capacities`).
+2. It asks `plan_moves` for the next moves of replicas, and stores their result in the plan. The leaders of the shards
+   and the `ReplicaKeeper` of each server then execute the plan.
+3. If no replica is moving, it evens out the leaders. It always takes shards from leaders that leave the cluster.
+
+The first two are skipped while there is no number of copies, and while there is no plan and the cluster has no more
+members than copies. `groups` maps each run shard whose leader has reported to that leader and its report of the group.
+"""
 
 from __future__ import annotations
 
@@ -80,10 +91,10 @@ class PlacementPlanner:
         self._transfer = transfer
         self._clock = clock
         self._full_servers = full_servers
-        self._last_response: dict[int, float] = {}
-        self._returned: dict[int, float] = {}
-        self._last_step = 0.0
-        self._uneven = 0
+        self._last_response: dict[int, float] = {}  # server -> time of its latest report
+        self._returned: dict[int, float] = {}  # server -> time at which it reported again after being lost
+        self._last_step = 0.0  # when `_capacities` last ran
+        self._uneven = 0  # rounds in a row in which leaders should have moved
         self.latest: PlannedRound | None = None
         """The latest plan, which says what moves wait for; None if this server has not planned any."""
 
@@ -103,6 +114,7 @@ class PlacementPlanner:
         # Only the load above IDLE_LOAD counts, so that no data move between idle servers.
         loads = {shard: load - IDLE_LOAD for shard, load in loads.items() if load > IDLE_LOAD}
         is_moving = False
+        # The first plan is made when there are more members than copies, and each stored shard has a known leader.
         if copies and (plan or (members > copies and sizes.keys() <= groups.keys())):
             capacities = self._capacities(entries, reports)
             plan |= self._plan_present_members(plan, capacities, groups)

@@ -6,6 +6,14 @@ the leader confirms: no member ──► write shards/N.remote ──► close t
 ```
 
 A start ignores a store beside which the file `.remote` exists.
+
+Two threads do this work, and a lock for each shard keeps them apart. The first thread calls `step`, which fetches
+missing and outdated replicas one at a time, and also deletes replicas. Because a fetch may take hours, the second
+thread (`delete_departed`) looks only for replicas to delete, and hands them to a pool.
+
+A *copy* is the directory `shards/N.copy` with the files that have arrived so far, while `copies` is the number of
+replicas that a shard should have. The *source* of a copy is usually the leader (see `_choose_source`), and
+`_fetch_round` and `_fetch_file` call it `leader` in any case.
 """
 
 from __future__ import annotations
@@ -111,8 +119,8 @@ class ReplicaKeeper:
         self._stores = stores
         self._engine = engine
         self._plan = plan
-        self._outdated: dict[int, int] = {}
-        self._refusals: Counter[int] = Counter()
+        self._outdated: dict[int, int] = {}  # shard -> checks in a row in which the replica has lacked entries
+        self._refusals: Counter[int] = Counter()  # shard -> fetches in a row whose first round has failed
         self._damaged: dict[tuple[int, int], float] = {}  # shard and server -> until when it is no source
         self._failures = 0
         self._stopping = threading.Event()
@@ -250,7 +258,10 @@ class ReplicaKeeper:
             self._delete(shard)
 
     def _members(self, shard: int) -> list[int]:
-        """Returns the members of a group, as confirmed by its leader and a majority. Raises RpcError."""
+        """Returns the members of a group, as confirmed by its leader and a majority. Raises RpcError.
+
+        If no other server leads the group, it returns only this server, so that the caller keeps the replica.
+        """
         leader = self._engine.leader(shard)
         if leader is None or leader == self._this:
             return [self._this]

@@ -1,4 +1,14 @@
-"""Connects the parts that give a server its share of the replicas."""
+"""Connects the parts that give a server its share of the replicas.
+
+* `PlacementPlanner` runs on the leader of the metadata. From the reports of all servers, it decides which servers
+  should store each shard, and stores that plan in `PlacementRegistry`.
+* `ReplicaKeeper` runs on every server, and fetches or deletes replicas until they match the plan.
+* `ReplicaSource` sends the files of a replica to the keeper of another server.
+* `ViewProvider` lets other servers read the stores of this server. `run_stores` and `open_views` are the reading side.
+
+The service is set up in three steps: its creation, `set_cluster` and `start`. The number of this server is known only
+from `start` on, as `_source.this`. `calls` has the handlers for the requests of other servers.
+"""
 
 from __future__ import annotations
 

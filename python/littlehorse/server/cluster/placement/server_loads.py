@@ -1,6 +1,11 @@
 """Accounts for the replicas, data and load of each server while moves of replicas are planned; see placement_plan.py.
 
 All figures describe the state after the moves under way and those planned so far.
+
+The planner creates a `Placement`, and calls `begin` for each move that it chooses, which updates the figures. A server
+is measured by its *data* (the sizes of its replicas) and by its *load* (their use of engine threads). Each is divided
+by the server's *share*, which is the amount that it would have in a balanced cluster. The *pressure* is the sum of both
+ratios: a server with 1.5 times its share of the data and exactly its share of the load has a pressure of 2.5.
 """
 
 from __future__ import annotations
@@ -88,6 +93,7 @@ class ServerUsage:
     """The replicas of one server and their sums."""
 
     zone: str | int
+    """The name of its zone, or its own number if it has no zone."""
     state: ServerState
     responds: bool
     disk_bytes: int
@@ -273,6 +279,7 @@ class Placement:
         usage.load -= load
 
     def _occupy(self, move: Move) -> None:
+        """Reserves the space for a move, removes its target from `receivers`, and marks its source as sending."""
         if move.to is not None and move.to in self.usage:
             self.receivers.discard(move.to)
             if move.shard in self.shards:

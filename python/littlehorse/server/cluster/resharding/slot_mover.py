@@ -6,6 +6,14 @@ table with the move ──► for each part: freeze ► flush ► import at the 
 
 A part is a range of trees by key, some hundred KiB of data. Only its trees wait, and only while it moves. Every step
 can be repeated, so a server that takes over continues where the former leader has stopped.
+
+The stored slot table says what `_step` does next:
+
+* If more shards are wanted and no move is under way, `_open_shards` has the servers open them, gives them the
+  definitions, and adds them to the table. They own no slots yet.
+* Otherwise, without a move, it stores the next move. If none is needed, `_grow` may request more shards.
+* With a move, it moves parts until none is left, and then marks the move as `is_switching`.
+* With a switching move, it waits for the messages that are under way, and then ends the move.
 """
 
 from __future__ import annotations
@@ -108,16 +116,16 @@ class SlotMover:
         """The move in progress."""
         self.wanted_shards = 0
         """Number of run shards that the servers are getting; 0 = they have all."""
-        self._wanted_shards = wanted_shards
+        self._wanted_shards = wanted_shards  # the operator's minimum, which never changes
         self._cluster = cluster
         self._policy = GrowthPolicy(cluster.slot_load) if is_automatic else None
         self._failures = 0
-        self._next_check = 0.0
+        self._next_check = 0.0  # when `_grow` asks the policy again; 0 = at once, and after resetting the policy
         self._services = services
         self._engine = engine
         self._key = services.definitions.key(Kind.SLOT_TABLE, CLUSTER_SCOPE, "")
         self._began = time.monotonic()
-        self._has_grown = True
+        self._has_grown = True  # False once the store of shard 0 is known to have no slot table
 
     def step(self) -> float | None:
         """Continues a move, or begins one; returns the seconds to pause, None if all slots are where they belong."""
@@ -219,6 +227,7 @@ class SlotMover:
             return PAUSE_SECONDS
         next_shards = min(wanted, max(table.shards + SHARDS_AT_ONCE, run_shards, EARLIER_SHARDS_MAX))
         late, silent = self._cluster.servers_without(next_shards - 1)
+        # Some server lacks the next shards. Their first voters are stored before any server is asked to open them.
         if late or silent or run_shards < next_shards:
             if table.wanted_shards == wanted and self._cluster.are_known(table.first_voters):
                 request = AddShardsRequest(run_shards=next_shards, first_voters=table.first_voters)
@@ -257,6 +266,7 @@ class SlotMover:
         with self._view(move.source) as view:
             progress = tree_move(view, move)
             moved_until, end = progress.moved_until or TREES, progress.frozen_until
+            # A part that an interrupted step has left frozen keeps its end. Otherwise a new part is measured.
             if end <= moved_until:
                 end = self._end_of_part(view, move, moved_until)
         # The time counts from here on: a busy server may need all of it to find the first part.

@@ -82,10 +82,12 @@ def put(
     keeps_callers = keeps_callers and not earlier_members(services, RELEASES_SINCE)
 
     def check_as(release: int | None) -> CheckedWfSpec:
+        """Gives `request` this release, and returns the version that it would become."""
         set_release(request, release)
         return CheckedWfSpec.FromString(check(services, call, "PutWfSpec", request))
 
     def evaluate(latest: WfSpec | None) -> MetadataChange[WfSpec]:
+        """Returns the change that stores a new version, or a change without writes if none is needed."""
         # A new release without changes gets no new version, unless the stored one has a number that no longer counts.
         if latest is not None and release_of(latest) != release and not is_outdated(release, latest):
             checked = check_as(release_of(latest))
@@ -106,6 +108,7 @@ def put(
         return change
 
     def extended() -> MetadataChange[WfSpec]:
+        """Returns the whole change: the result of `evaluate` and `extend`, with the owner's check and the release."""
         entry = ReleaseEntry(services, call, "workflow", request.name, application)
         latest = resolve(services, call, request.name, None, None)
         if latest is not None and release is not None and (entry.highest or 0) > release:

@@ -1,4 +1,12 @@
-"""Decides whether an object is about the person that `NAME=VALUE` identifies, or only mentions VALUE (07/T-11)."""
+"""Decides whether an object is about the person that `NAME=VALUE` identifies, or only mentions VALUE (07/T-11).
+
+For `email=ann@example.com`, a run is a match if its variable `email` has or had that value. It is also a match if an
+input or a field named `email` has the value, unless something else of that name has another value. A run that has the
+address only elsewhere, such as in an error message, merely mentions it.
+
+`Evidence.add` walks through a message and all values inside it. `names` is the path of the current value, such as
+`("order", "email")`, `place` describes its location for people, and `is_variable` says that it is part of a variable.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,11 @@ that person, and is then erased. An object that contains the value in another wa
 `with_mentions`. A key here is a correlation key, unless it is that of a record; its readers receive its events.
 
 Only runs whose bytes contain the value, and runs of Python workflows, are parsed, one record at a time.
+
+The search reads the trees of all shards (`_Page.add_trees`), and then their change feeds (`_Page.add_changes`). A
+bookmark is `SHARD.KEY` in the first pass and `fSHARD.NUMBER` in the second, with the key or number in hexadecimal.
+Nothing is deleted here: "erased" means that the response lists an object for deletion. A *place* says where an object
+has the value, and is empty if the object lacks it. A run is *chosen* if the request names it, or an ancestor is erased.
 """
 
 from __future__ import annotations
