@@ -108,6 +108,7 @@ class Outbox:
         row.message = message.encode()
         row.due_ms = message.created_ms + LEASE_MS
         session.add(row)
+        # `session.info` has this outbox's `_Writes` under the key `self`, and its drafts by row under `(self, Draft)`.
         if self not in session.info:
             session.info[self] = _Writes(session)
             # Unlike `after_commit`, this event comes when the session has returned its connection to the pool.
@@ -146,7 +147,8 @@ class Outbox:
             return
         session.info.get((self, Draft), {}).clear()
         bind = session.get_bind(self._row_class)
-        # The caller may still commit or roll back, so workers send the rows. A test never commits (09/E-3261).
+        # An enclosed session runs inside the transaction of a connection, which its caller may still commit or roll
+        # back. Its rows are therefore left to workers, except in a test, which never commits (09/E-3261).
         is_enclosed = isinstance(bind, sa.Connection) and bind.in_transaction()
         if ending == "commit" and (not is_enclosed or redirection.current is not None):
             streams = [row.stream for row in rows]

@@ -194,6 +194,11 @@ class OutboxWriter:
         return OutboxRun(self._write, key_text(key))
 
     def _write(self, build: Callable[..., Message], *arguments: Any) -> str:
+        """Builds a message, adds it to the transaction, and returns its key.
+
+        Converting the values collects the ORM objects among them in `written_rows`. If any has unsaved values, the
+        message is added as a `Draft`, which is built again after the flush.
+        """
         rows: list[Any] = []
         token = written_rows.set(rows)
         try:

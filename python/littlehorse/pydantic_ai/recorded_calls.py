@@ -119,6 +119,7 @@ class RecordedModel(WrapperModel):
     ) -> AsyncIterator[StreamedResponse]:
         """Yields the response while it arrives. A recorded one has one event for each part."""
         step = await self._request_step()
+        # A record with "partial" belongs to a stream that ended early, and has the response as far as it had arrived.
         record = self._steps.journal.records.get(step.key)
         self._steps.is_streaming = record is None
         if record is not None:

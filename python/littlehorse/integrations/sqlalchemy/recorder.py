@@ -3,6 +3,10 @@
 A *row* is an instance of a mapped class, and its *ticket* is its number among the rows in the arguments of one call. A
 value is *stale* if the database may have another value by now (`state.py`). The recorder listens to the events of every
 session that gets one of the rows, and `callers.py` applies its report.
+
+A commit or a rollback expires a row, so its values cannot simply be read when the task ends. A `_Followed` therefore
+keeps them in `seen`: a flush adds the written attributes to `unsaved`, a commit copies their values to `seen`, and a
+rollback drops them. `Recorder.report` finally compares `seen` with what the task has `received`.
 """
 
 from __future__ import annotations

@@ -7,6 +7,14 @@ A number or a container that was changed *before* that may have been computed fr
 the database still has that value. Rows that have never been passed are not affected.
 
 A *row* is an instance of a mapped class, and a value is *stale* if the database may have another value by now.
+
+The listeners at the end of this module work in two stages, on the `state.Marks` of a row:
+
+1. When the row enters a session, `_on_attach` expires its unchanged stale attributes. For the changes that may depend
+   on a stale value, it records in `Marks.expected` what the database must still have.
+2. Before a flush or a commit, `_require_expected` locks the row, and raises StaleDataError if it has other values.
+
+`Session.merge` does not attach the row, so its wrapper makes the same check at once.
 """
 
 from __future__ import annotations
@@ -138,6 +146,7 @@ def _on_attach(session: Session, row: object) -> None:
     for name in (marks.stale & changed & columns.keys()) - marks.expected.keys():
         flag_modified(row, name)  # even a value that seems unchanged may differ from that of the database
     outdated = ((marks.stale | marks.rolled_back) & vars(row).keys()) - changed
+    # If stale columns cannot be loaded again, they stay in the row, and are compared with the database instead.
     if not _can_reload(session):
         checked = (outdated - marks.rolled_back) & columns.keys()
         marks.expected |= {name: state.copy_of(columns[name]) for name in checked}

@@ -2,6 +2,10 @@
 
 A *row* is an instance of a mapped class. Its *entry* has what the row's JSON lacks: its identity, its unsaved changes
 and its relationships.
+
+The *table* is the list of these entries, and not a table of the database. Entries refer to each other by their numbers
+in that list. The sender calls `entry_of` for each row. The receiver reads the rows from the JSON, and `RowLinker` then
+applies their entries, and creates the related rows that only the table has.
 """
 
 from __future__ import annotations

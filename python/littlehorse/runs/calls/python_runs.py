@@ -13,6 +13,11 @@ The server stores only a flat list of steps for each thread. People expect to se
 `PythonRun` therefore goes through the steps in batches, each of which is an activation with the steps that began before
 the next activation. It keeps a stack of open calls for every branch (`stacks.py`), and adds each step below the
 innermost call. Where an activation has no trace, `inference.py` estimates which calls have returned.
+
+For each batch, `_add_activation` first applies the trace, which closes calls and announces new branches. `_add_steps`
+then adds the steps of known branches, those of branches that no trace has announced, and last the waits. A *row* is a
+node of the resulting tree. A step of the main branch on a thread other than 0 is an item of a `gather` that a shortcut
+has executed.
 """
 
 from __future__ import annotations
@@ -211,6 +216,7 @@ class PythonRun:
     def _add_step(
         self, step: StepRecord, branch: Branch, batch: Batch, waits: list[tuple[StepRecord, OpenCall]]
     ) -> None:
+        """Adds a step according to its kind. A wait is only appended to `waits`, for the end of the batch."""
         source = self._source_of(step.version)
         info = source.info(step)
         branch.has_thread = True
@@ -218,6 +224,7 @@ class PythonRun:
         if step.kind == "exit":
             self._end(step, branch, source)
         elif step.kind == "wait_for_child_wf" and last and last.step and last.step.child_run == step.child_run:
+            # The start of a child run and the wait for it share one row.
             last.name = info.title
             self._rows.continue_with(last, step)
             self._note_unfinished(last, branch)

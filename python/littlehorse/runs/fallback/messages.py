@@ -6,6 +6,9 @@ for order 18` have the cause `HTTP 503 for order …`, so they are counted toget
 To select runs for a repair, an operator may paste an error from a page, a table or JSON output, where it may have been
 shortened or prefixed with its step. `pasted_cause` normalises such a text, and `has_pasted_cause` compares it with
 every form in which the error of a run can be shown.
+
+A pasted cause that is only the beginning of an error ends with ` [...]`, and matches as a prefix. An ellipsis inside a
+cause stands for a part that differs between runs. At the end of a pasted text, it may also mark where the text was cut.
 """
 
 from __future__ import annotations

@@ -61,7 +61,11 @@ def _plan_of_handlers(call: Call, wf_run_id: WfRunId) -> RescuePlan:
 
 
 def plan_in(history: WfRunHistory, *, force: bool = False, migrate: bool = False) -> RescuePlan | None:
-    """Returns the plan in the history of a run, if it has any. A refusal says whether `force` would help."""
+    """Returns the plan in the history of a run, if it has any. A refusal says whether `force` would help.
+
+    A history has `rescue` if the run is in ERROR, and `forced_rescue` if only force can continue the run. In the second
+    case, the plan has a refusal that says what to confirm, unless `force` is set or a replay makes force unnecessary.
+    """
     if history.has_replays and history.rescue.reason == RescuePlan.LATER_STEPS:
         plan = copy.copy(history.forced_rescue if history.HasField("forced_rescue") else history.rescue)
         # No force is needed, because the replay finds out whether the later steps matter to the new code.

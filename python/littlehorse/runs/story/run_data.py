@@ -1,4 +1,14 @@
-"""Fetches the data of a WfRun from the server: everything for its description, or only its current steps."""
+"""Fetches the data of a WfRun from the server: everything for its description, or only its current steps.
+
+Four functions return a `RunData`, and differ in how much of it they fill:
+
+* `fetch_run_data` fetches all steps, tasks, variables and events, and the sources.
+* `fetch_current_steps` fetches only the current step of some threads, what it waits for, and the origin of a failure.
+* `fetch_newest_steps` adds a bounded number of earlier steps to the current steps.
+* `fetch_failed_steps` adds the sources to the current steps, and earlier steps if they may explain a failure.
+
+The parameter `call` sends an RPC by its name. An *archived* thread has ended and was spilled from the run's record.
+"""
 
 from __future__ import annotations
 
