@@ -4,6 +4,10 @@
 //! [`StoreVerifier::unmatched`] then returns fingerprints of the entries that do not match. A second pass,
 //! [`StoreVerifier::second_pass`], describes them. A store of any size is thus checked with a few bytes of memory per
 //! unmatched entry, whatever the order of the tables.
+//!
+//! Each run adds the fingerprints of the entries that it needs (`expect`), and each stored entry adds its own
+//! (`found`). Equal fingerprints cancel out, so only those without a partner remain. A run's spilled NodeRuns,
+//! WorkflowEvents and large values follow its record in key order, and are checked against the run that was read last.
 
 use std::collections::BTreeSet;
 
@@ -51,6 +55,7 @@ pub type UnmatchedEntries = BTreeSet<u128>;
 pub struct StoreVerifier<'a> {
     state: &'a State,
     owns: &'a dyn Fn(&str, &str) -> bool,
+    /// The run that was read last; `None` if its record is unreadable or that of a deleted run.
     run: Option<Run>,
     /// Archived parts of the next run.
     parts: PrecedingParts,
@@ -59,7 +64,7 @@ pub struct StoreVerifier<'a> {
     /// Number of NodeRuns of the current run whose records have not been seen yet.
     nodes_due: i64,
     unmatched: UnmatchedEntries,
-    /// In the second pass: the entries to describe.
+    /// The entries that the second pass describes. `None` means that this is the first pass.
     to_name: Option<UnmatchedEntries>,
     counts: StoreCounts,
     problems: Vec<String>,

@@ -2,6 +2,19 @@
 //!
 //! The NodeRun has an *entry* with the status of each awaited thread. Failures of these threads can have handlers of
 //! their own.
+//!
+//! In each pass, `refresh` first updates the waiting status of the entries whose threads have changed:
+//!
+//! ```text
+//! in progress        the thread completes                     -> completed or handled
+//! in progress        the thread fails, and a handler starts   -> handling the failure
+//! in progress        the thread fails without a handler       -> unsuccessful
+//! handling           the handler completes, or fails          -> completed or handled, or unsuccessful
+//! unsuccessful       the thread is rescued                    -> in progress
+//! ```
+//!
+//! `decide` then applies the strategy. ALL needs every thread to succeed, FIRST ends like the first thread that has
+//! ended, and ANY needs one thread to succeed. FIRST and ANY halt the threads that are still in progress.
 
 use super::NodeProgress;
 use crate::{

@@ -56,6 +56,7 @@ pub(super) fn correlated_event(
     let correlation = correlation_of(state, tenant, id, fetched)?;
     let name = id.external_event_def_id.as_ref().map_or("", |id| &id.name);
     let mut event = correlation.event.ok_or_else(|| not_found("CorrelatedEvent", &format!("{}/{name}", id.key)))?;
+    // `sent` has the outbox message of each item of `external_events`, in the same order.
     let mut sent = correlation.sent.iter();
     event
         .external_events

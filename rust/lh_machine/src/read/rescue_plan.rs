@@ -59,6 +59,11 @@ pub(super) fn plans(
 }
 
 /// Returns the plan of a run; `None` unless the run is in ERROR, or would be after a forced rescue has reopened it.
+///
+/// The loop descends through failed children to the *origin*, the run in which the failure began. After it, `run` and
+/// `thread` are the origin, and `above` has its ancestors. The rescue must address the first run on that way that has
+/// failed in an activation (`whole`), or else the origin. `further` collects the failures beside that way, which need
+/// rescues of their own. A refusal of the requested run itself (`own`) takes precedence over all other refusals.
 fn plan(reader: &PlanReader<'_>, id: &pb::WfRunId) -> Result<Option<RescuePlan>, ReadInterrupt> {
     let Some(mut run) = reader.failed_run(id)? else { return Ok(None) };
     reader.fetch_line(&run)?;
@@ -161,6 +166,7 @@ fn useless(run: &Run, failed: &pb::NodeRun) -> Option<RescuePlan> {
 
 /// Returns the child runs for which a failed run without activations waits, or will wait after its rescue.
 fn awaited_children(run: &Run) -> Vec<pb::WfRunId> {
+    // If the WfSpec has a wait for every child that it starts, children that are not awaited yet count too.
     let awaits_all = run.spec.wf_spec.thread_specs.values().all(|thread| {
         let awaits = |start: &String, node: &pb::Node| {
             matches!(&node.node, Some(Node::WaitForChildWf(wait)) if wait.child_wf_run_source_node == *start)
@@ -288,6 +294,10 @@ impl PlanReader<'_> {
     }
 
     /// Returns the refusal for one thread.
+    ///
+    /// For a run without activations, this reads the failed NodeRun, the later NodeRuns of its thread, and those of its
+    /// unfinished or failed handlers. The rescue is refused if one of those after the failed NodeRun has had an effect,
+    /// if there are too many to read, or if a variable that outlasts the handlers has changed.
     fn refusal(&self, run: &Run, number: i32) -> Result<Option<RescuePlan>, ReadInterrupt> {
         if rescue::applies(run) {
             let later_steps = later_nodes::since_failure(run);

@@ -1,4 +1,9 @@
 //! Provides the state of a run to reads: from memory if it is cached, else from its fetched record.
+//!
+//! A read never waits for the store. If it lacks a record, it returns `ReadInterrupt::Fetch` with the keys, and is
+//! executed again from its start once they are in `fetched`. The newest version of a record is looked for in this
+//! order: the run cache, the writes that wait for a flush, and the fetched records. A `ReadView` is the same for all
+//! three.
 
 use std::{
     borrow::Cow,
@@ -254,6 +259,7 @@ fn with_view<T>(
             threads,
         });
     }
+    // A cached record that is no run, such as one of events that were posted in advance, also rules out a run.
     if state.is_deleted(&run_key) || state.record(&run_key).is_some() {
         return Err(not_found("WfRun", &key::path(id).join("_")));
     }

@@ -34,6 +34,8 @@ pub fn advance(mut run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
     }
     let own_key = run.key.clone();
     let mut guards = BTreeMap::from([(own_key.clone(), guard)]);
+    // This run joins the related runs, so that they can change it and have it advanced again. Despite its name,
+    // `add_ancestor` accepts any run.
     let mut own = Some(run);
     loop {
         if let Some(run) = own.take() {
@@ -150,6 +152,7 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
             exclusive = exclusive_thread(run, holders, context);
         }
     }
+    // An activation begins only in a pass in which nothing else has changed, so it gets all outcomes that are ready.
     changed = changed || activation::schedule(run, context) || activation::blocked_tasks::release(run, context);
     adoption::adopt_results(run, context) || changed
 }

@@ -134,7 +134,8 @@ struct EdgeSource<'a> {
     given: VariableWrites,
 }
 
-/// Sets a variable of this run or, if it is inherited, of an ancestor, which is then advanced (03/E-805).
+/// Sets a variable of this run or, if it is inherited, of an ancestor, which is then advanced (03/E-805). `depth` says
+/// how many levels above this run the owner of the variable is, and is 0 for the run itself.
 pub(crate) fn write(
     run: &mut Run,
     mut writer: VariableWriter,
@@ -230,6 +231,7 @@ fn mutate(
         };
         let owner =
             scope.owner(name).ok_or_else(|| named(VarSubError::new(format!("Variable {name} is not in scope."))))?;
+        // `owner.0` is the number of levels up to the run that has the variable, and `owner.1` is its thread there.
         let owning_run = scope.run_above(owner.0).unwrap_or(run);
         let owner_thread =
             owning_run.thread(owner.1).map(|thread| thread.thread_spec_name.as_str()).unwrap_or_default();

@@ -2,6 +2,10 @@
 //!
 //! Both are part of the run's record. If a run has thrown many WorkflowEvents, they get records of their own (decision
 //! 015). Events that were posted to an id without a WfRun are [`super::early_events::EarlyEvents`].
+//!
+//! An ExternalEvent is *unclaimed* until a waiting NodeRun or an interrupt *claims* it, which has nothing to do with a
+//! worker's claim of a task. A NodeRun takes the oldest eligible event, by the *sequence* that numbers the events in
+//! their order of arrival. An unclaimed event is deleted when its retention period ends, and a claimed event stays.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,13 @@
 //! Selects, starts and completes failure handlers (03/E-503, E-520..532).
+//!
+//! A handler is a child thread of the thread that has failed:
+//!
+//! 1. `of_node` selects the handler, and `schedule_handler` halts the failed thread with the reason `PendingFailure`.
+//! 2. Once that thread is HALTED, `start_pending` starts the handler, and changes the reason to `HandlingFailure`.
+//! 3. When the handler has completed, `on_handler_completed` marks the failure as handled. The halt is then resolved,
+//!    and the thread continues.
+//!
+//! A handler that only stores the failure in a variable needs no thread and no halt (`store_failure`).
 
 use std::{collections::BTreeMap, sync::Arc};
 

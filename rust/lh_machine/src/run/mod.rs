@@ -130,7 +130,7 @@ pub struct StoreState {
     pub index: Vec<Vec<u8>>,
     /// The run's contribution to the counts of runs (as of the last flush set taken).
     pub counted: Option<RunContribution>,
-    /// Whether index entries with unchanged keys must be written again.
+    /// Whether index entries with unchanged keys must be written again. A migration sets it, and encoding clears it.
     pub rewrites_index: bool,
     /// Whether the run has changed since the last flush set was taken.
     pub dirty: bool,

@@ -4,6 +4,13 @@
 //! reads its children. Instead, each run copies its state into its parent's record ([`internal::ChildRun`]). A command
 //! therefore needs only a run and its ancestors in memory, and its result does not depend on which other runs are
 //! cached (03/E-960). Only a cancellation, a replacement and a correction also need the descendants.
+//!
+//! While one run is advanced, [`RelatedRuns`] owns the other runs of the command. Starting a child, or changing a
+//! parent through `parent_mut`, marks that run to be advanced, and `take_due` hands out the marked runs, children
+//! first. At the end, `into_runs` gives all runs back to the cache.
+//!
+//! The second half of the file maintains a run's [`Children`]. An entry with `is_deleted` stands for an id that has no
+//! run. Such an entry exists only while events wait for that id, or while its own `children` list ids below it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

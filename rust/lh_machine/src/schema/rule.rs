@@ -105,7 +105,9 @@ pub struct TextPattern {
 
 #[derive(Debug)]
 pub struct ListRule {
+    /// The rules of the first items by position, as for a tuple.
     pub first: Vec<Rule>,
+    /// The rule of all further items.
     pub other: Rule,
     pub length: LengthBounds,
     pub is_set: bool,
@@ -121,6 +123,7 @@ pub struct MapRule {
 #[derive(Debug)]
 pub struct RecordRule {
     pub fields: Vec<FieldRule>,
+    /// Whether the schema forbids fields other than these.
     pub is_closed: bool,
 }
 

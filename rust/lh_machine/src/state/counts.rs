@@ -2,6 +2,10 @@
 //!
 //! The counts are updated where a run record is encoded, by its difference to the preceding record. This costs one
 //! comparison per flush set and nothing per command, and the stored counts always match the stored records.
+//!
+//! A run remembers its last [`RunContribution`]. When the run is encoded again, [`CountChanges`] subtracts that
+//! contribution and adds the new one, and the complete flush set applies the sum to the [`RunCountTable`]. For a run
+//! that was stored as RUNNING and has completed since, that is -1 RUNNING and +1 COMPLETED.
 
 use std::collections::BTreeMap;
 
@@ -238,7 +242,7 @@ impl CountChanges {
     }
 }
 
-/// The counts by key, as of the last flush set.
+/// The counts by key, as of the last flush set. The second field collects archived parts during a `recount`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct RunCountTable(BTreeMap<Vec<u8>, CountRecord>, PrecedingParts);
 

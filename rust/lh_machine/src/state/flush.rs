@@ -5,6 +5,13 @@
 //! A set is *open* while it is encoded, and *handed over* while the store writes it. It must contain the state as of
 //! the log entry at which it was started. So a command that changes a run of the open set first encodes that run. A
 //! *slice* here is a portion of that encoding, measured in the objects of runs, such as NodeRuns.
+//!
+//! ```text
+//! begin_flush       opens a set with the pending writes and the keys of the dirty runs
+//! continue_flush    spills and encodes a slice of these runs, and returns the set after the last slice
+//! set_flushing      keeps the set readable while the store writes it (in `finished_runs.rs`)
+//! on_flushed        forgets the set, so that its runs may leave memory
+//! ```
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -328,6 +335,7 @@ fn spill(
     let closed: Vec<NodeRunRef> = run
         .nodes
         .iter()
+        // A closed NodeRun stays while commands may need it: for an open task, a late report or the signers of forms.
         .filter(|(node_ref, record)| !current.contains(node_ref) && is_closed(record.node_run.as_ref()))
         .filter(|(_, record)| !task_run_ref::has_open_reminder(record) && !task_run_ref::is_left_running(record))
         .filter(|(node_ref, _)| !timed_out.contains(node_ref))

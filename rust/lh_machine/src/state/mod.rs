@@ -1,4 +1,11 @@
 //! Holds the state of a shard's machine: definitions, queues, metadata, and the runs that are in memory.
+//!
+//! The *resident tables*, such as definitions, queues and the outbox, are loaded whole when the shard opens
+//! ([`State::load`]). Runs are loaded on demand (`run_cache`). A command takes its run out of the cache, changes it
+//! with a [`Context`] that borrows the other parts of the state, and puts it back.
+//!
+//! No command writes to the store. Changes wait in `pending_writes`, or in the changed run or table itself, until
+//! `flush` collects them into a set.
 
 pub mod counts;
 pub mod definitions;
@@ -93,6 +100,7 @@ pub struct State {
     /// The run shard of each slot, as this shard knows it.
     pub(crate) slots: SlotTable,
     pub(crate) meta: MetaEntries,
+    /// Undelivered messages, by target shard and sequence. Parked messages have the target `PARKED`, and sort last.
     pub(crate) outbox: BTreeMap<(u32, u64), Command>,
     pub(crate) queues: TaskQueues,
     pub(crate) claims: ClaimTable,

@@ -1,4 +1,9 @@
 //! Queues scheduled attempts per tenant and TaskDef, by arrival (04/TW-20) unless limits define another order.
+//!
+//! An entry is stored under its sequence number, but most entries are claimed before the next flush. So a new entry
+//! usually stays *unencoded*, without a write, until a flush set begins. The entry of a deleted run or a withdrawn
+//! attempt becomes *void*, and stays in its queue until a claim reaches it. The parameter `task_def` is the name of a
+//! queue, which can also be a side queue or the step queue of a workflow.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -234,6 +239,7 @@ impl TaskQueues {
     /// Returns the time at which the first attempt that waits in a queue was scheduled.
     pub fn oldest_scheduled_ms(&self, tenant: &str, task_def: &str) -> Option<i64> {
         let queue = self.queue(tenant, task_def)?;
+        // Both sequences ascend, so the first place at which they differ is the first entry that is not void.
         let mut void = queue.void.iter();
         let first_waiting = queue.entries.sequences().find(|sequence| void.next() != Some(sequence))?;
         Some(queue.entries.get(first_waiting)?.scheduled_ms)

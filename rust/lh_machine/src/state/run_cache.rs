@@ -3,6 +3,17 @@
 //! A command *takes* its run out of the cache and *puts* it back afterwards. A run is *dirty* from then until it is
 //! encoded for a flush, and can be evicted only once the store has it. *Auxiliary* records, such as schedules and
 //! correlation keys, have the type `Run` too and are cached in the same way.
+//!
+//! The machine never reads the store. The shard fetches the records that a command needs, and hands them to
+//! [`State::insert`]. The key of a run is then in one of three places, and a key in none of them must be fetched:
+//!
+//! * `runs` has the run itself.
+//! * `absent` says that the store has no such record.
+//! * `deleted_runs` says that the run was deleted, although the store may still have it.
+//!
+//! A run leaves `runs` in three ways. [`State::evict`] removes stored runs when memory is short, and
+//! [`State::drop_finished`] removes finished runs after their flush. `take_packable` removes a finished run before the
+//! flush, and the run's encoded record then waits among the pending writes. None of them removes a pinned run.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map},
@@ -39,7 +50,9 @@ pub(super) struct RunCache {
     pub(super) runs: IndexMap<Vec<u8>, Box<Run>, RandomState>,
     /// Key of the run that was taken last. Usually that run is the next one to be put back.
     last_taken: Vec<u8>,
+    /// Keys of the runs that have changed since the latest flush set was started. The next set takes all of them.
     pub(super) dirty: BTreeSet<Vec<u8>>,
+    /// Keys for which a fetch has found no record. A key is removed with its last pin, or when it gets a record.
     absent: BTreeSet<Vec<u8>>,
     /// Deleted runs, each with the number of the flush set that deletes it in the store (0 = already deleted there) and
     /// the remaining runs below it.
@@ -50,10 +63,13 @@ pub(super) struct RunCache {
     pub(super) workflow_events: SpilledRecordCache<pb::WorkflowEvent>,
     deferred_drops: DeferredDrops,
     pub(super) finished_runs: FinishedRuns,
+    /// Number of the pins of each pinned key.
     pins: BTreeMap<Vec<u8>, usize>,
     /// Previous state of the runs that the current command uses, if its changes are recorded.
     change_tracker: Option<ChangeTracker>,
+    /// Increases whenever a run is loaded or changed, and so orders the runs for eviction.
     use_counter: u64,
+    /// Estimated size of `runs`, in bytes. A run does not count while it is taken out.
     pub(super) bytes: usize,
 }
 
@@ -119,6 +135,7 @@ impl State {
         if self.run_cache.runs.contains_key(key) || self.run_cache.deleted_runs.contains_key(key) {
             return Ok(());
         }
+        // `newer` is `None` if no write of this key waits for the store, and `Some(None)` if a deletion waits.
         let newer = self.unflushed_record(key).filter(|_| !mutants::is_on(Mutant::StoreBeforeUnwritten)).cloned();
         let newer = match newer {
             Some(Some(referring)) if large_values::is_referring(&referring) => {
@@ -146,6 +163,7 @@ impl State {
             return Ok(());
         };
         let (record, archived) = record::decode_with_parts(value)?;
+        // A record without a WfRun is what remains of a deleted run whose children still exist (see `mark_deleted`).
         if record.wf_run.is_none() {
             self.run_cache.absent.remove(key);
             self.run_cache.deleted_runs.insert(key.to_vec(), (0, related_runs::by_id(record.children)));
@@ -264,7 +282,8 @@ impl State {
         self.run_cache.workflow_events.take(key)
     }
 
-    /// Records that a run, which was taken out before, is deleted, and which runs below it remain.
+    /// Records that a run, which was taken out before, is deleted. `left` has the runs below it that remain. If there
+    /// are any, the store keeps a record that lists only these children.
     pub(crate) fn mark_deleted(&mut self, key: &[u8], left: Children) {
         self.run_cache.dirty.remove(key);
         self.run_cache.absent.remove(key);
@@ -341,7 +360,8 @@ impl State {
         of_run.or_else(|| self.run_cache.deleted_runs.get(key).map(|(_, left)| left))
     }
 
-    /// Puts back a changed run, or adds a new one.
+    /// Puts back a changed run, or adds a new one, and marks it as dirty. This also ends the spans of a traced run's
+    /// finished work, and lists an ended run for packing and in `ended_runs`.
     pub(crate) fn put_run(&mut self, run: impl Into<Box<Run>>) {
         let mut run = run.into();
         if run.history.trace.is_some() {
@@ -448,7 +468,8 @@ impl State {
 }
 
 impl RunCache {
-    /// Takes the record of any kind.
+    /// Takes the record of any kind. The caller may change it, so the open flush set and the change tracker first get
+    /// its present state, if they need it.
     pub(super) fn take(&mut self, key: &[u8], flush: &mut FlushProgress) -> Option<Box<Run>> {
         let (key, mut run) = self.runs.swap_remove_entry(key)?;
         self.last_taken = key;

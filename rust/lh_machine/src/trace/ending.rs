@@ -2,6 +2,11 @@
 //!
 //! A span that has ended cannot be reopened. So when a rescue continues a run or a step, it gets a further span, and
 //! these spans are numbered as *parts*. An `ended_status` of STARTING means that the run's current part is open.
+//!
+//! The run's trace lists the steps whose spans may still be written. After each change of the run, `SpanWriter::write`
+//! compares each listed step with its NodeRun. A step is `Open` until its span is written. It is then `Ended` if its
+//! NodeRun has ended or was left, and `Unfinished` if its thread has stopped there. Only an unfinished step can get a
+//! further part. An ended step leaves the list, unless it still waits for the span of a running attempt.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -60,6 +65,7 @@ impl SpanWriter<'_> {
         let end =
             wf_run.end_time.as_ref().filter(|_| self.run.is_terminal()).map(|at| (wf_run.status(), milliseconds(at)));
         let mut has_ended = trace.ended_status() != LhStatus::Starting;
+        // The end that was written no longer holds, as after a rescue, so the run gets another part.
         if has_ended && end != Some((trace.ended_status(), trace.ended_ms)) {
             trace.part = Some(self.next_part(trace.part));
             (trace.ended_status, trace.ended_ms, has_ended) = (LhStatus::Starting.into(), 0, false);

@@ -59,7 +59,8 @@ impl Pattern {
 
     /// Parses a pattern.
     ///
-    /// # Errors A malformed pattern, or a pattern in scientific notation, which is not supported.
+    /// # Errors
+    /// A malformed pattern, or a pattern in scientific notation, which is not supported.
     pub fn parse(pattern: &str) -> Result<Self, VarSubError> {
         if pattern.len() > PATTERN_BYTES_MAX {
             return Err(VarSubError::new(format!("a number pattern has at most {PATTERN_BYTES_MAX} bytes")));

@@ -32,7 +32,8 @@ pub fn accept(
 
 /// Accepts a task input and casts it to the declared primitive type (ING-6, 04/TW-9).
 ///
-/// # Errors A `VarSubError` whose message contains the name of the value's type.
+/// # Errors
+/// A `VarSubError` whose message contains the name of the value's type.
 pub fn task_input(
     declared: &TypeDefinition,
     value: VariableValue,

@@ -194,6 +194,7 @@ pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failu
     outcomes::set_handled(run, node_ref);
     let Some(record) = run.nodes.get(&node_ref) else { return };
     let is_migration = record.activation.as_ref().is_some_and(|activation| activation.is_migration);
+    // `has_timed_out` is true only after `TIMEOUTS_MAX` timeouts. Without a TaskRun, the activation could not begin.
     let message = match (has_timed_out(record), &record.task_run) {
         (false, Some(_)) => return activations_mut(run).is_due = true,
         (true, _) if is_migration => return migration::refuse(run, "Its workers did not answer in time."),
@@ -215,6 +216,7 @@ fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
         node_run.set_status(LhStatus::Completed);
         node_run.end_time = Some(timestamp(context.now_ms));
     }
+    // An empty record stays behind, which marks the NodeRun as an activation. Only a commit puts the rows back.
     let mut activation = record.activation.replace(Box::default()).unwrap_or_default();
     // A mutant is a deliberate bug that tests switch on, to prove that they would notice it.
     activation.is_outdated &= !mutants::is_on(Mutant::OutdatedResultCommitted);
@@ -320,6 +322,7 @@ pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: Activat
         activations.written.remove(&name);
     }
     activations.is_due = !activations.written.is_empty();
+    // The flag of a rescue stays only if this activation has got no outcome, and more variables wait to be delivered.
     activations.is_rescued &= activation.outcomes == 0 && activations.is_due;
     if !activations.is_rescued {
         activations.rescued_ms = 0;

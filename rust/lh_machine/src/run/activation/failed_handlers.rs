@@ -161,7 +161,8 @@ pub(crate) fn are_rescued(run: &Run, is_forced: bool) -> bool {
 
 /// Checks that a rescue can continue a failed handler.
 ///
-/// # Errors `FAILED_PRECONDITION` if the run has ended or no handler waits for a rescue.
+/// # Errors
+/// `FAILED_PRECONDITION` if the run has ended or no handler waits for a rescue.
 pub(crate) fn require_waiting(run: &Run) -> Result<(), Rejection> {
     if run.is_terminal() || waiting(&run.history).next().is_none() {
         let text = "The failed handlers of this WfRun have ended, so a rescue cannot continue them. Send their events \

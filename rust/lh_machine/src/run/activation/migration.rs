@@ -4,6 +4,9 @@
 //! migration is pending, the next activation therefore gets no outcomes, but the destination. The worker refuses, or
 //! returns a whole state for the new version with the new names of the nodes. The server then renames every reference
 //! to a node, while the open operations continue.
+//!
+//! `add_to` turns the request into one for the migration, and `finish` handles the answer, which ends in `refuse` or
+//! `adopt`. A run whose code has not begun has no state to translate, so `move_if_not_begun` moves it without a worker.
 
 use std::{collections::BTreeMap, mem::discriminant};
 

@@ -139,6 +139,9 @@ fn add(run: &mut Run, node_ref: NodeRunRef, mut pending: PendingOutcome, context
 
 /// Gives the failure of a NodeRun to the workflow, through a shortcut or the inbox. Returns false if the failure must
 /// end the thread instead, as when no code of the workflow would catch it.
+///
+/// If `catch` finds that nothing catches the failure, it still enters the inbox, and `activations.failure` names its
+/// operation, so that a rescue can retry it. The failure of an activation itself goes to `commit::on_failed`.
 pub(in crate::run) fn on_failed(
     run: &mut Run,
     node_ref: NodeRunRef,
@@ -154,6 +157,7 @@ pub(in crate::run) fn on_failed(
         return false;
     }
     if has_mark(run, node_ref, RENEWING) {
+        // Continuing as new has failed. The empty failure lets a rescue repeat that step, unless the run is cancelled.
         activations_mut(run).failure = run.history.cancellation.is_none().then(ActivationFailure::default);
         return false;
     }
@@ -163,6 +167,7 @@ pub(in crate::run) fn on_failed(
     }
     let kind = match record.task_run.as_ref().map(pb::TaskRun::status) {
         _ if abandonment::is_abandoned(run, node_ref) && failure.failure_name == CANCELLED => Kind::Cancelled,
+        // The task's inputs no longer fit after a correction, so a worker must make the call again.
         Some(TaskStatus::TaskInputVarSubError)
             if record.task_state.as_ref().is_some_and(|it| it.corrected.is_some()) =>
         {

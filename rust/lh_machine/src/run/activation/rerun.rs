@@ -12,6 +12,10 @@
 //!
 //! A rerun from `charge` takes the state of that decision, and executes `charge` and `notify` again. `reserve` had
 //! begun before, so it keeps its result, or begins again if it has none. `Past::continuation` has these rules.
+//!
+//! The file has three parts. `record_decision` runs while the old run advances, and stores what remains after the steps
+//! in `Decision::left`. `first_node` and the three functions after it choose the NodeRun at which a rerun begins.
+//! `restore` then rebuilds that moment, and `start` executes the first steps of the new run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -126,8 +130,8 @@ pub fn first_node(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) ->
     found.map_or(step, |(at, _)| *at)
 }
 
-/// Returns the activation that has computed the notes of a signed form, unless it has chosen other work before the form.
-/// A rerun with other values begins there, so that the form shows them (06/E-5715).
+/// Returns the activation that has computed the notes of a signed form, unless it has chosen other work before the
+/// form. A rerun with other values begins there, so that the form shows them (06/E-5715).
 pub fn activation_of_signed_form(nodes: &BTreeMap<NodeRunRef, NodeRecord>, form: NodeRunRef) -> Option<NodeRunRef> {
     let form_arrival = history::arrival(form, nodes.get(&form).filter(|record| record.signing.is_some())?);
     let (activation, activation_arrival) = nodes.iter().find_map(|(at, record)| {
@@ -167,6 +171,7 @@ pub fn failing_activation(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, w
     if !is_cause || run.wf_run.status() != LhStatus::Error || run.wf_run.greatest_threadrun_number == 0 {
         return None;
     }
+    // `is_left` says whether the error was still waiting for the workflow after a decision.
     let is_left = |left: &Activations| {
         let waiting = left.inbox.iter().chain(&left.postponed).filter_map(|pending| pending.outcome.as_ref());
         waiting.map(|outcome| outcome.operation).any(|number| number == operation.number)
@@ -182,6 +187,8 @@ pub fn failing_activation(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, w
         .filter(|(arrival, _, decision)| decision.outcomes >= operation.outcome_order && Some(*arrival) > undone)
         .collect();
     later.sort_by_key(|(arrival, ..)| *arrival);
+    // The first committed activation after which the error no longer waited has received it. If there is none, the last
+    // activation has received it, and was not committed because it failed the run.
     let committed = later.iter().find(|(_, _, decision)| decision.left.as_ref().is_some_and(|left| !is_left(left)));
     committed.or(later.last()).map(|(_, at, _)| *at)
 }
@@ -262,6 +269,7 @@ pub fn restore(
     if arrival > decision.arrivals_after && has_mark(run, step, REPEATED) {
         return Err("It only waits for the next event of a handler. Choose another step.".to_owned());
     }
+    // `own` is `None` unless the step is itself an activation, and `Some(None)` if that activation has no decision.
     let own = record.activation.as_ref().map(|_| decisions(record).next());
     let known_outcomes = own.map_or(decision.outcomes, |own| own.map_or(now.outcomes, |own| own.outcomes));
     let mut restored = Past { run, definitions, step, arrival, decision, outdated, known_outcomes, rules }.build(open);
@@ -339,9 +347,11 @@ impl Past<'_> {
             RestoredActivations { activations: self.decision.left.clone().unwrap_or(first), ..Default::default() };
         let steps = self.chosen_steps();
         let moved: BTreeSet<u64> = steps.iter().filter_map(|it| Some(it.outcome.as_ref()?.branch)).collect();
+        // Only `inbox` and `uncancelled` of this value are used: they collect what `continuation` adds.
         let mut unfinished = Activations::default();
         for (at, id) in open.iter().filter_map(|at| Some((*at, branch(run, at.thread)?.id))) {
             let is_own = at.thread == self.step.thread;
+            // The branch leaves its NodeRun if a chosen step moves it, or if its thread executes the step's activation.
             let is_left = moved.contains(&id) || is_own && run.nodes[&self.step].activation.is_some();
             let continuation = match (is_left, is_own) {
                 (true, _) => Some(Continuation::Closed),
@@ -376,6 +386,7 @@ impl Past<'_> {
     /// Returns the steps that the rerun executes first: the step itself, and the later steps of the same decision. A
     /// timer gets no retry, so that a worker starts it again with its whole duration.
     fn chosen_steps(&self) -> Vec<PendingOutcome> {
+        // The server begins some calls of a join by itself, after the decision. Such a step counts as chosen too.
         let is_of_join = self.run.nodes[&self.step].step.as_ref().is_some_and(|step| step.predecessor != 0);
         let last = self.decision.arrivals_after.max(if is_of_join { self.arrival } else { 0 });
         let is_chosen = |at: &NodeRunRef| (self.arrival..=last).contains(&self.arrival_of(*at));
@@ -436,12 +447,16 @@ impl Past<'_> {
             // Thread 0 had failed at this node, and was rescued.
             Some(NodeType::Exit(_)) if at.thread == 0 => Some(Continuation::Closed),
             Some(NodeType::Exit(_)) => restarted(),
+            // These NodeRuns only wait, for other branches or for the next event of a handler.
             _ if is_parked(run, at) || has_mark(run, at, REPEATED) => restarted(),
+            // The outcome came before the step was chosen, so it stays, even if it is a failure.
             _ if (1..=self.known_outcomes).contains(&operation.outcome_order) => Some(Continuation::Closed),
             Some(NodeType::WaitForThreads(_)) => None,
             _ if !is_awaited(run, at) => None,
+            // From here on, the operation had no outcome when the step was chosen. `kind` is that of a later outcome.
             _ if self.is_outdated(operation.number) => Some(Continuation::Closed),
             _ if self.is_timer(at) => closed_as(Kind::Outdated),
+            // The task has succeeded, but its thread was halted, so the old run never made an outcome of the result.
             _ if has_succeeded && kind.is_none() && self.rules.spares_work => {
                 unfinished.inbox.extend(self.outcome_of(at));
                 Some(Continuation::Closed)
@@ -450,6 +465,7 @@ impl Past<'_> {
             _ if is_cancelled || kind == Some(Kind::Finished) => Some(Continuation::Closed),
             _ if kind == Some(Kind::Failed) && self.was_handled(at, operation.number) => Some(Continuation::Closed),
             _ => {
+                // A failed child cannot be awaited again. The wait counts as cancelled, and its retry starts a child.
                 let Some(start) = self.new_child(at) else { return restarted() };
                 let outcome = Some(outcomes::outcome(run, at, Kind::Cancelled));
                 unfinished.inbox.push(PendingOutcome { outcome, retry: Some(start) });
@@ -502,6 +518,7 @@ impl Past<'_> {
             *order > self.decision.outcomes
                 && self.arrival_of(*at) < self.arrival
                 && !is_replaced
+                // The current NodeRun of another branch delivers its outcome only if it does not continue in the rerun.
                 && (at.thread == self.step.thread
                     || !open.contains(at)
                     || matches!(restored.current.get(at), Some(Continuation::Closed)))
@@ -526,7 +543,7 @@ impl Past<'_> {
         })
     }
 
-    /// Adds the variables that shortcuts and clients have written since the decision.
+    /// Adds the variables that shortcuts (`false`) and clients' corrections (`true`) have written since the decision.
     fn add_written(&self, written: &mut BTreeMap<String, bool>) {
         let since = self.decision.arrivals_after;
         for (at, record) in self.run.nodes.iter().filter(|(_, record)| record.activation.is_none()) {

@@ -14,6 +14,11 @@
 //! Any other outcomes since the savepoint are delivered again. The savepoint is given up as soon as the workflow begins
 //! an operation, because the restored state would know nothing of that operation, and could start it a second time.
 //! Only a forced rescue (see `forced`) is possible after that.
+//!
+//! The first functions, from `savepoint_now` to `record_left`, maintain the savepoint while the run advances. Those
+//! from `applies` to `child_is_gone` change nothing, and say whether a rescue is possible and which child runs it
+//! concerns. `rescue` and `repeat_failure` return to the savepoint. A *passed* savepoint is one that was given up, and
+//! the *causes* are the outcomes of the operations that the run's failure names in `operations`.
 
 use std::collections::BTreeMap;
 
@@ -318,6 +323,16 @@ pub fn child_is_gone(node_name: &str) -> String {
 /// * A void outcome (see `retries`) is retried.
 /// * If the workflow's own code has failed and nothing has changed since, the errors that it had caught are retried.
 /// * Any other outcome is delivered again, except for a cancellation of the run that this rescue undoes.
+///
+/// These facts steer the rescue:
+///
+/// * `is_from_worker`: an activation has failed the run, and not a shortcut.
+/// * `was_cancelled`: the run was cancelled, and the rescue of its parent continues it.
+/// * `is_replayed`: a replay was accepted for this rescue. Unless one of these first three facts holds, the savepoint
+///   is dropped, and the run keeps its present state.
+/// * `is_complete`: the rescue also deals with errors other than the causes. A skip does not, nor do old logs.
+/// * `is_further`: an outcome is another failure without a handler, which is retried together with the causes.
+/// * `failure.has_rivals`: the order of the branches may matter, so `order` is told which retries come first.
 pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     replay::discard(run, context);
     let is_replayed = std::mem::take(&mut activations_mut(run).is_replayed);
@@ -447,6 +462,7 @@ fn fail_unreadable(run: &Run, pending: &mut PendingOutcome, causes: &[u64]) {
     }
 }
 
+/// Returns whether an entry of a savepoint is any outcome other than the cancellation of an operation.
 fn was_delivered(pending: &PendingOutcome) -> bool {
     pending.outcome.as_ref().is_some_and(|outcome| outcome.kind() != Kind::Cancelled)
 }
@@ -476,6 +492,7 @@ fn return_to(
 
 /// Restores the variables that the undone activations had got, unless a client has corrected them since.
 fn restore_variables(run: &mut Run, variables: Vec<ActivationVariable>, context: &mut Context<'_>) {
+    // The latest value of each variable comes first. Its entry in `written` then makes the loop skip the earlier ones.
     for ActivationVariable { name, value, is_masked, is_partly_masked, is_corrected } in variables.into_iter().rev() {
         let is_masked = is_masked && !is_partly_masked;
         if !activations_mut(run).written.contains_key(&name) {

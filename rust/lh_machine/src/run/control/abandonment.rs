@@ -155,6 +155,8 @@ pub(in crate::run) fn cancelled() -> pb::Failure {
 /// counts, because the work was done. Only a timeout that a shortcut has set does not wait for the task.
 pub fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> NodeProgress {
     let has_failed = run.node_run(node_ref).is_none_or(|node_run| !node_run.failures.is_empty());
+    // Normally, the node is checked first, so an end that has come beats a timeout that is due. If a cancellation is
+    // already under way, it goes first. The code after this `if` is reached only for an abandoned node.
     if has_failed || !is_abandoned(run, node_ref) && !awaits_cancellation(run, node_ref.thread) {
         let progress = node::progress(run, node_ref, context);
         if !matches!(progress, NodeProgress::Waiting) || !abandon_if_due(run, node_ref, context) {

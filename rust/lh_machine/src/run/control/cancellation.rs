@@ -80,6 +80,10 @@ pub(crate) enum Cleanup {
 ///
 /// Parents end before their children, so that none of them starts a handler for the end of a child. A workflow that
 /// cleans up cancels its children itself.
+///
+/// Each run that can still do something takes one of three ways. It ends at once if it has no cleanup, or if `cleanup`
+/// is `Skipped` (`is_forced`). It continues a cleanup that an earlier cancellation has begun. Otherwise, its cleanup
+/// begins; a failed run is first revived for that, and repeats its failure.
 pub(crate) fn cancel_tree(
     state: &mut State,
     stamp: &Stamp,

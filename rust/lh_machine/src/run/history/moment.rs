@@ -1,6 +1,8 @@
 //! Restores the state in which a run entered a step, by undoing all that happened later (see the parent module).
 //!
 //! A *step* is here a NodeRun. Its *arrival* is its number among all NodeRuns of the run, in the order of their starts.
+//! [`restore`] finds the threads that had begun (`Builder::new`), checks that a rerun is possible, and builds its
+//! record: `variables` undoes the later writes, and `take_nodes` keeps, reopens or restarts each earlier NodeRun.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -294,6 +296,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns the rerun's NodeRuns, the events that they must claim again, and the NodeRuns that begin again.
+    /// In the match, `None` means that the NodeRun begins again; a pair is its copy and the event that it had claimed.
     fn take_nodes(&mut self, mut current: BTreeMap<NodeRunRef, Continuation>, rules: rerun::RerunRules) -> KeptNodes {
         let (mut nodes, mut reopened, mut restarted) = KeptNodes::default();
         for (node_ref, mut record) in std::mem::take(&mut self.nodes) {

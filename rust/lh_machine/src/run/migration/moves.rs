@@ -2,6 +2,13 @@
 //!
 //! A thread can move at three moments: before it enters a node, while it waits at a node, and when it has finished a
 //! node but not yet taken an edge. In the last two cases, its current NodeRun normally moves with it.
+//!
+//! * `migrate_before` handles the first case. The thread enters the node's *target* in the new version instead.
+//! * `migrate_at_current_node` handles the other two. `rebind` makes the NodeRun one of its target. But if the plan
+//!   replaces a wait by another step, `leave_wait` ends the wait and enters the same node again, so that
+//!   `migrate_before` redirects the thread.
+//!
+//! All of them reach `bind_thread`, which changes the thread's version and renames what the thread has stored.
 
 use std::sync::Arc;
 
@@ -260,7 +267,8 @@ pub(super) fn record_left_version(run: &mut Run, first: NodeRunRef) {
 
 /// Sets the variables of a migrated ThreadRun to the values that the migration request contains.
 ///
-/// # Errors The failure for the ThreadRun, if one of the values cannot be evaluated.
+/// # Errors
+/// The failure for the ThreadRun, if one of the values cannot be evaluated.
 pub(in crate::run) fn set_variables(run: &mut Run, number: i32, context: &mut Context<'_>) -> Result<(), pb::Failure> {
     let name = run.thread(number).map_or("", |thread| &thread.thread_spec_name);
     let Some(wanted) = run.wf_run.migration_variables.get(name).cloned() else { return Ok(()) };

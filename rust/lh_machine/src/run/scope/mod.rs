@@ -29,6 +29,7 @@ pub struct RunScope<'a> {
     written: Option<&'a BTreeMap<VariableLocation, ComputedValue>>,
     /// Machine version of the batch.
     pub machine_version: MachineVersion,
+    /// What has been read since [`RunScope::track`] last began an evaluation, or since the scope was created.
     masked_read: Cell<MaskedRead>,
     /// The value of [`extensions::NOW`].
     now: pb::VariableValue,
@@ -117,7 +118,8 @@ impl<'a> RunScope<'a> {
 
     /// Evaluates a value, and finds out whether it is computed from a masked one (01/MSK-4).
     ///
-    /// # Errors The error of `evaluate`, without the masked values that it quotes.
+    /// # Errors
+    /// The error of `evaluate`, without the masked values that it quotes.
     pub fn track(
         &self,
         evaluate: impl FnOnce() -> Result<pb::VariableValue, VarSubError>,

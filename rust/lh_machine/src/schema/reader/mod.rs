@@ -3,6 +3,11 @@
 //! The reader imitates the two ways in which a worker reads a value: Pydantic inside Pydantic models, and elsewhere the
 //! SDK's *converter* (`values/converter/`). A *part* is the value or any item or field inside it. `scalars.rs` reads
 //! single values, and `records.rs` objects with fields. No refusal quotes a value, because it may be masked.
+//!
+//! `Reader::read` walks the rule and the data together, and appends the encoding of each part to `reading.text`. If a
+//! part does not fit, its text is removed again, and the [`Strictness`] decides what follows: `Strict` and `Lax` refuse
+//! the value, while `Python` and `Bounds` copy the part as it came, unless the mismatch is of the kind that they check.
+//! The members of a union are tried on an empty buffer (`read_separately`), and only the chosen encoding is written.
 
 mod records;
 mod scalars;
@@ -36,7 +41,8 @@ pub struct Mismatch {
     pub path: Vec<MismatchStep>,
     /// What follows "it" in a sentence: "must be at least 1".
     pub allowed: String,
-    /// Whether Python's converter raises an exception for the value.
+    /// Whether Python's converter raises an exception for the value. Only such a mismatch refuses a value under
+    /// [`Strictness::Python`]. A mismatch that `Reader::read` passes on gets the flag, so outer parts pass it on too.
     is_unreadable: bool,
     /// Whether the value has the right type, but breaks a bound or a pattern.
     pub is_out_of_bounds: bool,
@@ -110,9 +116,11 @@ pub struct StoredEncoding {
 
 struct Reader<'a> {
     schema: &'a Schema,
+    /// The encoding that has been written so far.
     reading: StoredEncoding,
     /// The remaining budget of steps; `None` once it is used up.
     steps: Option<usize>,
+    /// The remaining budget for matching patterns.
     pattern_steps: u64,
     depth: usize,
     /// Set while the reader only tests whether a rival member of a union fits. Inner unions are then not checked for
@@ -145,6 +153,7 @@ pub fn read(
         version,
     };
     let outcome = reader.read(rule, data, strictness);
+    // A union or a lenient strictness may have swallowed the error of an exhausted budget, so it is checked again here.
     reader.spend(0).and(outcome).map(|()| reader.reading)
 }
 
@@ -236,12 +245,17 @@ impl Reader<'_> {
     }
 
     /// Reads data as the member that the converter or Pydantic chooses.
+    ///
+    /// A *single* value, which is no array or object, stays as it is if any member takes it unchanged. Otherwise, the
+    /// members are tried in the order of their distance from the data, and the first that fits is written. If none
+    /// fits, the refusal is the first mismatch inside a member (`inner`), or else lists what each member allows.
     fn read_union(&mut self, members: &[Rule], data: &Data<'_>, strictness: Strictness) -> Result<(), Mismatch> {
         let is_single = !matches!(data.content, Content::Items(_) | Content::Members(_));
         if is_single && members.iter().any(|member| self.takes_unchanged(member, data)) {
             return Ok(());
         }
         let mut present = members.iter().filter(|it| !matches!(it.kind, RuleKind::Null));
+        // `only` is set for a union like `int | None`, which has just one member other than null.
         let only = present.next().filter(|_| present.next().is_none());
         if strictness == Strictness::Bounds {
             return match only {

@@ -8,6 +8,9 @@
 //!
 //! A *step* moves a branch to a node. The *inbox* has the outcomes that the workflow has not received yet, and the
 //! *retry* of an outcome is the step that starts its operation again.
+//!
+//! `set_aside` creates the kept steps during the rescue. `apply` is then asked about the steps of later activations,
+//! and uses each kept step once.
 
 use std::collections::{BTreeMap, BTreeSet};
 

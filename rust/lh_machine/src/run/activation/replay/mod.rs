@@ -9,6 +9,9 @@
 //! run can have. One rescue may need the replays of several runs of a tree. Each answer therefore stays in its NodeRun
 //! until `command/rescue_thread_run/replayed.rs` has all answers, and applies all of them or none.
 //!
+//! `request` gives the run a `PendingReplay`. `advance` sets `has_begun` when it starts the activation, and `has_ended`
+//! when it has notified the *owner*, which is the run that waits for the answers. `end` or `discard` removes it again.
+//!
 //! `record` describes the steps for the worker · `answer` checks and masks the result · `installation` applies it.
 
 pub mod answer;

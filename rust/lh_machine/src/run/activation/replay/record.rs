@@ -52,6 +52,7 @@ pub fn variables(run: &Run) -> Vec<RecordedStep> {
     let corrections = changes.map(|change| RecordedStep {
         arrival: change.arrivals,
         began_ms: change.time_ms,
+        // For a correction, `is_running` says that it has reached a task that no worker had yet.
         is_running: change.tasks.iter().any(|task| !task.was_running),
         ..step(Kind::Correction, &change.name, change.value.as_ref())
     });

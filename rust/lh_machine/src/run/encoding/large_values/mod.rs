@@ -101,7 +101,8 @@ struct LargeValue {
     slices: Vec<ValueSlice>,
     /// Whether a record that is written once refers to the value, so that only the deletion of the run removes it.
     is_permanent: bool,
-    /// Whether the value stays in `recent` after the current flush set.
+    /// Whether the value stays in `recent` after the current flush set. `find_or_store` sets the flag, and
+    /// `extract_from_run` clears it, after dropping the values without it.
     is_used: bool,
 }
 
