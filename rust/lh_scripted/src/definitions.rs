@@ -1,4 +1,8 @@
 //! Builds the definitions of a script, in the form that a deployment of a Python workflow has (03/E-1101).
+//!
+//! A script is a list of instructions (see `script.rs`), and the *place* of an instruction is its index there. The
+//! WfSpec has some fixed nodes, and nodes for each instruction that waits. Edges exist only for shortcuts, and
+//! from the start of a child run to the wait for it. The steps of activations lead everywhere else.
 
 use std::collections::BTreeMap;
 
@@ -97,8 +101,8 @@ pub fn wf_spec(name: &str, revision: i32, text: &str, child: &str) -> pb::WfSpec
     }
 }
 
-/// Returns a plan that moves the runs of a revision to the next one, which must have the same text. The worker pairs the
-/// nodes.
+/// Returns a plan that moves the runs of a revision to the next one, which must have the same text. The worker pairs
+/// the nodes.
 pub fn migration_plan(plan: &str, workflow: &str, revision: i32) -> pb::WorkflowMigrationPlan {
     let thread = pb::ThreadMigrationPlan { new_thread_name: THREAD.to_owned(), ..Default::default() };
     pb::WorkflowMigrationPlan {
@@ -226,6 +230,7 @@ fn task_node(task_def: &str, retries: i32, variables: Vec<pb::VariableAssignment
     pb::TaskNode { task_to_execute, timeout_seconds: TIMEOUT_SECONDS, retries, variables, exponential_backoff: None }
 }
 
+/// Returns a node with marks. A mark is stored as a failure handler that catches the name of the mark.
 fn marked(node: Node, marks: &[&str]) -> pb::Node {
     let handlers = marks.iter().map(|mark| pb::FailureHandlerDef {
         failure_to_catch: Some(pb::failure_handler_def::FailureToCatch::SpecificFailure((*mark).to_owned())),

@@ -2,6 +2,11 @@
 //!
 //! A test with real processes can write the same lines. Times are milliseconds since the epoch; a line's `wall_ms` is
 //! the latest time that any server's clock had shown when it was written. The order of the lines is real-time order.
+//!
+//! A request that changes something has two lines with the same number `call`: one when it is sent, such as `Start`,
+//! and an `Answered` when it ends. A read, such as `Seen`, has one line, which is written when the response arrives.
+//! Its field `asked` tells the checker which lines preceded the request. A *token* is a text that identifies a report,
+//! an event or a result, so that the checker can recognize that value in a run.
 
 use std::{
     fmt::Write,
@@ -93,8 +98,8 @@ pub enum HistoryEvent {
         /// Id of the worker.
         worker: String,
     },
-    /// A worker cannot reconcile the claim of a running attempt: no shard lists it, it has survived its settlement, or it was
-    /// lost on a stream that has ended without an error.
+    /// A worker cannot reconcile the claim of a running attempt: no shard lists it, it has survived its settlement, or
+    /// it was lost on a stream that has ended without an error.
     Unsettled {
         /// Id of the worker.
         worker: String,
@@ -462,7 +467,8 @@ impl AttemptView {
         self.worker == "late report"
     }
 
-    /// Returns whether it has timed out with a worker whose late report counts.
+    /// Returns whether it has timed out with a worker whose late report counts. Such workers reconcile their claims,
+    /// and the simulator gives them ids that begin with `settling`.
     pub fn takes_late_report(&self) -> bool {
         self.status == "TASK_TIMEOUT" && self.worker.starts_with("settling")
     }

@@ -3,9 +3,13 @@
 //! `lh_sim --seed N` simulates one seed twice and prints its trace hash. `lh_sim --seeds N [--first N]` simulates many.
 //! Both take `--servers N` for a cluster, `--moves` for one in which three servers store each shard and replicas move,
 //! `--slots` for runs that move between shards, `--scripts` for resumable workflows, and `--late` for late reports.
-//! `lh_sim check FILE` checks a recorded history (with `--acknowledged N
-//! --ended N` it must show at least so many acknowledged calls and ended servers). `lh_sim mutants --seeds N [--only NAME]`
-//! runs every planted bug with N seeds. The exit code is 1 if a rule was violated, or if a planted bug was not found.
+//!
+//! `lh_sim check FILE` checks a recorded history. With `--acknowledged N --ended N`, the history must show at least so
+//! many acknowledged calls and ended servers.
+//!
+//! `lh_sim mutants --seeds N [--only NAME]` runs every planted bug with N seeds.
+//!
+//! The exit code is 1 if a rule was violated, or if a planted bug was not found.
 
 mod mutants;
 

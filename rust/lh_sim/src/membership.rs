@@ -1,5 +1,9 @@
 //! Adds servers to a cluster and removes others while it works. It chooses the next step of a group as real leaders do
 //! (`python/littlehorse/server/cluster/membership/group_plan.py`): each leader handles its own group.
+//!
+//! [`MembershipDriver`] lists the servers that the cluster should have in `servers`. `join` and `remove` edit that
+//! list, and call `wait_until`, which sends each leader the `next_step` of its group until all groups match the list. A
+//! new server becomes a learner, gets a copy of the data, and becomes a voter once it has caught up.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -295,7 +299,13 @@ pub fn lag(group: &GroupStatus, other: &PeerProgress) -> u64 {
 }
 
 /// Returns the next step of a group that the server `leader_id` leads; `leaders` are those of all groups. `None` = none
-/// at the moment.
+/// at the moment. `servers` are those that the cluster should have.
+///
+/// A leader that must leave first hands its group to a voter that is up to date. Otherwise, the step is one change:
+///
+/// * Servers that must leave are removed, unless they still lead a group.
+/// * New servers are added as learners.
+/// * Learners that are up to date become voters, if the group then has `VOTERS_MIN` voters or its leader must leave.
 fn next_step(
     group: &GroupStatus,
     (leader_id, leaders): (u64, &BTreeSet<u64>),
@@ -328,6 +338,7 @@ fn next_step(
         **server == leader_id
             || others.any(|other| other.id == **server && other.recent_active && !other.needs_data_copy)
     };
+    // Voters are removed only if a majority of the next voters responds, because the group would otherwise be stuck.
     if 2 * next.iter().filter(can_confirm).count() <= next.len() {
         removed.retain(|server| !voters.contains(server));
     }

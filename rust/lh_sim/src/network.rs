@@ -153,7 +153,7 @@ impl Network {
 
     /// Removes a server for good.
     pub fn forget(&self, server: u64) {
-        // Without it the others may agree on another time.
+        // Without this server, the others may agree on an earlier time. The call records the latest time so far.
         self.clock.latest_wall_ms();
         let mut links = self.links();
         links.attached_processes.remove(&server);
@@ -273,6 +273,7 @@ impl Network {
             }
             let peers = servers.iter().filter(|other| **other != one);
             let (from, to): (Vec<_>, Vec<_>) = peers.map(|other| ((one, *other), (*other, one))).unzip();
+            // The server cannot send, cannot receive, loses one peer in both directions, or loses all peers.
             let cut: Vec<(u64, u64)> = match random.within(0..4) {
                 0 => from,
                 1 => to,
@@ -338,6 +339,7 @@ impl PeerNetwork for ProcessNetwork {
             // What waits here ends with its process.
             let Some(process) = network.process(server).filter(|_| !faults.has_ended()) else { return };
             let Some(inbox) = process.peer_inboxes.get(&shard) else { return };
+            // A request that gets neither a response nor an error here goes back to the shard that has forwarded it.
             let returned = match result {
                 Ok(Ok(response)) => {
                     let leader = codec::leader_hint(&response);

@@ -1,4 +1,9 @@
 //! Runs one seed: a phase with faults, a phase without, the final reads, and the checks.
+//!
+//! Everything runs on one thread with a simulated clock, so a seed always gives the same history. `run_phases` has the
+//! sequence: it starts servers and clients, injects faults for `Plan::faults_ms`, waits until the cluster responds and
+//! all runs have ended, and reads each run a last time. `simulate` then stops the servers and checks their data
+//! (`final_state`), and `run_on` checks the history (`checker`).
 
 use std::{
     collections::BTreeMap,
@@ -348,6 +353,7 @@ async fn stop(simulation: &Simulation, servers: Vec<(u64, Arc<ServerProcess>)>) 
 async fn wait_all_finished(cluster: &SimulatedCluster, mut unblocker: RunUnblocker) {
     let simulation = &cluster.simulation;
     let mut seen: BTreeMap<String, Option<Arc<RunView>>> = BTreeMap::new();
+    // All runs must be found ended twice. `is_checked` is set after the first time, when all are read again.
     let (mut changed_ms, mut is_checked) = (simulation.clock.elapsed_ms(), false);
     while fatal_error(cluster).is_none() {
         let mut all_ended = true;

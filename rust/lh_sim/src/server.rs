@@ -117,6 +117,7 @@ pub struct ServerProcess {
     known_metadata: Arc<Mutex<MetaSnapshot>>,
     /// Stores in the order of [`Devices::stores`]; `None` = the process has no replica of the shard.
     stores: Mutex<Vec<Option<Arc<SimulatedStore>>>>,
+    /// Handles of the run shards by number, and as the last item that of the metadata group.
     handles: Vec<ShardHandle>,
     shards: JoinHandle<()>,
     timers: JoinHandle<()>,

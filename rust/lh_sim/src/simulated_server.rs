@@ -1,5 +1,10 @@
 //! Runs the processes of a server one after the other, with crashes, pauses, errors, full disks, wrong clocks and
 //! flipped bits.
+//!
+//! [`SimulatedServer::supervise`] is the main loop. Each round crashes the devices, opens a process on what has
+//! survived, and runs it until a fault ends it. Once the simulation has stopped its faults, a process that serves is
+//! the *final* one: it keeps running, and `supervise` returns. `fill_disk`, `pause_process` and `set_clocks` run beside
+//! that loop. `copy`, `renew`, `wipe` and `give_up` move or drop the server's data when the cluster changes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -61,9 +66,11 @@ pub struct SimulatedServer {
     clock: Arc<ServerClock>,
     pub(crate) devices: Mutex<Devices>,
     process: Mutex<Option<Arc<ServerProcess>>>,
+    /// Whether the server has left the cluster or was lost, so that it gets no further process.
     is_retired: AtomicBool,
     /// Whether the current process will not be ended by a fault.
     is_final: AtomicBool,
+    /// Whether any of its processes has accepted calls. Each later one that does so counts as a recovery.
     has_served: AtomicBool,
     /// Devices that were replaced.
     former_devices: Mutex<Vec<Devices>>,
@@ -202,6 +209,7 @@ impl SimulatedServer {
             } else {
                 (ProcessEnd::PowerCut, FaultKind::PowerLost)
             };
+            // This applies the end of the previous process to the devices. The first round has none to count.
             self.crash(end, &mut random, &faults);
             if std::mem::replace(&mut has_lived, true) {
                 simulation.fault_counters.count(fault);
@@ -230,8 +238,8 @@ impl SimulatedServer {
                 self.is_final.store(true, Ordering::SeqCst);
                 return Ok(());
             };
-            // A server without power does not close its connections.
             self.count(&faults);
+            // A server without power does not close its connections, so its peers do not always notice its end.
             self.end(&server, how, random.chance(60));
             let is_absent = simulation.plan.servers > 1 && !simulation.is_fault_free() && random.chance(ABSENT_PERCENT);
             if is_absent {
@@ -267,7 +275,8 @@ impl SimulatedServer {
         process.is_some()
     }
 
-    /// Runs a process from its recovery to its end. `None` = it serves, and no fault will end it.
+    /// Runs a process from its recovery to its end, and returns the reason for that end. Returns `None` if the process
+    /// serves, and no fault will end it.
     async fn run_process(
         &self,
         server: &Arc<ServerProcess>,
@@ -322,8 +331,8 @@ impl SimulatedServer {
         }
     }
 
-    /// Copies these shards for another server: the current stores, one after the other, and the log after them. `None` =
-    /// the process has ended in the meantime.
+    /// Copies these shards for another server: the current stores, one after the other, and the log after them. Returns
+    /// `None` if the process has ended in the meantime.
     pub async fn copy(&self, process: &ServerProcess, shards: &[u32], random: &mut Random) -> Option<Devices> {
         let devices = self.devices();
         let pin = process.segment_pins.pin();

@@ -1,5 +1,13 @@
-//! Moves random hash slots between run shards while clients work, as the server's slot mover does (decision 036). Each
-//! step is repeated until its effect is certain.
+//! Moves random hash slots between run shards while clients work, as the server's slot mover does (decision 036).
+//!
+//! The mover remembers nothing. Each step reads the slot table and does what comes next, so an interrupted step is
+//! simply repeated. A move has these stages:
+//!
+//! 1. The move is written to the slot table.
+//! 2. The trees move in parts, in the order of their keys. Each part is frozen in the source shard, imported by the
+//!    target shard, and released by the source shard. The source's `moved_until` says how far that has got.
+//! 3. The table gets the new owners, and the move is marked with `is_switching`.
+//! 4. Once the shards have delivered their outbox messages, the move is removed from the table.
 
 use std::{sync::Arc, time::Duration};
 
@@ -45,7 +53,7 @@ pub async fn move_slots(simulation: Arc<Simulation>, mut random: Random) {
     }
 }
 
-/// What a step has done. `None` instead: it was interrupted, and begins again.
+/// What a step has done. A step that was interrupted returns `None` instead, and begins again.
 #[derive(PartialEq)]
 enum Step {
     Advanced,
@@ -128,6 +136,7 @@ impl SlotMover<'_> {
             return Some(true);
         }
         let mut until = progress.frozen_until.clone();
+        // A part that an interrupted step has frozen is finished first. Otherwise, the end of a new part is chosen.
         if until <= progress.moved_until {
             let start = progress.moved_until.clone().max(vec![key::TABLE_TREE]);
             let later: Vec<_> = entries.keys().filter_map(|key| tree(key)).filter(|tree| *tree > start).collect();

@@ -32,7 +32,7 @@ pub(crate) struct Execution<'a> {
     request: &'a ActivationRequest,
     state: RunState,
     steps: Vec<BranchStep>,
-    /// Set once the workflow function has ended: with what it has raised, if anything.
+    /// `None` while the workflow function runs, `Some(None)` once it has returned, and else what it has raised.
     ending: Option<Option<Exception>>,
 }
 

@@ -1,8 +1,12 @@
 //! Checks a history against the rules that docs/contributing/simulator.md lists. The result depends on its lines only.
 //!
-//! `limits` I23 · `starts` I1-I3 · `searches` I18 · `deletions` I1, I10 · `tasks` I4, I7, I9, I26 · `states` with `edges` I13 and times ·
-//! `threads` handlers, children and stopped runs · `events` I15 · `user_tasks` user tasks · `timers` I10, I11 ·
-//! `heartbeats` I25 · `scripts` I27 · `late_reports` I28 · `liveness` whether everything finishes
+//! [`check`] indexes the lines once (`HistoryIndex`), and gives that index to one module per subject:
+//!
+//! * Runs: `starts` (I1-I3), `deletions` (I1, I10), `searches` (I18), and `states` with `edges` (I13, and times).
+//! * Tasks: `tasks` (I4, I7, I9, I26), `heartbeats` (I25), `late_reports` (I28) and `limits` (I23).
+//! * What runs wait for: `events` (I15), `timers` (I10, I11) and `user_tasks`.
+//! * `threads` checks handlers, children and stopped runs, and `scripts` checks resumable workflows (I27).
+//! * `liveness` checks that everything finishes.
 //!
 //! Calls about one run take effect in the order in which they were sent, or never.
 
@@ -197,7 +201,7 @@ impl<'h> HistoryIndex<'h> {
             .map(|(line, _)| *line)
     }
 
-    /// Returns the line at which a call had finished.
+    /// Returns the line at which a call had finished, or `usize::MAX` if it never did.
     fn finished_at(&self, call: u64) -> usize {
         self.outcomes.get(&call).map_or(usize::MAX, |(line, _)| *line)
     }

@@ -1,5 +1,10 @@
 //! Simulates a disk that keeps synced data and any of the unsynced sectors. It tears writes, fails, fills up and flips
 //! bits.
+//!
+//! Each file has two contents: `now`, which reads return, and `durable`, which survives a power failure. A write
+//! changes `now` and waits in `unsynced` until a sync copies it to `durable`. File names work in the same way, with
+//! `names`, `durable_names` and `pending`. A power failure keeps random sectors of the unsynced writes, and a random
+//! number of the oldest pending name changes.
 
 use std::{
     collections::BTreeMap,
@@ -278,6 +283,7 @@ impl DiskFile for SimulatedFile {
         // Some sectors may be written even if the process ends during the write.
         write(&mut inode.now, offset as usize, bytes);
         inode.unsynced.push((offset as usize, bytes.to_vec()));
+        // A write at the start of a file means that the log reuses the file, so its earlier records no longer count.
         if offset == 0 {
             inode.synced_to = 0;
         }

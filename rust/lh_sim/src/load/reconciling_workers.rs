@@ -2,6 +2,11 @@
 //!
 //! The server notices a broken connection late. Until then it delivers to the old stream, even after the worker has
 //! opened a new one and reconciled its claims.
+//!
+//! Each worker runs two loops. `serve_stream` polls and executes tasks, and sometimes drops a delivery. `reconcile`
+//! lists the worker's claims, and reports a claim as missing if it belongs to an old stream and the worker does not
+//! hold it. It then checks the server: a lost attempt must no longer be claimed, and a running attempt must have been
+//! listed. A failed check is recorded in the history as `Unsettled`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -263,8 +268,9 @@ impl ReconcilingWorker {
 
     /// Records a claim that must not exist, if it does.
     ///
-    /// `reconciled_ms` is the time of the claim that has just been reconciled. Its attempt may have a later claim for the same
-    /// stream, because the server has not noticed that the stream is broken. The next round reconciles that claim.
+    /// `reconciled_ms` is the time of the claim that has just been reconciled. Its attempt may have a later claim for
+    /// the same stream, because the server has not noticed that the stream is broken. The next round reconciles that
+    /// claim.
     async fn check_ended(
         &self,
         server: &ServerProcess,

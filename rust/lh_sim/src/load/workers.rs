@@ -191,7 +191,8 @@ impl TaskReporter {
         self.task.task_def_id.as_ref().is_some_and(|id| id.name == ACTIVATION_TASK)
     }
 
-    /// Sends one report until its outcome is known.
+    /// Sends one report until its outcome is known. `version` is part of the report's token, and tells a second report
+    /// with another result (1) from the first (0).
     pub async fn report(&self, is_success: bool, version: u32, random: &mut Random) -> CallOutcome {
         let task = task_name(self.task.task_run_id.as_ref());
         let attempt = self.task.attempt_number.max(0) as usize;

@@ -96,6 +96,7 @@ fn decode<M: Message + Default>(bytes: &Option<Vec<u8>>) -> Option<M> {
     M::decode(bytes.as_deref()?).ok()
 }
 
+/// Builds the view. `found` has the responses in the order of `reads` in [`read_run`], with `None` for `NOT_FOUND`.
 fn run_view(found: &[Option<Vec<u8>>; 7], is_whole: bool) -> Option<RunView> {
     let wf_run: pb::WfRun = decode(&found[0])?;
     let nodes: pb::NodeRunList = decode(&found[1])?;
