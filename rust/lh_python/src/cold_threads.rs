@@ -1,8 +1,12 @@
 //! Runs Python's cold handlers on OS threads behind bounded queues. Only these threads attach to Python for a request.
 //!
-//! Searches have threads of their own, because they can take long, and workers request their TaskDef before they start.
-//! So have calls of other servers: threads that wait for each other's servers would never end. So has the
-//! status of the cluster, which operators need most while all other calls wait for a leader.
+//! Three kinds of requests have queues and threads of their own, apart from those for all other requests:
+//!
+//! * Searches can take long, and must not delay a worker that requests its TaskDef before it starts.
+//! * Calls of other servers would deadlock if the threads of two servers were all waiting for each other.
+//! * Operators need the status of the cluster most while all other calls wait for a leader.
+//!
+//! One more thread answers pings, each as soon as it can attach to Python.
 
 use std::{
     io,

@@ -1,4 +1,8 @@
 //! Defines the classes `EngineConfig` and `Engine` of the extension. Other Python threads can run while a method waits.
+//!
+//! Most methods only convert their arguments and call the engine of `lh_core`, usually through `Engine::request`, which
+//! releases Python's lock and converts the errors. `python/littlehorse/_core.pyi` documents the classes and their
+//! methods.
 
 use std::{num::NonZero, path::PathBuf, sync::Arc, time::Duration};
 

@@ -131,8 +131,8 @@ pub fn copy_log(
     result.map_err(errors::start_error)
 }
 
-/// An archived log: its directory, the numbers of the first segment and the last one, the archived bytes of the last one,
-/// and the stores that are restored from it.
+/// An archived log: its directory, the numbers of the first segment and the last one, the archived bytes of the last
+/// one, and the stores that are restored from it.
 type ArchivedLog = (PathBuf, u64, u64, u64, Vec<Option<Py<PyAny>>>);
 
 /// Brings the copied stores of a backup to a later moment, and writes the log and identity of their new data directory.

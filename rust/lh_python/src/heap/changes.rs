@@ -1,4 +1,13 @@
 //! Finds the objects that an activation has changed, and writes their patches.
+//!
+//! Each entry of the heap has the *parts* that its object had when it was last stored. A *patch* is a row that replaces
+//! a range of these parts. `write_changes` finds the patches in three ways:
+//!
+//! * It compares objects with their stored parts: all objects, or only those that the `Reads` of the activation reach.
+//! * A container that was only *edited*, by adding items or setting keys, is not compared. Its patch follows from its
+//!   length and from the recorded keys.
+//! * Objects of the `short_lived` classes come last, in the order of those classes. If nothing refers to such an object
+//!   any more, its entry is removed and it gets no patch.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -125,7 +134,8 @@ impl<'py> Writer<'_, 'py> {
 
     /// Returns whether nothing refers to an object, not even the stored parts of another. No load reaches its row.
     ///
-    /// One with an exception stays, since freeing a traceback may execute `finally` blocks after the comparison.
+    /// An object that holds an exception is never garbage, because freeing a traceback may execute `finally` blocks
+    /// after the comparison.
     fn is_garbage(&self, slot: Slot) -> PyResult<bool> {
         let py = self.context.py;
         let value = self.entries[slot].value.bind(py);
@@ -155,6 +165,7 @@ impl<'py> Writer<'_, 'py> {
         } else {
             replaced = edit_dict(context, entry, value.cast()?, keys)?;
         }
+        // The patch covers everything from the first replaced part to the last, or to the end if parts were appended.
         let start = replaced.keys().next().copied().unwrap_or(length);
         let stop = match replaced.keys().next_back() {
             _ if entry.parts.len() > length => entry.parts.len(),

@@ -1,7 +1,14 @@
-//! Builds objects from rows, and brings loaded ones up to date, in the same order as `littlehorse/durable/state/loading.py`.
+//! Builds objects from rows, and updates loaded ones, in the same order as `littlehorse/durable/state/loading.py`.
 //!
 //! The rows are the lists that `json.loads` has made of stored bytes, so any of them may be damaged or forged. That
 //! causes an exception, never a panic.
+//!
+//! A row is a tag followed by *parts*, and the tag names the object's *shape*. An object is built in two steps: `make`
+//! creates it from the first parts, its *head*, and `fill` gives it all parts. An immutable object needs only the first
+//! step. Each object is built after the objects that it refers to. In a cycle, one of them is made but still empty.
+//!
+//! A part is a JSON scalar or a list: `[7]` refers to row 7, `["@", name]` to an entry of the table, and a list like
+//! `["tuple", 1, 2]` is a value without a row. A *patch*, `["~", start, stop, ...]`, replaces parts of a loaded object.
 
 use foldhash::{HashMap, HashSet};
 use pyo3::{
@@ -30,6 +37,7 @@ const PATCH_PARTS: usize = 3;
 pub(super) struct Loader<'a, 'py> {
     context: Context<'a, 'py>,
     entries: &'a mut Entries,
+    /// Set when a row names an entry for which the table returns an `Absent` placeholder.
     has_absent: &'a mut bool,
     rows: &'a Bound<'py, PyDict>,
     /// The entries that are made and still empty.
@@ -121,6 +129,7 @@ impl<'a, 'py> Loader<'a, 'py> {
     fn build(&mut self, numbers: Vec<i64>) -> PyResult<()> {
         for number in self.in_order(numbers)? {
             let slot = self.make(number)?;
+            // A set or a dict hashes its parts, so it is filled last if one of them is still missing or empty.
             if !self.entries[slot].shape.is_hashing(self.context.py)? || self.has_complete_parts(number)? {
                 self.fill(slot)?;
             }
@@ -180,6 +189,7 @@ impl<'a, 'py> Loader<'a, 'py> {
         let (tag, mut head) = self.row(number)?;
         let is_lost = tag.eq(rules.shapes.lost.tag(py)?)?;
         let shape = if is_lost { rules.shapes.lost.clone_ref(py) } else { self.shape_with(&tag)? };
+        // An iterator is made from its container, so that container is filled first.
         if rules.iterator_tags.bind(py).contains(&tag)?
             && let Some(container) = head.first()
             && let Some(number) = reference(container)?
@@ -236,6 +246,7 @@ impl<'a, 'py> Loader<'a, 'py> {
         let py = self.context.py;
         let value = self.value_of(slot);
         let entry = &mut self.entries[slot];
+        // `is_set` says that Rust has given the object its parts. Otherwise, the shape's Python function does that.
         let is_set = match entry.kind {
             ShapeKind::Instance => set_attributes(self.context, &value, &mut parts)?,
             ShapeKind::List | ShapeKind::Dict | ShapeKind::Set if value.is_empty()? => add_items(&value, &parts)?,

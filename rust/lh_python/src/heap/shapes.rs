@@ -1,4 +1,8 @@
 //! Reads the parts of objects: those of the most common shapes natively, and all others with the shape's function.
+//!
+//! The *parts* of an object are what its row stores: the items of a list, the keys and values of a dict, or the class
+//! of an instance followed by the names and values of its attributes. Its *shape* says how to read these parts, and how
+//! to build the object from them again.
 
 use pyo3::{
     PyTraverseError, PyVisit, intern,

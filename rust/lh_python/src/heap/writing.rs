@@ -1,4 +1,10 @@
 //! Writes rows as JSON, and gives a row to each object that a part refers to for the first time.
+//!
+//! A row is written as `"number":[tag, part, ...]`. A scalar part is written as it is, and `write_object` chooses among
+//! three forms for any other part: in place, like `["tuple",1,2]`; by the name that the table has for it; or as a
+//! reference to a row, like `[7]`. An object that is referred to for the first time gets a number and waits in
+//! `unwritten`, which `write_new_rows` empties in a loop. An object that cannot be stored is *lost*: its row has only a
+//! description.
 
 use std::ops::Range;
 
@@ -22,6 +28,7 @@ use super::{
 pub(super) struct WrittenRows {
     /// The members of the JSON object with the rows.
     text: Vec<u8>,
+    /// The numbers of these rows.
     pub numbers: Vec<i64>,
     /// The ids and descriptions of the objects that could not be stored.
     pub lost: Vec<(usize, Py<PyString>)>,
@@ -212,6 +219,7 @@ impl<'a, 'py> Writer<'a, 'py> {
             Err(_) if has_class(part, &rules.classes.decimal) => return self.write_inline(part),
             Err(_) => self.is_plain(part)?,
         };
+        // `needs_row` is false if Rust cannot tell. Python then decides, as it does for an object that the table names.
         if !needs_row || table.names.bind(py).contains(&id)? {
             let encoding = rules.part_without_row.bind(py).call1((&table.object, part))?;
             if !encoding.is_none() {
