@@ -6,12 +6,15 @@
 //!                  └───────────────────────┘          (a poll whose stream is gone: its claim is undone, TW-23)
 //! ```
 //!
+//! A poll of a stream that has left too many tasks unread is *parked* when its turn comes: it leaves its queue, and
+//! returns to its position when the stream has caught up.
+//!
 //! A claim that takes too long (the shard cannot write) closes the stream, so that its worker polls another server
 //! (TW-25).
 //!
 //! A poll goes to the shard whose tasks have waited longest. A shard that asks for polls while another shard has older
-//! tasks gets no poll, and that other shard is notified that a poll waits (`waiting_shards.rs`). Polls that no local
-//! shard needs are forwarded to leaders on other servers (`dispatcher/forwarding.rs`).
+//! tasks gets no poll, and that other shard is notified that a poll waits (`dispatcher/claim_source.rs`). Polls that no
+//! local shard needs are forwarded to leaders on other servers (`dispatcher/forwarding.rs`).
 //!
 //! A *backlog* is the report of such a leader that it has tasks but no polls for them. Before a poll is forwarded, it
 //! may be *kept* for a few milliseconds, because a local task is likely to need it (`dispatcher/kept_polls.rs`).
@@ -85,6 +88,7 @@ struct DispatcherState {
     /// Polls that are named in claims, by number.
     reserved: HashMap<u64, ReservedPoll>,
     streams: HashMap<u64, PollStream>,
+    /// The latest number that was given out. Polls and streams share this counter.
     last_number: u64,
     /// Bytes that unanswered polls use.
     poll_bytes: usize,
@@ -140,6 +144,7 @@ struct WaitingPoll {
     forwarded_from: Option<Box<ForwardOrigin>>,
 }
 
+/// A poll outside a queue, with the names of its queue. It is named in a claim, parked, or about to be inserted.
 struct ReservedPoll {
     poll: WaitingPoll,
     since: Instant,
@@ -164,6 +169,7 @@ struct PollStream {
     task_bytes: usize,
     heartbeat_timeout_ms: u32,
     origin: Option<PollOrigin>,
+    /// Whether the client has closed its side. The stream then only waits for its claims in progress.
     half_closed: bool,
 }
 

@@ -6,6 +6,16 @@
 //!
 //! A new message waits neither for the command before it nor for an acknowledgement, because a permit is idle for as
 //! long as it travels. Commands can overtake each other, so each of them repeats the messages that are still under way.
+//!
+//! ```text
+//!   message 1 is queued     a sender proposes [1] to the target
+//!   message 2 is queued     a second sender proposes [1, 2]
+//!   [1, 2] is applied       both leave `waiting`, and the acknowledgement of 2 is proposed to the source
+//!   [1] is applied          the target ignores the repetition, and nothing is left to remove
+//! ```
+//!
+//! Each pair of source and target has a `TargetQueue`, several tokio tasks that send (`deliver`), and at most one that
+//! acknowledges (`acknowledge`). These tasks end when they have no work, or when the leadership of the source ends.
 
 use std::{
     collections::{BTreeMap, VecDeque},

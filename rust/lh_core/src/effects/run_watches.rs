@@ -174,6 +174,7 @@ impl RunWatches {
                 let _ = reply.send(Ok(Vec::new()));
             }
             Some(Kind::Follow(position)) => {
+                // Changes were not counted while the run had no follower, so any earlier position counts as outdated.
                 if run.followed_ns.replace(now_ns).is_none() {
                     run.end.changes += 1;
                     self.followed_runs.fetch_add(1, Relaxed);

@@ -2,6 +2,25 @@
 //!
 //! A shard asks for a poll for each task in its queue, and for each *expected* task, which the batch that it is closing
 //! may add. An expected task prefers a poll of its *holder*, the worker that has the state of its run in memory.
+//!
+//! A shard that gets too few polls is woken later by the message `PollWaiting`, and then asks again. Each queue has two
+//! lists of such shards:
+//!
+//! * `subscribers` got fewer polls than they asked for. The next poll that enters the queue wakes them all and empties
+//!   the list (`notification.rs`).
+//! * `waiting_shards` lack polls for queued tasks, or had to yield to another shard. Each is listed with the time since
+//!   which its tasks have waited (`since_ms`), and stays listed until a request of its own finds enough polls.
+//!
+//! For example, shards A and B both wait, and the tasks of A are older:
+//!
+//! ```text
+//!   two polls arrive    A and B are woken as subscribers
+//!   B asks first        B gets nothing and subscribes again; A is woken, because polls are waiting
+//!   A asks for one      A gets a poll and leaves `waiting_shards`; B is woken, because a poll is left
+//!   B asks again        B gets the other poll
+//! ```
+//!
+//! If A never asks, the periodic `release_unclaimed` empties `waiting_shards` and wakes the subscribers.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
@@ -25,12 +44,14 @@ impl ClaimSource for Dispatcher {
     fn take_polls(&self, demand: PollDemand<'_>) -> Vec<ClaimTask> {
         let PollDemand { shard, tenant, task_def, queued_tasks, expected_tasks, holders, since_ms } = demand;
         let limit = queued_tasks + expected_tasks;
+        // After an upgrade of the cluster, the polls for built-in steps may still wait in their former queue.
         self.regroup_step_polls(task_def);
         let mut guard = self.lock();
         let state = &mut *guard;
         if state.close_reason.is_some() {
             return Vec::new();
         }
+        // A name of the form `TASK@KEY` is a side queue, which has tasks that some workers have declined.
         if incompatible_tasks::parts_of(task_def).is_some() {
             return self.take_side_polls(state, demand);
         }
@@ -39,6 +60,7 @@ impl ClaimSource for Dispatcher {
         let Some(queue) = queues.get_mut(&tenant).and_then(|queues| queues.get_mut(&task_def)) else {
             return Vec::new();
         };
+        // The shard yields to a shard with older tasks. A request for no polls goes on, to leave `waiting_shards`.
         if let Some(older_shard) = queue.waiting_shards.ahead_of(shard, since_ms).filter(|_| limit > 0) {
             queue.waiting_shards.add(shard, since_ms);
             queue.subscribers.add(shard);
@@ -48,6 +70,7 @@ impl ClaimSource for Dispatcher {
             return Vec::new();
         }
         let limit = limit.min(queue.polls.len() + queue.forwarded_polls.len());
+        // A recent local claim keeps the next polls from being forwarded to other servers at once (`kept_polls.rs`).
         if limit > 0 && !queue.polls.is_empty() {
             queue.local_use.latest_claim = Some((Instant::now(), since_ms));
         }
@@ -59,10 +82,12 @@ impl ClaimSource for Dispatcher {
             preferred.or_else(|| queue.polls.pop_first()).or_else(|| queue.forwarded_polls.pop_first())
         };
         let (claims, skipped) = reservation.reserve(limit, next_poll);
+        // Skipped polls have left the queue too: their stream is slow, or the server that forwarded them has given up.
         let mut removed = claims.len() + skipped;
         if claims.len() < queued_tasks + expected_tasks {
             queue.subscribers.add(shard);
         }
+        // Only a shortage for queued tasks gives the shard precedence, because expected tasks may never come.
         if claims.len() < queued_tasks {
             queue.waiting_shards.add(shard, since_ms);
         } else {
@@ -92,6 +117,7 @@ impl ClaimSource for Dispatcher {
     }
 
     fn accept_forwarded_poll(&self, demand: PollDemand<'_>, poll: pb::PollTaskRequest, forwarded_poll: ForwardedPoll) {
+        // This is no recursion: Rust prefers the inherent method of the same name, which is in `forwarding.rs`.
         self.accept_forwarded_poll(demand, poll, forwarded_poll);
     }
 }

@@ -10,6 +10,9 @@
 //!
 //! The sender stores the backlogs that leaders on other servers report. It does not forward a poll for which a local
 //! task waits or is likely to come (`kept_polls.rs`), unless the remote tasks are much older.
+//!
+//! On the receiver, a `ForwardedPoll` is the way back to the sender. Dropping it returns the poll without a task, so
+//! most returns in this module are only removals from a queue.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -160,6 +163,9 @@ impl Dispatcher {
     }
 
     /// Forwards waiting polls of a queue to leaders on other servers that have backlogs.
+    ///
+    /// The backlogs of the TaskDef's side queues come first, and get only polls that do not decline their key. Each
+    /// forwarded poll counts as one task less in its backlog, and stays reserved until its result arrives.
     pub(super) fn forward_polls(&self, tenant: &str, task_def: &str) {
         // A single server always returns here.
         if !self.has_remote_backlog.load(Ordering::Relaxed) {
