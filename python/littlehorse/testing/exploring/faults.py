@@ -11,6 +11,13 @@ A cancelled task may stop before its effect, stop after it, or finish. None of t
 cancellation was already one. To keep the number of scenarios small, tasks that are cancelled together behave alike, and
 each task that behaves differently counts as a fault.
 
+`take_turn` does the first of these things that applies:
+
+1. It attends to a technical error of a run, which either fails the test or may lead to a rescue.
+2. If no item is ready, it offers the faults that can happen while all runs wait (`_take_turn_at_rest`).
+3. It stops a task that was cancelled during its backoff, or lets a timer expire. Neither has an alternative.
+4. It lets the chooser pick from `_natural_moves` and `_faults`.
+
 An *item* is a timer, an attempt of a task, or an event that the test has planned. A *turn* is a moment at which the
 director decides what happens next, and a *move* is one such decision (`scenario.py`).
 """
@@ -71,6 +78,7 @@ class ScenarioDirector(Director):
         self.rounds = Rounds()
         self._chooser = chooser
         self._cancels = cancels
+        """Whether the faults include an operator who cancels a run or a form."""
         self._history = 0
         """A hash of the attempts and arrivals so far, in their order, and of the calls of the test."""
         self._injected = {"TimeoutError", "UserTaskCancelled"}
@@ -85,9 +93,11 @@ class ScenarioDirector(Director):
         self._stop_fate: Fate | None = None
         """How the first of the tasks that were cancelled together has behaved. It is the usual move for the others."""
         self._outlasting: set[Attempt] = set()
+        """The attempts that keep running in their threads after their runs have left them. They finish last."""
         self.overrunning: set[Attempt] = set()
         """The attempts that have timed out before their effects."""
         self._rested_at: object = None
+        """The state at the latest turn at rest, so that the same state gets no second turn."""
 
     def play(self, until_ms: int = NEVER_MS - 1, is_done: Callable[[], bool] = bool) -> None:
         """See `Director`. Each call changes the situation, because the test may inspect the world between calls."""
@@ -160,6 +170,8 @@ class ScenarioDirector(Director):
             return [Move(Fate.FINISHES, item, False)]
         fates = [Fate.STOPS_BEFORE, Fate.FINISHES]
         is_threaded = not is_coroutine_function(item.task.function)
+        # A thread cannot be interrupted, so it may outlast a run that does not wait for it. A coroutine can be
+        # interrupted after its effect, which differs from finishing only if the run still waits for its outcome.
         if is_threaded and item.is_left:
             fates.append(Fate.OUTLASTS)
         elif not (is_threaded or item.is_left):
@@ -181,6 +193,7 @@ class ScenarioDirector(Director):
             yield from self._failures(item)
         elif not (item.is_left or is_coroutine_function(item.task.function)):
             yield Move(Fate.STOPS_AFTER, item)  # it fails or times out
+        # An item that a fault has just moved to the front is not overtaken or delayed again.
         if item.rank is not Rank.FIRST:
             yield from self._cancellations()
             yield from self._other_orders(item, others, is_cancelled)

@@ -53,7 +53,9 @@ class Version:
         self.workflow = workflow
         self.program = Program(compiled.code.bundle, compiled.code)
         self.results = KnownResults(self.program) if shares_results and is_closed(self.program) else None
+        """The results of activations that the scenarios share; None if each activation is executed."""
         self.validated = list(filter(has_own_code, workflow.in_python.signature.parameters.values()))
+        """The parameters with validators, which a worker checks instead of the server."""
         self.schemas = Schemas(compiled.request)
         self.tasks = {task.name: task for task in compiled.tasks}
         self.children = {child.name: child for child in (workflow, *compiled.children)}

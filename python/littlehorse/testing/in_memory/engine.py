@@ -5,6 +5,13 @@ puts a timer or an attempt on the agenda. When an operation ends, its outcome go
 is due for another activation. The engine also ends runs, and passes results and cancellations between parents and
 children.
 
+A run ends in one of three ways:
+
+* The workflow returns or raises: `_take_last_step` → `_finish` → `_end`.
+* An activation fails with a technical error: `_fail` → `_finish` → `_end`. The run can then be rescued (`rescues.py`).
+* The run is cancelled: `cancel` → `_cancel_alone`, which calls `_end` at once, or else gives the workflow an activation
+  to clean up, after which it ends in one of the first two ways.
+
 This is a second implementation of the server's rules, which the comments cite. `tests/testing/oracle` checks that the
 two agree.
 """
@@ -96,11 +103,13 @@ class Engine:
     def activate(self, run: ServedRun) -> None:
         """Executes the activation of a run that is due, and applies its result."""
         del self.due[run]
+        # The end of each task in `retried_first` makes the run due again.
         if run.status != "RUNNING" or run.retried_first:
             return
         if run.failure is not None:
             self._fail(run, run.failure)
             return
+        # This many further failed handlers may wait for a rescue.
         holdable = 0 if run.is_cancelled else _BLOCKED_OPERATIONS_MAX - len(run.blocked_operations)
         result = run.activate(
             self.now_ms,
@@ -143,6 +152,7 @@ class Engine:
         if step.node_name == RAISE:
             self._finish(run, Failure.from_arguments(step.arguments))
         elif step.node_name == RETURN_NODE or run.is_cancelled:
+            # A workflow that has reached its end before it could see the cancellation completes normally.
             run.is_cancelled &= not step.precedes_cancellation
             self._finish(run, None)
         else:
@@ -169,6 +179,7 @@ class Engine:
     def _finish(self, run: ServedRun, failure: Failure | None) -> None:
         """Ends a run whose workflow function has ended, and cancels the children that must not outlive it."""
         self._end(run, failure)
+        # The failed children do not clean up yet if a rescue of the parent may still continue this run.
         if run.has_ended_for_good and not (run.is_listed_by_parent and run.savepoint is not None):
             self._clean_up_caught(run)
         if run.is_cancelled:
@@ -179,6 +190,7 @@ class Engine:
         is_uncaught = (run.parent is None or run.is_cancelled) and not run.is_abandoned
         if failure is not None and failure.is_technical and is_uncaught:
             self.errors.append((run, failure))
+            # The parent gets the error of a cancelled run, unless the parent's rescue could still continue that run.
             may_continue = run.is_listed_by_parent and not run.has_begun_cleanup
             run.cleanup_error = failure if run.is_cancelled and not may_continue else None
         run.ending = CANCELLATION if run.is_cancelled else failure
@@ -336,6 +348,7 @@ class Engine:
             self._cancel_alone(run, is_forced)
         caught = run.caught_children()
         for number, child in run.children.items():
+            # A run that is still cleaning up deals with its awaited and its caught children by itself.
             if run.status != "RUNNING" or not (number in run.open or child in caught):
                 self.cancel(child, is_forced, cleans_up)
 
@@ -354,6 +367,8 @@ class Engine:
         is_awaited = work and parent is not None and parent.status == "RUNNING"
         run.is_cancelled = True
         run.retried_first.clear()
+        # The workflow gets an activation if it has cleanup code, outcomes to receive, or tasks and children for whose
+        # end a running parent waits. A run whose activation has failed gets none.
         if is_forced or run.failure is not None or not (run.needs_cleanup or run.inbox or is_awaited):
             self._end(run, None)
             return

@@ -1,4 +1,16 @@
-"""Adds to a run in memory what the server knows beyond its activations: its status, relatives and savepoint."""
+"""Adds to a run in memory what the server knows beyond its activations: its status, relatives and savepoint.
+
+`MemoryRun` executes an activation, and reports each of its steps to an `on_...` method. `ServedRun` implements these
+methods: it keeps the savepoint up to date, and lets the engine begin or stop the operation. When the operation ends,
+`finish` or `fail` puts its outcome into the inbox.
+
+    RUNNING ──► COMPLETED
+            ──► EXCEPTION     after a business exception or a cancellation; the parent's rescue may undo the latter
+            ──► ERROR         after a technical error; a rescue or `repeat_failure` makes the run RUNNING again
+
+Two fields describe a failure. `failure` is the result of a failed activation, and may be set while the run is still
+RUNNING. `ending` is what the run has finally ended with, as its parent and the test see it.
+"""
 
 from __future__ import annotations
 
@@ -45,9 +57,13 @@ class Savepoint:
     changes: tuple[StateChange, ...]
     written: list[ActivationVariable]
     history: int
+    """This and the two fields above are the saved values of the run's fields with the same names."""
     outcomes: list[OperationOutcome] = field(default_factory=list)
+    """The outcomes that the workflow has received since, and a CANCELLED outcome for each call that it has left."""
     cancelled: set[int] = field(default_factory=set)
+    """The operations that the workflow has cancelled or left since."""
     cancelled_children: list[ServedRun] = field(default_factory=list)
+    """The children that were cancelled since. A rescue continues them too."""
 
 
 class ServedRun(MemoryRun):
@@ -67,13 +83,17 @@ class ServedRun(MemoryRun):
         self.ending: Failure | None = None
         """The failure with which the run has ended; None if it is running or has completed."""
         self.is_cancelled = False
+        """Whether the run has been cancelled. It stays RUNNING while it cleans up. A rescue clears this flag."""
         self.has_begun_cleanup = False
+        """Whether the run was already cancelled when it began its latest operation."""
         self.cleanup_error: Failure | None = None
         """The error of this run's cleanup, which its parent gets instead of the cancellation (03/E-4463)."""
         self.is_abandoned = False
         """Whether the run was cancelled after it had failed, so that it only cleans up now (03/E-2420)."""
         self.needs_cleanup = False
+        """Whether a cancellation would execute code of the workflow, according to the latest activation."""
         self.allows_shortcuts = False
+        """Whether the latest activation has allowed shortcuts. A world takes none, so only a rescue reads this."""
         self.generation = 0
         """How often the run has continued as new."""
         self.history = 0
@@ -91,6 +111,7 @@ class ServedRun(MemoryRun):
         self.calls: dict[int, OpenCall] = {}
         """All calls that have begun, including those that have ended."""
         self.items: dict[int, Timer | Attempt] = {}
+        """The latest item that each timer or task has put on the agenda."""
         self.checkpoints: dict[str, list[Checkpoint]] = {}
         """The checkpoints of each task by its guid, which stays the same after a rescue (04/E-1610)."""
         self.children: dict[int, ServedRun] = {}
@@ -192,12 +213,13 @@ class ServedRun(MemoryRun):
     def finish(
         self, call: OpenCall, kind: OperationOutcome.Kind, value: VariableValue | None = None, **fields: Any
     ) -> None:
-        """Ends a call, and makes an activation due."""
+        """Ends a call, and makes an activation due. A call whose cancellation a rescue has undone begins again."""
         self.signed_forms.close(call)
         number = call.step.operation
         if number in self.uncancelled and kind == _CANCELLED:
             self.retry(number)
             return
+        # The outcome records the newest event that precedes it, by which `put_in_order` and `next_outcomes` sort them.
         earlier_event = next(reversed(self.unclaimed), 0)
         # An event with a key precedes later timers, events and answers, but not results (03/E-2904).
         if call.kind not in (TASK, CHILD):
