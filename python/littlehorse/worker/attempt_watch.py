@@ -6,6 +6,15 @@ the server assumes, and the next attempt starts after the previous one has stopp
 
 A delivered task does not contain its timeout, and most attempts end before a call for their lease would pay. Until that
 call, the lease is estimated from the timeouts of earlier attempts.
+
+That call, `WatchTaskAttempt`, is made for three reasons:
+
+* `confirm`: an attempt that is late, or has no estimate, needs an answer before its function begins.
+* `_watch`: an attempt that two periodic checks in a row have found running renews its lease in a loop. A renewal waits
+  at the server, which answers early if the run is stopped. Meanwhile `_cancel_when_overdue` watches the clock.
+* `send_heartbeats`: the call also serves as a heartbeat.
+
+`_apply` handles all responses. The *estimate* in `lease_end` becomes a granted lease when `_extend` sets `has_lease`.
 """
 
 from __future__ import annotations
@@ -74,6 +83,7 @@ class AttemptWatch:
         self._others = others
         self._timer: asyncio.TimerHandle | None = None
         self._seen: set[Work] = set()
+        """The asyncio tasks of the attempts that were running at the previous check."""
         self._watches: dict[Work, asyncio.Task[None]] = {}
         self._is_supported = True
         # False while no call has ever reached a server, as behind a proxy for the contract alone; None at first.
@@ -82,6 +92,7 @@ class AttemptWatch:
         self.shortest_timeout = math.inf
         """The shortest timeout among the latest attempts, in seconds."""
         self._old_poll = self._old_poll_until = -math.inf
+        """When the latest poll that had waited long was sent, and until when arrivals may belong to that poll."""
         self.is_draining = False
         self.session: WorkerSession | None = None
 

@@ -1,4 +1,9 @@
-"""Provides task functions with information about their task, and with checkpoints (spec 09 section 7.5)."""
+"""Provides task functions with information about their task, and with checkpoints (spec 09 section 7.5).
+
+The first checkpoint of an attempt loads those of all earlier attempts (`_load`). If the call matches one of them, it
+returns the stored result. Otherwise it executes its function, and `_put` stores the result. The function runs where the
+caller is, which may be a thread, but all calls of the server are made in the worker's event loop.
+"""
 
 from __future__ import annotations
 
@@ -96,6 +101,7 @@ class WorkerContext(_Log):
         self._calls = checkpoints.Calls()
         self._is_loaded = False
         self._next_number: int | None = scheduled_task.total_observed_checkpoints
+        """The number that the server gives to the next checkpoint; None during a write, and after any has failed."""
         self._loop = _running_loop()
         self._serial = scheduled_task.attempt_number << 32
         """Number of the latest write of a checkpoint, by which the server recognises a repeated request. The attempt is
@@ -255,6 +261,7 @@ class WorkerContext(_Log):
         if _running_loop() is self._loop is not None:
             raise RuntimeError("This would block the worker: write `await context.execute_and_checkpoint(...)`")
         # Without an event loop in this thread, `callable` may use blocking libraries and further checkpoints.
+        # `_in_worker_loop` blocks here instead of suspending, so a single `send` runs the coroutine to its end.
         steps = self.execute_and_checkpoint(callable, key)
         try:
             steps.send(None)

@@ -3,7 +3,17 @@
     task:        arrives ──► asyncio task: turn, function ──► batch: next activation ──► report
     activation:  arrives ─────────────────────────────────► batch: the activation ───► report
 
-An activation gets an asyncio task only if it is late, slow or fails.
+An activation gets an asyncio task only if it is late, slow or fails. There are four other routes:
+
+* A quarantined attempt first waits for `begin_quarantine`, and then takes the usual route if it may begin.
+* An attempt that this worker cannot execute is declined, and that report takes the usual route.
+* An attempt that is cancelled before or in its function is handed back (`_hand_back`).
+* An attempt that cannot be reported is given up (`_give_up`), and `claims` tells the server about it later.
+
+Every route ends in `_on_reported`, which removes the attempt from `_unreported`.
+
+A worker stops in stages. After `drain`, the attempts continue, and `wait_for_reports` waits for them. `hand_back`
+cancels those that another worker can repeat, and all that arrive later. `close` cancels the rest without reports.
 
 A *turn* is the right to call the function, of which there are as many as its concurrency (`slots.py`). A *preview* is
 the early activation that follows a task, and is sent with its report. The *batch* executes the activations and reports
@@ -103,7 +113,9 @@ class Dispatcher:
         if session is not None and any(heartbeat_timeout):
             self._heartbeats = Heartbeats(session, self._watch, heartbeat_timeout, self._unreported)
         self._hosts = {} if session is None else session.activation_hosts
+        """The hosts of all workflows of the session, among which a task finds the host for its early activation."""
         self._host = None
+        """Executes the activations of this function; None unless it is the function of a workflow."""
         if task.activate is not None:
             self._host = ActivationHost(task.activate, task.task_name, config, servers, task.hooks)
             self._hosts[self._host.task_def_id] = self._host

@@ -1,4 +1,13 @@
-"""Executes one attempt, and gives it its outcome (PY-34 to PY-36)."""
+"""Executes one attempt, and gives it its outcome (PY-34 to PY-36).
+
+The outcome is left in the fields of the attempt, from which the dispatcher builds the report:
+
+| Function | After a success | After a failure |
+|---|---|---|
+| `run_task` | `output`, and a `report` only for the log and the checkpoints | `report` |
+| `await_activation` | `activation` | `report` |
+| `await_preview` | `activation` stays set | `activation` is cleared, and the task's `output` is reported alone |
+"""
 
 from __future__ import annotations
 

@@ -60,7 +60,9 @@ class ProgressSender:
         self._queued_bytes = 0
         self._pushed = self._sent = 0
         self._waiters: list[tuple[int, asyncio.Future[None]]] = []
+        """The calls of `flush`, each with the number of messages that had been pushed before it."""
         self._is_urgent = asyncio.Event()
+        """Set while a `flush` waits, so that the next batch is sent without a pause."""
         self._sender: asyncio.Task[None] | None = None
 
     def push(self, message: TaskProgress) -> None:

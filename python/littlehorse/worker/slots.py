@@ -3,6 +3,12 @@
 A *slot* is taken before a poll is sent, and released when the task that answers the poll is reported. So a worker only
 gets tasks that it can begin, and all others stay at the server for other workers.
 
+A *turn* is the right to call the function. Usually there are as many turns as slots, so an attempt begins at once. It
+has to wait if prefetching has added slots, or if the limit that several functions share is reached. An attempt that
+waits too long for these reasons may be handed back, so that another worker can take it.
+
+    send_polls ──► task arrives ──► take_turn or wait_for_turn ──► function ──► end_turn ──► release ──► send_polls
+
 In a cluster, the free slots go to the streams with the fewest polls. A server that has no tasks for its polls forwards
 them to the servers that do, so even a single slot serves all shards.
 """
@@ -76,6 +82,7 @@ class Slots:
         self._concurrency = concurrency
         self._streams: list[PollStream] = []
         self._taken = 0
+        """Number of the slots in use: unanswered polls, and attempts that have not been released."""
         self.turns = 0
         self._waiting: deque[asyncio.Future[None]] = deque()
         self._timer: asyncio.TimerHandle | None = None
@@ -115,7 +122,7 @@ class Slots:
         self._on_streams_changed()
 
     def release(self, count: int = 1) -> None:
-        """Releases the slots of attempts, and sends a poll for each free slot."""
+        """Releases the slots of attempts, and sends a poll for each free slot. `release(0)` only sends the polls."""
         self._taken -= count
         self.released += count
         free = self.limit + (self.prefetch.extra_polls if self.prefetch else 0) - self._taken

@@ -109,6 +109,7 @@ class LHTask:
         self.hooks = hooks
         self.checked_versions: set[tuple[str, int, int]] = set()
         self._function = TaskFunction(callable, parameters, hooks, processes)
+        # This one is for calls that must pass each argument by position or by keyword, as the caller has written it.
         self._function_with_binding = TaskFunction(callable, None, hooks, processes)
         self._outermost = inspect.unwrap(callable, stop=lambda layer: traits_of(layer).schemas is None)
         self._parameters = parameters

@@ -1,4 +1,13 @@
-"""Converts the inputs of a task to the arguments of its function, which may be older or newer than the task."""
+"""Converts the inputs of a task to the arguments of its function, which may be older or newer than the task.
+
+Usually each input belongs to the parameter at its position. Otherwise, these cases apply:
+
+* The function has reordered its parameters: they are read in the TaskDef's order, and `_positions` restores their own.
+* The task has fewer inputs: the remaining parameters get their defaults, or else those of the TaskDef.
+* The task has inputs that were added after the worker's start: each needs a parameter of its name. An input without one
+  is ignored if it has its default, and otherwise the task is left to a newer worker (`require_parameters`).
+* The last input is `BINDING_INPUT`, which says how the call was written: omitted arguments then stay `OMITTED`.
+"""
 
 from __future__ import annotations
 
@@ -82,6 +91,7 @@ class TaskArguments:
     def __init__(self, parameters: Sequence[Parameter], task_def: TaskDef, is_decorated: bool = False) -> None:
         self._parameters = ordered = in_order_of(task_def, parameters)
         self._positions = None if ordered == list(parameters) else [ordered.index(each) for each in parameters]
+        """For each parameter of the function, its index in `_parameters`; None if the two orders are the same."""
         self._readers = [_reader(parameter, is_decorated) for parameter in ordered]
         self.names = {input_name(each): it.name for each, it in zip(ordered, task_def.input_vars, strict=False)}
         """The TaskDef's names of the inputs, by those of the function."""

@@ -2,6 +2,9 @@
 
 In this module, a *heartbeat* is the contract's periodic RegisterTaskWorker call, whose response lists the servers to
 poll. The heartbeats of attempts are in `session/heartbeats.py`.
+
+`start` fetches the TaskDef, sends heartbeats until `stop`, and then drains. `_retire` also ends the heartbeats and the
+polls, but lets running tasks continue without a time limit until `stop` follows.
 """
 
 from __future__ import annotations
@@ -70,6 +73,7 @@ class LHTaskWorker:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._wake_up = asyncio.Event()
         self._connections: dict[str, LHConnection] = {}
+        # Unlike `_connections`, this also has the connections to servers that are no longer listed, until they end.
         self._connection_tasks: dict[asyncio.Task[None], LHConnection] = {}
         # Maximum number of concurrent tasks; None = that of the config.
         self._concurrency: int | None = None

@@ -1,4 +1,10 @@
-"""Runs task workers inside an application: in its event loop, without signal handlers."""
+"""Runs task workers inside an application: in its event loop, without signal handlers.
+
+`Workers` has one worker for each function. These are in `_workers`, and decide about health and load. `_all` begins
+with them, and also has the workers that serve earlier versions: one for the built-in steps of each workflow, and those
+that `FormerChildren` starts later for children that the present code no longer calls. `_running` has the asyncio task
+of each worker in `_all`, in the same order.
+"""
 
 from __future__ import annotations
 

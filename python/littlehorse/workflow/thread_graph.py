@@ -55,10 +55,12 @@ class ThreadGraph:
         self._interruptions: list[WorkflowInterruption] = []
         self._nodes: dict[str, WorkflowNode] = {}
         self._last_name = ""
+        # Mutations and a condition belong to the next edge, so they wait here until its target node is added.
         self._pending_mutations: list[VariableMutation] = []
         self._pending_condition: VariableAssignment | None = None
         self._retention_policy: ThreadRetentionPolicy | None = None
         self._creator: ThreadGraph | None = None
+        # The other threads whose INPUT this thread uses, for `check_inputs`.
         self._input_owners: list[ThreadGraph] = []
 
     def __str__(self) -> str:

@@ -109,7 +109,11 @@ class ActivationHost:
 
 
 class ActivationCall:
-    """One attempt of an activation. A thread runs it, and the event loop reports its `output` or its `error`."""
+    """One attempt of an activation. A thread runs it, and the event loop reports its `output` or its `error`.
+
+    The thread calls `advance` for each stage, until `is_done`. Most calls end within their batch, and nothing waits for
+    them. For a slow call, the event loop calls `wait`, and `overruns.py` then interrupts the call at its `deadline`.
+    """
 
     def __init__(self, host: ActivationHost, delivered: DeliveredTask | TaskPreview) -> None:
         self.host = host
@@ -123,6 +127,7 @@ class ActivationCall:
         self._variables: contextvars.Context
         self._own_attempt: RunningAttempt | None = None
         self._slow_since = self._limit = math.inf
+        """When `wait` began, and the latest time for an interruption. Both are infinite until then."""
         self._is_interrupted = False
 
     @functools.cached_property

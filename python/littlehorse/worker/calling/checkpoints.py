@@ -9,6 +9,18 @@ So each call gets a *place*: `=KEY` if it has a key, and otherwise its position,
 call inside checkpoint 1. The *parent* of `1.0` is the prefix `1.`, and that of `1` is empty. Where the number does not
 identify the call, the checkpoint's log begins with a *label* that has the place, and digests of the function and its
 values. If a retry cannot be sure that a result belongs to its call, it fails and asks for keys.
+
+A label has only the keys that its call needs:
+
+| Key | Present if | A retry fails if |
+|---|---|---|
+| `place` | the call has a key, is concurrent, or its position is not its number | |
+| `code` | it has `place`, but no key | another function has that place |
+| `captured` | the call was concurrent with a sibling | the function has other values |
+| `branch` | another asyncio task or thread made the call, but alone | its digests differ, and the order is not fixed |
+| `ambiguous` | a concurrent sibling differed only in its objects | it makes such a call |
+
+In this module, a *branch* is such an asyncio task or thread, and *rivals* are siblings that have no fixed order.
 """
 
 from __future__ import annotations
@@ -73,9 +85,11 @@ class Calls:
         self._has_stored = False
         """Whether an earlier attempt has stored a checkpoint without a key."""
         self._positions: dict[str, Iterator[int]] = {}
+        """For each parent, the counter of the positions inside it."""
         self._keys = Counter[str]()
         self._open: dict[str, Call] = {}
         self._failed: dict[str, Call] = {}
+        """For each parent, the call that has just raised. If the next call has equal digests, it gets that place."""
         self._concurrent: set[str] = set()
         """The parents whose checkpoints have no fixed order in this attempt."""
         self._were_concurrent: set[str] = set()
@@ -85,9 +99,11 @@ class Calls:
         self._ambiguous: set[tuple[str, str, str]] = set()
         """Parent and digests of concurrent calls that differ only in their objects."""
         self._first: dict[tuple[str, str, str], Call] = {}
+        """The first concurrent call, or call of a branch, with each parent and digests."""
         self._previous: dict[str, tuple[object, Collection[object]]] = {}
         """For each parent, the latest caller and the asyncio tasks or threads that existed at that time."""
         self._owner: object = None
+        """The asyncio task or thread of the task function itself, whose calls have no `branch`."""
         with suppress(RuntimeError):  # a unit test may have no event loop yet
             self._owner = asyncio.current_task()
 
@@ -138,6 +154,7 @@ class Calls:
                 self._concurrent.add(parent)
         if parent not in self._concurrent and caller is not None:
             previous, existing = self._previous.get(parent, (caller, ()))
+            # The calls do not overlap, but this caller already existed at the previous call, and might have been first.
             if previous is not caller and caller in existing and (call.branch or previous in _callers()):
                 self._concurrent.add(parent)
             self._previous[parent] = caller, _callers()
@@ -182,6 +199,7 @@ class Calls:
             raise RuntimeError(f"An earlier attempt has made another call as checkpoint {call.place}. {_ADVICE}")
         if self._has_stored and (parent, call.code, call.captured) in self._ambiguous:
             raise RuntimeError(f"A retry cannot tell checkpoint {call.place} from a concurrent one. {_ADVICE}")
+        # Nothing certain is stored at this place. The same call may then be stored at the place of a sibling.
         if found is None or (call.branch and has_no_order and not own.keys() & {"captured", "branch"}):
             for place, (label, _) in self._stored.items():
                 is_alike = label.get("code") == call.code and label.get("captured", call.captured) == call.captured

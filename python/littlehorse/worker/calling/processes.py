@@ -2,6 +2,15 @@
 
 Each process runs one task at a time and has a pipe of its own, so that its end affects no other task. A thread of the
 worker supervises the call, also while the event loop is blocked. `pool_process.py` is the other end of the pipe.
+
+    worker                      process
+    the request          ──►    imports the module of the function
+                         ◄──    ready
+    BEGIN or SKIP        ──►    calls the function, unless the attempt was cancelled meanwhile
+                         ◄──    the lines of the log, as soon as the function has ended
+                         ◄──    the pickled outcome
+
+A process `is_idle` only between such exchanges. If an exchange breaks off, the process is killed.
 """
 
 from __future__ import annotations

@@ -5,6 +5,16 @@ its claims, in several *rounds*. If a claim belongs to a stream that has ended a
 the attempt cannot begin here any more: responses for an ended stream are dropped. So it is safe to return it without
 using a retry.
 
+Each round lists the worker's claims, and answers as follows:
+
+| The worker has or had the attempt | The claim's stream | Answer |
+|---|---|---|
+| yes | is disconnected, according to the server | HELD |
+| no | has ended | MISSING, which returns the attempt |
+| no | is open | none, because the attempt may still arrive |
+
+Another broken stream makes the rounds begin again. A round is repeated until all shards have taken part in it.
+
 An attempt that arrives and is reported as usual costs nothing here.
 """
 
@@ -88,13 +98,19 @@ class Claims:
         self._unconfirmed: set[_AttemptKey] = set()
         """Attempts that have arrived, that no connection holds any more, and that a server may consider running."""
         self._unlisted: set[_AttemptKey] = set()
+        """The unconfirmed attempts that the latest complete round did not list."""
         self._rounds: asyncio.Task[None] | None = None
         self._rounds_done = 0
         self._is_cut_off = False
+        """Whether the latest try of a round has failed, so that the next try is awaited."""
         self._cut_off_since = math.inf
+        """When the first of these tries failed; infinite once a server has responded again."""
         self._others_report_until = -math.inf
+        """After a long outage, the time until which new polls wait, so that other workers can report first."""
         self._has_broken = asyncio.Event()
+        """Set by `reconcile_soon`, and cleared at the end of each pause."""
         self._may_exit = asyncio.Event()
+        """Cleared by `reconcile_soon`, and set after enough rounds or a failed try. A stopping worker waits for it."""
         self._may_exit.set()
 
     @classmethod

@@ -2,6 +2,19 @@
 
 The session is one gRPC stream. It carries numbered *poll streams*, one for each function, and numbered *calls*:
 reports, progress and watches. All that the event loop sends in one turn becomes a single request.
+
+    closed ──open()──► opening ──first response──► open
+      ▲                   │                          │
+      └─────── _end ──────┴──────────────────────────┘
+
+`_opening` is None only while the session is closed. `_end` fails all poll streams and calls, after which a worker may
+call `open` again.
+
+A report is first kept in `_reports`, without a future, because nearly all reports are simply acknowledged. If it gets
+an error, takes long or outlives the stream, it moves to `_calls`, and its listener takes over.
+
+Responses are handled in two steps. `_read` decodes them in any thread, and passes on the receipts of heartbeats at
+once, so that a blocked event loop does not delay these. `_dispatch` handles the rest in the event loop.
 """
 
 from __future__ import annotations
@@ -115,6 +128,7 @@ class WorkerSession:
         """The calls of `report`, each with the time at which it was sent."""
         self._streams: dict[int, _PollStream] = {}
         self._timer: asyncio.TimerHandle | None = None
+        """Calls `_check_deadlines`: first for the deadline of the opening, and later while calls are open."""
         self._pings = Pings(self._send_ping, self.abandon)
 
     @classmethod
