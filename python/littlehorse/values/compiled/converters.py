@@ -115,6 +115,8 @@ class Converter:
         Another program may read the contract's values in any way, so there are no notes, and nothing counts as a loss.
         It raises SerdeException, TypeError or ValueError.
         """
+        # Without `declared`, a typed value is an argument of an external task. In all cases, the generated writer is
+        # used only where it writes the same as the general one.
         write: Callable[[Any], VariableValue]
         if declared is None and self._is_typed:
             declared = declared_type(self.annotation)

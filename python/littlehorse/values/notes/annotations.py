@@ -231,6 +231,15 @@ class _Builder(CodecBuilder):
             return DictCodec(self.codec(str), item)
 
     def _class(self, plain: object, kind: type, arguments: tuple[Any, ...]) -> TypeCodec:
+        """Returns the codec of a class. For `Page[int]`, `plain` is that whole annotation, and `kind` is `Page`.
+
+        The first rule that applies wins. After the special cases, the order is: an encoding for exactly this class, the
+        declared fields of a model or another record, a derived or inherited encoding, and the attributes of a plain
+        class. So a subclass with declared fields keeps them, even if its base class has an encoding.
+
+        `UnionCodec([ANYTHING])` accepts any value, and stores it as `{"value": ...}`. It serves the classes that do not
+        say what their instances are, such as `BaseModel` or a protocol.
+        """
         if plain in self._classes:
             return self._classes[plain]
         encoding = encoding_of(kind)

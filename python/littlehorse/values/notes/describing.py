@@ -13,6 +13,11 @@ would read from it. Where the two agree, no note is needed. Where they differ, t
 The last row is a *conversion* to the annotated class, which is intended, and so gets no note. If the JSON lacks a part
 altogether, such as an excluded field of a model, the note of the record around it *embeds* that part's data.
 `format.py` lists the keys of a note, and `restoring.py` applies them.
+
+In this module, `value` is the original, `part.data` is its JSON, and `part.current` (often called `arrived`) is what
+the receiver reads without a note. Besides returning notes, the methods raise `Describer.kind` through `_depends`. The
+kind tells the server whether a worker that ignores notes may still get the value. `is_kept` uses the same walk only to
+compare two values, and then `part.data` is MISSING.
 """
 
 from __future__ import annotations
@@ -179,7 +184,11 @@ class Describer:
         return {**note, "rows": embedded}
 
     def describe(self, value: object, part: Part) -> Note:
-        """Returns the note of a part; None if it arrives without one. Raises Unpassable."""
+        """Returns the note of a part; None if it arrives without one. Raises Unpassable.
+
+        The order of the tests matters, because a value can pass several. A member of a `StrEnum` is also a `str`, and
+        an `OrderedDict` is also a mapping. So the general tests for scalars, mappings and items come last.
+        """
         part = part.read()
         cls = type(value)
         if cls in _SCALARS:
@@ -224,6 +233,8 @@ class Describer:
         if arrived is not None and arrived.name == original.name:
             return self.describe(plain, part._replace(current=stand_ins.base_value(part.current)))
         inner = self.describe(plain, part)
+        # Under `Any`, the class is always noted. Where the base class is declared, it is noted only if the plain value
+        # would behave differently, as a dict with case-insensitive keys does.
         is_own = stand_ins.can_rebuild(cls)
         matters = original.compares_differently or (is_own and bool(original.refused))
         if not (part.is_any or (matters and type(part.current) is type(plain))):  # it is converted to its annotation
@@ -294,6 +305,7 @@ class Describer:
             return None  # it is only being compared, and may arrive as a stand-in for its class
         if _is_same_when_encoded(encoding, value, part.current) or _is_conversion(value, part):
             return None
+        # A registered container may be converted to another declared container, such as a deque to a `list[int]`.
         is_container = isinstance(value, (dict, abc.MutableSequence)) and type(part.current) in (dict, list)
         is_container |= (
             encoding.is_later_addition and isinstance(value, tuple) and not isinstance(part.codec, EncodingCodec)
@@ -303,7 +315,8 @@ class Describer:
         if part.data is MISSING:
             raise _NotInJson
         # Earlier releases have passed an instance of a subclass as an instance of its base class. Their workers may
-        # keep doing so, so the note is only optional.
+        # keep doing so, so the note is only optional, and what `_in_encoding` has added to `kind` is taken back. That
+        # does not hold for a time that has arrived with another offset.
         has_arrived_as_base = type(part.current) in type(value).__mro__[1:] and part.current == value
         kind_before = self.kind
         note = self._in_encoding(encoding, value, part)
@@ -417,6 +430,10 @@ class Describer:
         return _shortest(head | _of_items(notes))
 
     def _mapping(self, value: abc.Mapping[Any, Any], part: Part) -> Note:
+        """Describes a mapping: its class, the keys that do not arrive as they were, and its values.
+
+        Notes refer to an entry by the text of its key in the JSON. Keys that are no texts are matched by position.
+        """
         if not part.is_any and dict not in part.codec.classes() and _is_converted_to_record(part):
             return self._mapping_as_record(value, part)
         name = self._container_type(value, dict, part, (dict,))
@@ -467,6 +484,13 @@ class Describer:
     # ---- Records
 
     def _record(self, record: Any, part: Part) -> Note:
+        """Describes a record, which the receiver gets in one of three ways.
+
+        * The annotation reads it as its own class (`is_read`). The note only corrects fields.
+        * The annotation reads something else, such as a base class, but the record's class can read the JSON. The note
+          names that class.
+        * The class cannot or must not read the JSON (`is_raw`). The note also has the key `raw`.
+        """
         cls = type(record)
         is_hint = self._gives_hints and part.is_any
         if is_hint:

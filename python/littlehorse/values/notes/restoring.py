@@ -4,6 +4,11 @@ The JSON is first read by its annotation, as if there were no notes. `_Restorer`
 replaces or corrects each part that has a note. For example, the note `{"parts": {"total": "decimal"}}` turns the text
 in the entry `total` into a Decimal. `format.py` lists the keys of a note, and `describing.py` writes them.
 
+A value can have several lines of notes, which are applied one after the other. For each part, `_Restorer.restore`
+first handles the keys that wrap another note (`original`, `as`, `factory`) and the zones of a Struct (`times`).
+Otherwise `_target` decides which class the part gets, and the part is rebuilt as a registered type, a scalar, a member
+of an enum, or a record or container with parts of its own.
+
 Notes are untrusted input, because any client may have written them. They can only choose among the registered types and
 the program's records (`classes.py`). A record's constructor and validators run only if the annotation names its class
 or a base class. Any other record is filled field by field, which runs nothing but hashes and default factories.
@@ -167,7 +172,8 @@ class _Restorer:
         is_converted = self._rules.prefers_annotation and not part.is_any and not original.compares_differently
         if type(value) not in stand_ins.BASES or is_converted:
             return value
-        with contextlib.suppress(LookupError):  # the stand-in names the class if that is needed
+        # The value becomes a stand-in if the note has no `state`, or if this program lacks the class.
+        with contextlib.suppress(LookupError):
             state = note["state"]
             cls = find_class(original.name, ())
             if stand_ins.can_rebuild(cls) and issubclass(cls, type(value)):
@@ -208,6 +214,7 @@ class _Restorer:
         """
         if "class" in note:
             cls = find_class(note["class"], part.codec.classes())
+            # The note wins if the annotation allows its class. If the two conflict, the rules decide.
             if part.names(cls) or (part.is_any and self._rules.makes_unnamed_records):
                 return cls
             if part.is_any or self._rules.prefers_annotation:
@@ -346,6 +353,7 @@ class _Restorer:
         for written_name, inner_note in notes.items():
             name = _current_name(cls, whole.codec, written_name)
             inner = whole.field(cls, written_name, read_fields)
+            # If the field was renamed, the JSON may have it under either name, and the record has the current name.
             if inner.data is MISSING or inner.current is MISSING:
                 renamed = whole.field(cls, name, read_fields)
                 inner = renamed._replace(data=inner.data) if renamed.data is MISSING else renamed

@@ -159,6 +159,7 @@ def original_of(value: object) -> Original | None:
         if issubclass(cls, plain):
             return Original(class_name(cls), members) if members else None
     refused = _members_of(cls) | {name for name in attributes_of(value) if not name.startswith("_")}
+    # The copy may answer what it is sure to answer like the original: a container's listings, and an unchanged text.
     if not isinstance(value, (str, int, float)):
         refused -= _LISTINGS
     elif base_value(str(value)) == str(base_value(value)):
@@ -278,6 +279,7 @@ def _stand_in_class(base: type, original: Original) -> type:
         refused = {*_OPERATORS, *dir(base)} - {"__format__", "__str__", "__bool__", "__html__", "__call__"}
     members: dict[str, object] = {name: property(_refusal(f".{name}")) for name in refused if name[:1].isalpha()}
     members |= {name: _refusal(name) for name in refused & _OPERATORS - {"__getattr__"}}
+    # The following members replace outright refusals. A key that is present and an equal value have certain answers.
     if base is dict and refused & _LOOKUPS:
         has_own_keys = bool(refused & _LOOKUPS - {"__missing__"})
         members |= {name: _lookup(name) for name in (_LOOKUPS - {"__missing__"} if has_own_keys else ())}

@@ -9,6 +9,10 @@ back. The caller gives each row in the arguments a number, its *ticket*, and kee
 sent. The outcome of the task carries a *receipt*: the tickets of the rows that a session has committed, with the
 primary keys that they have got. The receipt also has the other changes of these rows, unless they may be secret or are
 too large. Only workers can read it.
+
+    caller:  SentRows.write, SentRows.changes                          after_result or after_failure
+                   │ arguments with tickets                                  ▲ outcome with the receipt
+    task:    ReceivedRows.read ──► the function ──► add_receipt or receipt_of_failure
 """
 
 from __future__ import annotations
@@ -194,7 +198,9 @@ class ReceivedRows:
         self._is_retry = is_retry
         self._rows: dict[int, object] = {}
         self._unsaved: set[int] = set()
+        """The tickets of the rows that have arrived with unsaved values."""
         self._recorder: RowRecorder | None = None
+        """Watches the rows while the function runs. `_finish` moves its findings to `saved` and `updates`."""
         self.saved: Keys = {}
         self.updates: Updates = {}
 

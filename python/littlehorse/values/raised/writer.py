@@ -163,6 +163,7 @@ class _Writer:
     def __init__(self, bytes_max: int, has_causes: bool) -> None:
         self._remaining, self._has_causes = bytes_max, has_causes
         self._around: list[int] = []
+        """The ids of the values that enclose the current one, by which cycles and deep nesting are detected."""
         self._errors: list[BaseException] = []
         """The exceptions that are being written, the innermost last."""
 
@@ -264,6 +265,11 @@ class _Writer:
             self._around.pop()
 
     def _tagged(self, value: Any) -> Any:
+        """Returns the part for a value that is no JSON scalar.
+
+        Enums and other subclasses come first, because the later tests would take them for their base classes. An object
+        with the attribute `RECEIVED` was itself rebuilt from a part, which is passed on unchanged.
+        """
         cls = type(value)
         if isinstance(value, BaseException):
             return [*self._spend(["error", classes_of(value), text_of(value)]), self.data(value)]

@@ -1,5 +1,10 @@
 """Builds the schema of an annotation. A type whose stored form is not known accepts any value.
 
+A record becomes a definition in `$defs`, to which its uses refer, so that a class can contain itself. `complete` adds
+these definitions after all schemas are built. Inside a Pydantic model, the model's options change how even a `str` or a
+`float` is read, so `_config` has the options of the nearest enclosing model, and is empty outside any model. The
+keywords that JSON Schema lacks, such as `UNCHECKED`, are described in `converter/json_schema.py`.
+
 A *setting* is a default that the program takes from its environment instead of its source. It may be secret or differ
 between workers, so no schema contains it.
 """
@@ -111,7 +116,12 @@ class SchemaBuilder:
         self._has_defaults = has_defaults
         self._definitions: dict[str, Schema] = {}
         self._names: dict[Any, str] = {}
-        self._tagged: dict[str, tuple[str, str]] = {}  # copies of definitions, which may be unfinished until the end
+        """The name of each class's definition. A type alias is listed with an empty name while it is being expanded."""
+        self._tagged: dict[str, tuple[str, str]] = {}
+        """The copies of definitions that require a union's tag, each with the name of its original and the tag.
+
+        Only `complete` makes the copies, because an original may be unfinished until then.
+        """
         self._config: abc.Mapping[str, Any] = {}  # of the model whose fields are being described
 
     def complete(self, schema: Schema) -> Schema:
@@ -264,6 +274,7 @@ class SchemaBuilder:
 
     def _model(self, cls: Any) -> Schema:
         fields, decorators = validated_fields(cls), cls.__pydantic_decorators__
+        # A validator that runs before or instead of the check of the type may accept any input for these fields.
         converted = {
             name
             for each in (*decorators.field_validators.values(), *decorators.validators.values())

@@ -8,7 +8,13 @@ If there is no difference of the kinds REFUSED and UNTYPED, the reader accepts e
 assumed to be as the converter writes it: it has no other fields than its `properties`, and it has all of them unless it
 is marked as partial. A keyword or a format that this module does not know must be the same on both sides.
 
-In the code, `ours` usually belongs to the writer, and `theirs` to the reader.
+`Comparison.of` splits both schemas into *alternatives*, such as the members of a union or the values of an enum. For
+each alternative of the writer, `counterpart` chooses the reader's alternative that fits best, and `_of_members`
+compares their bounds and then, through `of` again, their items or fields. Last, `of` looks for values that the reader
+would accept but misread: a record that it takes for another class, or an enum value that means another member.
+
+In the code, `ours` usually belongs to the writer, and `theirs` to the reader. A `member` is an alternative, except in
+`_member_names` and `_misread_members`, which deal with the members of enums.
 """
 
 from __future__ import annotations
@@ -114,6 +120,7 @@ def reused_names(first: Mapping[str, Collection[str]], second: Mapping[str, Coll
         for ours, theirs in ((first, second), (second, first))
         for name, names in ours.items()
         for alias in sorted(ours.keys() & theirs.keys() & set(names) - {name})
+        # The other side lacks the new field, or else only this side has the two names as aliases of each other.
         if name not in theirs or (name in ours[alias] and alias not in theirs[name])
     }
 
@@ -348,6 +355,7 @@ class Comparison:
         ours = _as_range(member)
         types = ["integer", "number"] if ours.get("type") == "integer" else [ours.get("type", "")]
         similar = [it for it in accepted if it.get("type") in types]
+        # A text in a format such as base64 would pass as a plain text, so the reader must have the same format.
         is_encoded = similar and types == ["string"] and ours.get("format") not in _READABLE
         if is_encoded and not (similar := [it for it in similar if it.get("format") == ours["format"]]):
             return {}, [_misread(f"is {_described(member)} in <writer>, which <reader> would not decode")]
@@ -385,6 +393,11 @@ class Comparison:
         ]
 
     def _items(self, writer: Schema, reader: Schema) -> Iterator[Difference]:
+        """Yields the differences between two arrays.
+
+        A named tuple is stored by position. So for two named tuples, it first reports the fields that have moved, those
+        that may have been renamed and moved, and the reader's added fields. Then it compares the items by position.
+        """
         ours, theirs = writer.get(FIELDS, []), reader.get(FIELDS, [])
         for name in (each for each in ours if each in theirs and ours.index(each) != theirs.index(each)):
             yield _misread("has another position in <reader> than in <writer>", name)
