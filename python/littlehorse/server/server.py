@@ -1,4 +1,9 @@
-"""Composition root of the server: opens the stores, creates the engine over them and connects all parts."""
+"""Composition root of the server: opens the stores, creates the engine over them and connects all parts.
+
+`__init__` opens the data directory and creates the engine. `start` runs the engine, and then creates the parts that
+need it running: the membership in the cluster, the archive and the background jobs. `wait` blocks on `_events`, where
+`request_stop` puts None and the monitor thread puts a failure of the engine. `stop` ends all parts.
+"""
 
 from __future__ import annotations
 
@@ -129,7 +134,7 @@ class Server:
         try:
             stores, files = self._open_directory(threads, limit)
             directory = stores.directory
-            self._threads = 0 if config.shards else threads
+            self._threads = 0 if config.shards else threads  # the shards that it asks its cluster for; 0 with --shards
             settings = engine_settings(config, directory, threads, limit, files.connections)
             settings.listeners.extend(listener.settings() for listener in self._listeners)
             settings.peers.CopyFrom(self._peers.settings())
@@ -248,7 +253,7 @@ class Server:
         started_at = time.monotonic()
         definitions = Definitions(self._engine, engine.keys)
         services = self._create_services(definitions)
-        self._cold.serve(services)
+        self._cold.serve(services)  # calls may arrive as soon as the engine runs; the cluster's services follow below
         try:
             addresses = self._engine.start()
             self._cluster = self._create_membership(definitions, addresses)

@@ -220,6 +220,7 @@ class Store:
     def __init__(self, path: Path, memory: StoreMemory, *, read_only: bool = False, in_place: bool = False) -> None:
         self.path = path
         self._buffer_bytes = memory.write_buffer_bytes
+        # Background threads use the store inside this guard, and `close` waits for them.
         self._maintenance = CloseGuard()
         self._links = _links_to(path) if read_only and not in_place else None
         if not read_only:
@@ -326,8 +327,9 @@ class Store:
     def remove_deleted(self, start: bytes) -> bytes | None:
         """Removes deleted entries and former values of some tables from the files, from the key `start` on.
 
-        Returns where to continue; None = the former tables have left the disk, or the store is closed. Other threads
-        can use the store and the interpreter meanwhile.
+        The caller begins with `b""` and passes each result to the next call. The result is a key while tables remain
+        to be compacted, and then `AFTER_TABLES` while former tables are still on the disk. None means that they
+        have left the disk, or that the store is closed. Other threads can use the store and the interpreter meanwhile.
         """
         with self._maintenance.use() as is_open:
             if not is_open:
@@ -358,6 +360,7 @@ class Store:
             raise OSError(f"the former table {self.path / min(self._former_tables)} is still on the disk")
 
     def _compact_part(self, start: bytes) -> bytes | None:
+        """Compacts a few tables from the key `start` on. Returns the key at which it has stopped; None at the end."""
         options = CompactOptions()
         # RocksDB goes on compacting new tables, which writes may wait for.
         options.set_exclusive_manual_compaction(False)
@@ -501,6 +504,7 @@ class Store:
         """
         with self._maintenance.use() as is_open:
             now = time.monotonic()
+            # A finite `views_end` means that the store is about to be closed.
             if not is_open or now < self._no_flush_until or self.views_end < math.inf:
                 return
             names = "num-deletes-active-mem-table", "estimate-num-keys", "live-sst-files-size"

@@ -1,4 +1,14 @@
-"""Searches WfRuns (07 section 2), for SearchWfRun, lists of runs, counts and repairs."""
+"""Searches WfRuns (07 section 2), for SearchWfRun, lists of runs, counts and repairs.
+
+A caller takes `candidates` in order, and passes each to `match`. The candidates come by one of three routes:
+
+* For a whole tree, all descendants of the parent are collected and sorted in memory (`_descendants`).
+* If an index of values serves a condition, a shard intersects the indexes, and looks up its older runs (`_streams`).
+* Otherwise a shard scans the runs of the workflows, or the children of the parent (`_scan`).
+
+A run that the indexes already exclude may still be yielded, as a candidate without an id, so that the caller learns how
+far the search has come.
+"""
 
 from __future__ import annotations
 
@@ -221,6 +231,7 @@ class WfRunSearch:
             of_runs.append(self._run_prefixes(shard))
         sources = [self._source(shard, prefixes, newest_first) for prefixes in (*indexed.values(), *of_runs)]
         for position, entries in intersection_steps(sources, start, newest_first=newest_first):
+            # No entries mean that some index lacks this position. The entries are in the order of `sources`.
             if not entries:
                 yield Candidate(position, shard, None)
             elif of_runs:

@@ -294,6 +294,7 @@ def resolve_settings(arguments: Sequence[str], program: str, environment: Mappin
     files = {name: path for source in reversed(sources) for name, path in source.listener_files.items()}
     config = ServerConfig(**values, listener_files=files)
     priorities = {setting.name: _source_priority(setting, given, sources) for setting in SETTINGS}
+    # A lower number wins. The bound `len(sources)` keeps the default of `listen` from winning over anything.
     config = _with_one_listen_setting(
         config, listen_has_priority=priorities["listen"] <= min(priorities["listeners"], len(sources))
     )

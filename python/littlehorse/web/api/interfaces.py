@@ -96,6 +96,7 @@ class WorkflowInterface:
         return self._values(data, drops_unknown=True)
 
     def _values(self, data: Any, drops_unknown: bool) -> dict[str, VariableValue]:
+        # The server checks the inputs of a workflow that `is_checked`. For any other, a reader checks them here.
         if not self._workflow.is_checked:
             read = self._read_leniently if drops_unknown else self._read
             return self._workflow.completed({name: self.value_of(name, it) for name, it in read(data).items()})

@@ -146,7 +146,10 @@ class _Document:
         self.content["paths"].setdefault(path, {})[operation.method.lower()] = entry
 
     def _hoisted(self, schema: Schema, prefix: str) -> Schema:
-        """Moves the `$defs` of a schema to the components, where generators of clients expect them."""
+        """Moves the `$defs` of a schema to the components, where generators of clients expect them.
+
+        `prefix` begins the names of these components. If it ends with `.result`, the schema is that of a response.
+        """
         hoisted: Schema = {}
         if not prefix.endswith(".result"):
             schema = _with_own_keywords(schema)

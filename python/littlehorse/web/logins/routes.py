@@ -1,4 +1,12 @@
-"""Handles the requests that begin, describe and end a session, and finds the viewer of every other request."""
+"""Handles the requests that begin, describe and end a session, and finds the viewer of every other request.
+
+There are three ways to log in:
+
+* The user pastes the code that `lh dashboard` shows, if the dashboard has one (`log_in`).
+* Otherwise, the user may paste a token (`log_in`).
+* `log_in` returns the address of the provider, and keeps the pending login in a cookie. The provider redirects the
+  browser to `finish_login`, which creates the session. Its errors reach the page in a short-lived problem cookie.
+"""
 
 from __future__ import annotations
 

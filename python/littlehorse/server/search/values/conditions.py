@@ -116,6 +116,7 @@ def conditions_of(
             searchable = ", ".join(versions.searchable_names()) or "nothing"
             advice = f"The workflow declares as searchable: {searchable}."
             raise invalid(f"Variable '{name[:100]}' is not present in main thread of '{versions.name}'. {advice}")
+        # A filter that is not checked is one of the contract, whose value is neither validated nor split into items.
         is_checked = is_strict or comparison != EQUALS
         values = _alternatives(declared, comparison, match.value) if is_checked else [match.value]
         values_left -= max(len(values), 1)

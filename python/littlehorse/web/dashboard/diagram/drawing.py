@@ -63,6 +63,7 @@ class _Drawing:
         end = next((it for it in reversed(items) if it.kind == "end"), None)
         shown = list(items)
         before, others = self._removed_steps(), self._other_steps()
+        # The start leaves the graph if it is not wanted, or if it belongs above the steps from before a migration.
         if (before or not has_ends) and _only_continues(items[0]) and self._is_plain(items[0]):
             shown.remove(items[0])
             before = [self._mark(items[0]), *before] if has_ends else before
@@ -101,6 +102,7 @@ class _Drawing:
         """Draws items with their links. A label is a block of its own on its link."""
         drawn: list[Block] = []
         index: dict[Item, int] = {}
+        # Each link has the index of its source, its target, whether it was taken, and whether it is for a failure.
         links: list[tuple[int, Item, bool, bool]] = []
         for item in items:
             index[item] = len(drawn)

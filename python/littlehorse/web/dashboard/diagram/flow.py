@@ -104,6 +104,7 @@ def in_order(start: Item) -> list[Item]:
     """Returns the items that `start` leads to. A link leads to a later item, unless it closes a loop."""
     finished: list[Item] = []
     seen: set[Item] = set()
+    # This is the reverse postorder of a depth-first search. True marks an item whose successors have all been visited.
     pending = [(start, False)]
     while pending:
         item, is_left = pending.pop()

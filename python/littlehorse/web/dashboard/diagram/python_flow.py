@@ -5,6 +5,10 @@ WfSpecs are read by `resumable/` instead. A compiled `if a and b` has several NO
 exceptions, but people should see one item for each statement. So nodes are matched to statements by their source lines,
 and the nodes without an item are skipped when the items are linked.
 
+`_Reader` first gives an item to each node that people see (`_item`). `flow` then links the items (`_link`), merges the
+tests of one statement, simplifies the graph, labels the two sides of each test, and adds headings for the code that
+runs after any exception.
+
 A listener is the thread that waits for the events of an `@on` handler. A report is the thread that a listener starts to
 record an exception of the handler (`report_name`).
 """
@@ -150,7 +154,11 @@ class _Reader:
         return found
 
     def _link(self, item: Item) -> list[Item]:
-        """Adds the links of an item. Returns the handlers that only the code after it leads to."""
+        """Adds the links of an item. Returns the handlers that only the code after it leads to.
+
+        Three searches find the next items. `regular` follows no exception, `failing` begins with an exception of the
+        item itself, and `later` begins normally but also follows exceptions of the hidden code after the item.
+        """
         edges, items = self._edges[item.nodes[0]], self._items
         regular = self._next([to for to, fails in edges if not fails], through_failures=False)
         failing = self._next([to for to, fails in edges if fails], through_failures=True)

@@ -1,4 +1,13 @@
-"""Converts the texts of a form to values with the rules of `lh` (08/K-7), and says at which fields they are wrong."""
+"""Converts the texts of a form to values with the rules of `lh` (08/K-7), and says at which fields they are wrong.
+
+The page sends only the changed fields. `Reading` walks through all fields of the form, and takes the JSON of each from
+its new text, else from its parts if it is a container, else from the saved value. ABSENT stands for a field without a
+value, and None for JSON's null.
+
+A field has two addresses. Its `path`, such as `order/lines/3/price`, has the names that the page gives to the parts.
+Its `field_path`, such as `("order", "lines", "1", "price")`, is its place in the resulting JSON, by which the server
+names a refused value. `_field_paths` maps the latter to the former, and to the field's title.
+"""
 
 from __future__ import annotations
 
@@ -147,6 +156,7 @@ class Reading:
             return next(iter(field.choices.values()))
         if path in texts:
             return self._parse(field, texts[path])
+        # The shape lists the parts of a container. It is ABSENT if the page has not sent it, and None for null.
         shape = texts.get(f"{path}/", ABSENT)
         if shape is None:
             return None if field.is_nullable else ABSENT

@@ -1,6 +1,10 @@
 """Returns the lanes of a timeline: the steps of each thread in a time window. Those too short to see are merged.
 
 A lane is one horizontal line of the timeline, and a round is one iteration of a loop.
+
+A lane consists of *items* of three kinds: a single step (`_step`), several short steps (`_merged`), or a whole loop
+(`_loop`). A loop is *unfolded* into its steps if the window shows only a few of its rounds. Steps are addressed by
+their positions in their thread, and nodes by their indexes in `recording.keys`. An end time of 0 means "not ended".
 """
 
 from __future__ import annotations
@@ -67,6 +71,7 @@ class Timeline:
         # The dashboard fetches a run's TaskRuns after its NodeRuns. Until the recording is complete, the time that a
         # task spent in the queue is unknown, so its whole duration counts as work.
         waits = _WAITS if recording.is_complete else _WAITS | {"task": "work"}
+        # For each node, what its steps wait for. Steps for which this is empty are hidden once they are done.
         self._waits = [
             "others" if step_info(program, node, thread).role in ("join", "handler") else waits.get(kind, "")
             for thread, node, kind in recording.keys

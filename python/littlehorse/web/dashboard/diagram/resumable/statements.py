@@ -7,6 +7,15 @@ separate box.
 still lack a target. Each new item becomes the target of the whole front. After `if paid: await ship()`, for example,
 the front has the link from `ship` and the "no" link of the test, and both lead to the next step. `return`, `break`,
 `continue` and `raise` move the front to a list of the `_Scope`, where the enclosing statement picks it up.
+
+The code calls a link without a target a *way* (`_Way`). What a call adds depends on whether it is awaited at once:
+
+| Call of | Awaited (`_await`) | Not awaited (`_start`) |
+|---|---|---|
+| an operation, such as a task | a step | a new branch with that step |
+| an `async` helper | the helper's body | a new branch with the helper's body |
+| a plain helper or a generator | the helper's body | the helper's body |
+| anything else, such as `gather` | a wait for branches, if the WfSpec has one | branches for `map(helper, ...)` |
 """
 
 from __future__ import annotations
@@ -99,10 +108,14 @@ class _Scope:
 
     function: Function
     path: CallPath = ()
+    """The lines of the calls that lead to `function` within this branch."""
     line: int = 0
+    """The line of the current statement; 0 before the first statement of a branch."""
     callers: tuple[ast.AST, ...] = ()
+    """The functions that are being followed, by which recursion is detected."""
     has_timeout: bool = False
     is_multiple: bool = False
+    """Whether a branch that starts here stands for many, as in a comprehension."""
     returned: list[_Way] = field(default_factory=list)
     broken: list[_Way] = field(default_factory=list)
     continued: list[_Way] = field(default_factory=list)

@@ -7,6 +7,11 @@ thread. A resumable run differs: all its threads have one ThreadSpec, activation
 thread of `each` executes several calls in turn. So this module makes up a ThreadRun for each execution of a branch of
 the outline (`outline.py`), renames its NodeRuns to the outline's copies of their nodes, and adds NodeRuns for its
 start, its waits and its end. A row is a row of the tree of calls (`runs/calls/model.py`).
+
+In this module, a *call* (`_Call`) is one such execution of a branch, and a *step* is a NodeRun. The work has two
+phases. The constructor distributes the recorded steps: `_add_thread` splits each real thread into calls, and
+`_add_call` finds the branch and the caller of each. Later, the drawing code asks `thread` and `steps` for each call,
+and these make up the ThreadRun and the missing NodeRuns. Methods of `super()` still return the real threads.
 """
 
 from __future__ import annotations
@@ -71,17 +76,21 @@ class BranchProgress(Progress):
         super().__init__(client, run)
         self._outline = outline
         self._counterparts: dict[str, dict[str, str]] = {}
+        """For each earlier version of a migrated run, the present names of its nodes."""
         recorded = self._recorded()
         records = RunRecords(run).add(nodes=(step for steps in recorded.values() for step in steps))
         self._tree = call_tree(records, lambda id: (client.wf_spec(id), client.program(id)))
         self._last = recorded[0][-1]
+        """The latest step of the main thread."""
         self._is_partial = len(recorded[0]) <= self._last.id.position
         self._origin = _origin_of(self._last, outcome_of(run))
         main = _Call(0, outline.branches[0], self._tree.root, thread=0, began=0)
         self._calls = {0: main}
         self._by_row = {self._tree.root: main}
         self._latest = {main.branch: main}
+        """The call that was added last for each branch. It serves as the caller if the tree names no fitting one."""
         self._uses = Counter[tuple[int, Branch]]()
+        """How often a call, given by its number, has started a branch."""
         self._spare_numbers = count(_FIRST_SPARE_NUMBER)
         main.steps += self._translated(main.branch, recorded.pop(0))
         self._waits = {it.thread_run_number: step for step in main.steps for it in step.wait_for_threads.threads}
@@ -92,6 +101,7 @@ class BranchProgress(Progress):
             it for it in main.steps if not it.HasField("wait_for_threads") or it.node_name in outline.originals
         ]
         self._cause = next((it for it in self._calls.values() if any(map(self._is_origin, it.steps))), None)
+        """The call that has the step at which the failure of the run began."""
 
     def _recorded(self) -> dict[int, list[NodeRun]]:
         """Returns the steps of the run by their thread."""
@@ -326,7 +336,15 @@ class BranchProgress(Progress):
             yield step
 
     def _end(self, call: _Call, thread: ThreadRun, steps: list[NodeRun]) -> list[NodeRun]:
-        """Returns the step at which a call has ended. If it has failed, that has the message of the cause."""
+        """Returns the step at which a call has ended. If it has failed, that has the message of the cause.
+
+        The failure comes from the first of these sources that applies:
+
+        1. the step at which the failure of the run began, if this call has executed it;
+        2. the wait for the call through which that failure has come; this wait in `steps` is marked as failed;
+        3. the call's last step, if that has failed;
+        4. the exception in the output of the real thread, or for the main call (number 0) the last step of the run.
+        """
         end = NodeRun(node_name=call.branch.items[-1].nodes[0], wf_spec_id=self.run.wf_spec_id, exit={})
         if thread.status not in (ERROR, EXCEPTION):
             return [end] if thread.status == COMPLETED else []
