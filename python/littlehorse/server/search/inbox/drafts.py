@@ -58,7 +58,7 @@ def hide_foreign_draft(row: InboxTask, draft: SignedDraft, profile: CallerProfil
         save.ClearField("results")
     for name in passed_on:
         saves[-1].results[name].SetInParent()
-    if not saves:  # the form has opened with the draft of an earlier form
+    if not saves:  # the form has opened with a refused answer, or with the draft of a cancelled form
         task.events.insert(0, UserTaskEvent(time=task.scheduled_time, saved={"user_id": draft.author}))
 
 
