@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, redirect_stdout
 from functools import partial
 from pathlib import Path
+from types import TracebackType
 from unittest import mock
 
 import grpc
@@ -15,6 +16,8 @@ import pytest
 from littlehorse.client import UserTask
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest
 from littlehorse.durable import WorkflowDefinition, deploy
+from littlehorse.durable.state import tracebacks
+from littlehorse.durable.state.tracebacks import entries_of
 from tests.released.authenticated import program
 from tests.released.configured.scenes import functions_of
 from tests.released.noted.scenes import serving
@@ -78,6 +81,11 @@ def exported(staff: Staff) -> str:
         return output.read()
 
 
+def relative_entries(traceback: TracebackType | None) -> list[tracebacks.Entry]:
+    """Drops the folders from a traceback. A run stores its validator's error, which must have no machine's paths."""
+    return [(Path(file).name, line, name) for file, line, name in entries_of(traceback)]
+
+
 def leave_runs(staff: Staff) -> None:
     """Leaves a purchase between its signatures, a form that was handed over, and a form whose answer was refused."""
     client = staff.client("rita")
@@ -101,7 +109,7 @@ def write(archive: Path, stops_cleanly: bool) -> None:
         deploy_with(program.released_price, RELEASE)
         deploy_with(program.hotfix_price, None)
         assert staff.lh("deployer", "applications", "close", "purchasing") == 0
-        with workers(staff):
+        with mock.patch.object(tracebacks, "entries_of", relative_entries), workers(staff):
             leave_runs(staff)
         server.data_dir.with_name(EXPORT).write_text(exported(staff))
         if stops_cleanly:
