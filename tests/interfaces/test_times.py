@@ -252,3 +252,22 @@ def test_defaults_of_optional_times_keep_their_offset_or_lack_of_a_zone(lh_serve
     with served(lh_server, close_books) as client, serving(lh_server.address) as api:
         assert client.start("close_books").result(timeout=DEADLINE_SECONDS) == expected
         assert ok(api.post("/workflows/close-books/runs?wait=50", json={}), 201)["result"] == expected
+
+
+@task
+async def read_payload(text: str) -> datetime:
+    return text  # type: ignore[return-value]
+
+
+@workflow
+async def book_payload(at: datetime, text: str) -> list[str]:
+    passed_on = await check_year(text)  # type: ignore[arg-type]
+    return [moment.isoformat() for moment in (at, passed_on, await read_payload(text))]
+
+
+@pytest.mark.parametrize("text", [MARCH, "2027-03-01T00:30:00"])
+def test_a_text_that_is_passed_as_a_time_keeps_its_offset(lh_server: Server, text: str) -> None:
+    """03/E-5301: as an input, an argument and a result, as it does in a start by name."""
+    with served(lh_server, book_payload) as client:
+        run = client.start(book_payload, text, text)  # type: ignore[arg-type]
+        assert run.result(timeout=DEADLINE_SECONDS) == [text] * 3

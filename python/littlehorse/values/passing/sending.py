@@ -106,8 +106,8 @@ class Sender:
             return send_unannotated(value, declared or _NO_TYPE, self._what)
         try:
             with accepting_objects(self._boundary.value.accepts_objects):
-                message = self._message(value, declared)
-                return _with_notes(value, message, self._codec, Describer(), self._rules)
+                described, message = self._message(value, declared)
+                return _with_notes(described, message, self._codec, Describer(), self._rules)
         except Unpassable as error:
             raise Unstorable(f"{self._what}{', ' if error.path else ': '}{error}") from None
         except Unstorable:
@@ -115,21 +115,25 @@ class Sender:
         except _CONVERSION_ERRORS as error:
             raise Unstorable(f"{self._what} cannot be stored: {error}") from error
 
-    def _message(self, value: object, declared: TypeDefinition | None) -> VariableValue:
+    def _message(self, value: object, declared: TypeDefinition | None) -> tuple[object, VariableValue]:
+        """Returns the value that the notes must describe, and its message without notes."""
         if is_wrapped(self._codec):
-            return json_message({WRAPPER: self._writer.data(value)})
+            return value, json_message({WRAPPER: self._writer.data(value)})
         if self._boundary is Boundary.RUN_RESULT:
             is_struct = self._definition.HasField("struct_def_id") and is_lh_struct(type(value))
             is_native = is_struct or isinstance(value, bytes) or type(value) is float
-            return self._writer.message(value, _NO_TYPE) if is_native else json_message(self._writer.data(value))
+            return value, self._writer.message(value, _NO_TYPE) if is_native else json_message(self._writer.data(value))
+        described = value
         message = self._writer.message(value, self._definition)
         if self._definition != _NO_TYPE and any(_mismatches(value, message, self._definition)):
             # The value may only need a conversion to its annotation, such as from `int` to `float`.
             value = received(value, self._annotation)
+            if has_timestamps(self._definition):  # a text has become a time, whose offset only the notes can keep
+                described = value
             message = self._writer.message(value, self._definition)
             for mismatch in _mismatches(value, message, self._definition):
                 raise Unstorable(f"{self._what} is declared as {_name_of(self._annotation)}, but {mismatch}")
-        return message if declared is None else self._writer.message(value, declared)
+        return described, message if declared is None else self._writer.message(value, declared)
 
 
 def _with_notes(
