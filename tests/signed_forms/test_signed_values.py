@@ -120,12 +120,14 @@ def test_a_correction_between_two_signatures(staff: Staff, folder: Path) -> None
         ("CORRECTION", "admin", "pin", "*****", "*****"),
     ]
     assert changes_of(staff, run) == changes
+    shown = {"euros": 900, "account": "shop", "pin": "*****", "cost_centre": "sales"}
     answered, waiting = staff.shown("ops", first), staff.shown("clerk", second)
-    assert plain(answered.title_values) == plain(waiting.title_values) == {"euros": 900, "account": "shop"}
+    assert plain(answered.title_values) == plain(waiting.title_values) == shown
     assert answered.has_recorded_values
-    assert (plain(answered.changed_values), plain(waiting.changed_values)) == ({"euros": 90_000},) * 2
+    changed = {"euros": 90_000, "pin": "*****", "cost_centre": "legal"}
+    assert plain(answered.changed_values) == plain(waiting.changed_values) == changed
     assert list(map(summary, answered.forced_changes)) == changes
-    assert list(map(summary, waiting.forced_changes)) == [changes[0], changes[1][:3], changes[2][:3]]
+    assert list(map(summary, waiting.forced_changes)) == changes
     assert answered.signature.time_ms <= answered.forced_changes[0].time_ms
     staff.answer("bob", second, YES)
     assert run.result(timeout=DEADLINE_SECONDS) == "90000 to shop"

@@ -1,4 +1,4 @@
-"""Reads the signatures of forms, and finds the values that were changed after each form had opened (06/E-5771).
+"""Reads the signatures of forms, and finds the changes that concern each of them (06/E-5771).
 
 A signed form is a user task with rules about who may answer it, and its signature records who has answered. Once such a
 form has opened, an operator can change the values of the run only by force, which leaves a `ForcedChange`.
@@ -22,6 +22,8 @@ SHOWN_FORMS_MAX = 20
 """The description of a run reads only this many of its latest answered forms, because each costs a call."""
 _VALUE_LENGTH_MAX = 200
 """Longer values are cut in sentences."""
+VARIABLE_KINDS = (ForcedChange.CORRECTION, ForcedChange.RERUN)
+"""The kinds of changes whose name is that of a variable."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +37,7 @@ class Difference:
 
 @dataclass(frozen=True, slots=True)
 class Signature:
-    """An answered signed form, with the history of its run and the changes since it opened, oldest first."""
+    """An answered signed form, with the history of its run and the changes in its tree, oldest first."""
 
     form: InboxTask
     history: WfRunHistory
@@ -43,12 +45,14 @@ class Signature:
 
     def precedes(self, change: ForcedChange) -> bool:
         """Returns whether the signer cannot have known of a change."""
-        return self.form.signature.time_ms <= change.time_ms
+        return precedes(self.form.signature, change)
 
     def differences(self) -> list[Difference]:
         """Returns the changed values of the form, except those that have the value of their latest change."""
         shown = {title.name: title.value for title in self.form.title_values}
-        forced = {change.name: change.value for change in self.changes if change.kind != ForcedChange.SUPPLIED_RESULT}
+        opened_ms = self.form.task.scheduled_time.ToMilliseconds()
+        later = (change for change in self.changes if change.time_ms >= opened_ms)
+        forced = {change.name: change.value for change in later if change.kind in VARIABLE_KINDS}
         unexplained = (it for it in self.form.changed_values if not _is_same(forced.get(it.name), it.value))
         return [Difference(it.name, shown.get(it.name, VariableValue()), it.value) for it in unexplained]
 
@@ -69,12 +73,19 @@ class RunSignatures:
         """Returns the sentence that introduces the changes, without a full stop; empty if there are none."""
         if any(signature.precedes(change) for signature in self.signatures for change in signature.changes):
             return "Values were changed after a signature"
-        return "Values were changed after a signed form had opened" if self.changes or self.difference_texts() else ""
+        if self.difference_texts() or not all(change.is_early for change in self.changes):
+            return "Values were changed after a signed form had opened"
+        return "Values were changed before a signed form opened" if self.changes else ""
 
     def difference_texts(self) -> list[str]:
         """Describes each difference of any signature once, in a sentence without a full stop."""
         found = (difference for signature in self.signatures for difference in signature.differences())
         return list(dict.fromkeys(map(_difference_text, found)))
+
+
+def precedes(signature: FormSignature, change: ForcedChange) -> bool:
+    """Returns whether a signer cannot have known of a change."""
+    return signature.time_ms <= change.time_ms
 
 
 def answer_time_ms(task: UserTaskRun) -> int:
@@ -98,12 +109,12 @@ def read_signatures(call: Call, ids: Iterable[UserTaskRunId]) -> Iterator[Signat
         if form is None or not form.HasField("signature"):
             continue
         opened_ms = form.task.scheduled_time.ToMilliseconds()
-        changes = [change for change in form.forced_changes if change.time_ms >= opened_ms]
+        changes = list(form.forced_changes)
         # Earlier releases accepted corrections without force. Such corrections are only in the histories of the runs.
         forced = {(change.time_ms, change.name) for change in changes}
         for run in _with_ancestors(id.wf_run_id):
-            later = (change for change in _corrections(run, history_of(run)) if change.time_ms > opened_ms)
-            changes += (change for change in later if (change.time_ms, change.name) not in forced)
+            corrections = _corrections(run, history_of(run), opened_ms)
+            changes += (change for change in corrections if (change.time_ms, change.name) not in forced)
         yield Signature(form, history_of(id.wf_run_id), _without_repetitions(changes))
 
 
@@ -125,11 +136,23 @@ def signer_text(signature: FormSignature) -> str:
 
 def change_text(change: ForcedChange) -> str:
     """Describes a change in a sentence, without its time and without a full stop."""
+    if not change.HasField("value"):  # the caller may not see it, or its run was deleted
+        verb = "supplied the result of" if change.kind == ForcedChange.SUPPLIED_RESULT else "changed"
+        return f"{change.principal} {verb} {change.name}"
+    if change.kind == ForcedChange.MIGRATION:
+        return f"{change.principal} moved {change.name} from version {change.before.str} to {change.value.str}"
     value = _short(change.value)
     if change.kind == ForcedChange.SUPPLIED_RESULT:
         return f"{change.principal} supplied {value} as the result of {change.name}"
     text = f"{change.principal} changed {change.name} from {_short(change.before)} to {value}"
     return f"{text} in the rerun {run_name(change.wf_run_id)}" if change.kind == ForcedChange.RERUN else text
+
+
+def circumstance(change: ForcedChange) -> str:
+    """Returns the words that follow the description of a change on a form."""
+    if change.is_early:
+        return "before the signing began"
+    return "so other code follows the signatures" if change.kind == ForcedChange.MIGRATION else "by force"
 
 
 def _difference_text(difference: Difference) -> str:
@@ -156,7 +179,7 @@ def _with_ancestors(id: WfRunId) -> Iterator[WfRunId]:
         yield id
 
 
-def _corrections(id: WfRunId, history: WfRunHistory) -> Iterator[ForcedChange]:
+def _corrections(id: WfRunId, history: WfRunHistory, opened_ms: int) -> Iterator[ForcedChange]:
     for correction in history.corrections:
         yield ForcedChange(
             kind=ForcedChange.CORRECTION,
@@ -166,6 +189,7 @@ def _corrections(id: WfRunId, history: WfRunHistory) -> Iterator[ForcedChange]:
             name=correction.name,
             before=correction.before,
             value=correction.value,
+            is_early=correction.time.ToMilliseconds() < opened_ms,
         )
 
 

@@ -6,12 +6,7 @@ is read page by page, and each page is converted to text on its own.
 
 from __future__ import annotations
 
-import base64
-import hashlib
-import json
-import math
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TypedDict
@@ -20,8 +15,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.schemas import to_exact_json
-from littlehorse.connection.admin.admin_pb2 import InboxTask
-from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange
+from littlehorse.connection.admin.admin_pb2 import InboxTask, WfRunHistory
+from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange, FormSignature
 from littlehorse.connection.reads import NOT_FOUND, Call, all_results, find, ignoring
 from littlehorse.model import (
     DONE,
@@ -32,12 +27,12 @@ from littlehorse.model import (
     VariableValue,
     WfRunId,
 )
-from littlehorse.runs.signatures import Difference, Signature, answer_time_ms, read_signatures
+from littlehorse.runs.form_json import fingerprint, finite, reported_field
+from littlehorse.runs.signatures import Difference, Signature, answer_time_ms, precedes, read_signatures
+from littlehorse.runs.story.run_data import without_rescue
 from littlehorse.text.csv_table import Cell, csv_rows
 from littlehorse.text.run_ids import run_name
-from littlehorse.values.converter.json_schema import Schema
-from littlehorse.values.readers.json_text import write_json
-from littlehorse.values.readers.schema_values import members_of, parts_at
+from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.timestamps import from_milliseconds
 
 PAGE_SIZE = 100
@@ -46,7 +41,7 @@ _SEARCHES_PER_PAGE = 10
 
 
 class ExportedChange(TypedDict):
-    """A value that was changed after the form had opened."""
+    """A change by an operator, or a shown value that the workflow has changed."""
 
     kind: str
     time: str | None
@@ -63,7 +58,7 @@ class ExportedSignature(TypedDict):
 
     run: str
     workflow: str
-    user_task: str
+    user_task: str | None
     form: str
     group: str | None
     signer: str
@@ -73,12 +68,14 @@ class ExportedSignature(TypedDict):
     time: str
     started_by: str | None
     rerun_of: str | None
-    notes: str
+    notes: str | None
     values: dict[str, object] | None
-    answer: dict[str, object]
-    is_refused: bool
-    is_changed_after_signature: bool
+    answer: dict[str, object] | None
+    replaced_prefill: dict[str, object] | None
+    is_refused: bool | None
+    is_changed_after_signature: bool | None
     changes: list[ExportedChange]
+    remark: str | None
 
 
 COLUMNS = tuple("time (UTC)" if name == "time" else name for name in ExportedSignature.__annotations__)
@@ -94,10 +91,13 @@ class Selection:
 
     def has(self, task: UserTaskRun) -> bool:
         """Returns whether a form was answered in the period."""
-        answered_ns = answer_time_ms(task) * 1_000_000
-        is_too_early = self.earliest is not None and answered_ns < self.earliest.ToNanoseconds()
-        is_too_late = self.latest is not None and answered_ns > self.latest.ToNanoseconds()
-        return task.status == DONE and not is_too_early and not is_too_late
+        return task.status == DONE and self.has_time(answer_time_ms(task))
+
+    def has_time(self, time_ms: int) -> bool:
+        """Returns whether a time is in the period."""
+        is_too_early = self.earliest is not None and time_ms * 1_000_000 < self.earliest.ToNanoseconds()
+        is_too_late = self.latest is not None and time_ms * 1_000_000 > self.latest.ToNanoseconds()
+        return not is_too_early and not is_too_late
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,12 +110,11 @@ class ExportPage:
 
 def read_page(call: Call, selection: Selection, bookmark: bytes = b"", limit: int = PAGE_SIZE) -> ExportPage:
     """Returns up to `limit` signatures, or more if one run of a tree has more. Raises grpc.RpcError."""
-    search = _forms_of_all_runs if selection.run is None else _forms_of_tree
+    search = _signatures_of_all_runs if selection.run is None else _signatures_of_tree
     signatures: list[ExportedSignature] = []
     for _ in range(_SEARCHES_PER_PAGE):
-        forms, bookmark = search(call, selection, bookmark, limit - len(signatures))
-        ids = [form.id for form in forms if selection.has(form)]
-        signatures += map(_exported, read_signatures(call, ids))
+        found, bookmark = search(call, selection, bookmark, limit - len(signatures))
+        signatures += found
         if not bookmark or len(signatures) >= limit:
             break
     return ExportPage(signatures, bookmark)
@@ -161,10 +160,10 @@ def _cell(content: object) -> Cell:
     return content if content is None or isinstance(content, str) else write_json(content)
 
 
-def _forms_of_all_runs(
+def _signatures_of_all_runs(
     call: Call, selection: Selection, bookmark: bytes, limit: int
-) -> tuple[Iterable[UserTaskRun], bytes]:
-    """Returns one page of the answered forms of all runs, and the next bookmark.
+) -> tuple[list[ExportedSignature], bytes]:
+    """Returns the signatures in one page of the answered forms of all runs, and the next bookmark.
 
     The search has no earliest time, because the index has the time at which a form opened, and a form of any age may
     have been signed in the period.
@@ -172,21 +171,74 @@ def _forms_of_all_runs(
     request = SearchUserTaskRunRequest(status=DONE, latest_start=selection.latest, bookmark=bookmark, limit=limit)
     page = call("SearchUserTaskRun", request)
     forms = (find(call, "GetUserTaskRun", id) for id in page.results)
-    return filter(None, forms), page.bookmark
+    return _signatures(call, selection, filter(None, forms)), page.bookmark
 
 
-def _forms_of_tree(
+def _signatures_of_tree(
     call: Call, selection: Selection, bookmark: bytes, limit: int
-) -> tuple[Iterable[UserTaskRun], bytes]:
-    """Returns the forms of one page of the descendants of a run, and the next bookmark.
+) -> tuple[list[ExportedSignature], bytes]:
+    """Returns the signatures of one page of the descendants of a run, and the next bookmark.
 
-    The first page also has the forms of the run itself, which must exist.
+    The first page also has those of the run itself, which must exist.
     """
     own: list[WfRunId] = [] if bookmark else [call("GetWfRun", selection.run).id]
     request = SearchWfRunRequest(parent_wf_run_id=selection.run, show_full_tree=True, bookmark=bookmark, limit=limit)
     page = call("SearchWfRun", request)
     runs = [*own, *(id for id in page.results if id != selection.run)]
-    return (form for id in runs for form in _forms_of_run(call, id)), page.bookmark
+    signatures: list[ExportedSignature] = []
+    for id in runs:
+        with ignoring(NOT_FOUND):  # it was deleted after the search
+            signatures += _deleted_signatures(call, selection, id)
+        signatures += _signatures(call, selection, _forms_of_run(call, id))
+    return signatures, page.bookmark
+
+
+def _signatures(call: Call, selection: Selection, forms: Iterable[UserTaskRun]) -> list[ExportedSignature]:
+    return [_exported(found) for found in read_signatures(call, (form.id for form in forms if selection.has(form)))]
+
+
+def _deleted_signatures(call: Call, selection: Selection, id: WfRunId) -> Iterator[ExportedSignature]:
+    """Yields what is left of the signatures of a run's earlier generations (06/E-5776)."""
+    history: WfRunHistory = call("GetWfRunHistory", without_rescue(id))
+    deleted = history.deleted_signatures
+    if not deleted.latest:
+        return
+    workflow = call("GetWfRun", id).wf_spec_id.name
+    for number, entry in enumerate(deleted.latest):
+        signature = entry.signature
+        remark = "The run has continued as new, which has deleted this form with its values and its answer."
+        is_oldest = number == 0 and deleted.unlisted > 0
+        if is_oldest:
+            remark += f" Earlier signatures, of which nothing is left: {deleted.unlisted}."
+        # The oldest entry stands for the signatures before it, which may be in the period too.
+        if selection.has_time(signature.time_ms) or (is_oldest and _begins_before(selection, signature)):
+            changes = [_exported_change(change, signature) for change in history.forced_changes]
+            yield {
+                "run": run_name(id),
+                "workflow": workflow,
+                "user_task": None,
+                "form": entry.form,
+                "group": None,
+                "signer": signature.user,
+                "actor": signature.actor or None,
+                "issuer": signature.account.issuer or None,
+                "subject": signature.account.subject or None,
+                "time": _time_text(signature.time_ms),
+                "started_by": history.starter.name or None,
+                "rerun_of": run_name(history.origin.wf_run_id) if history.HasField("origin") else None,
+                "notes": None,
+                "values": None,
+                "answer": None,
+                "replaced_prefill": None,
+                "is_refused": None,
+                "is_changed_after_signature": True if changes else None,
+                "changes": changes,
+                "remark": remark,
+            }
+
+
+def _begins_before(selection: Selection, signature: FormSignature) -> bool:
+    return selection.earliest is None or selection.earliest.ToMilliseconds() <= signature.time_ms
 
 
 def _forms_of_run(call: Call, id: WfRunId) -> list[UserTaskRun]:
@@ -200,7 +252,7 @@ def _exported(found: Signature) -> ExportedSignature:
     task, signature = form.task, form.signature
     run = run_name(task.id.wf_run_id)
     values = {shown.name: _json(shown.value) for shown in form.title_values}
-    changes = [_exported_change(change, found) for change in found.changes]
+    changes = [_exported_change(change, signature) for change in found.changes]
     changes += (_exported_difference(difference, run) for difference in found.differences())
     return {
         "run": run,
@@ -217,14 +269,16 @@ def _exported(found: Signature) -> ExportedSignature:
         "rerun_of": run_name(history.origin.wf_run_id) if history.HasField("origin") else None,
         "notes": task.notes,
         "values": values if form.has_recorded_values else None,
-        "answer": _answer(form, _fingerprint),
+        "answer": _answer(form, fingerprint),
+        "replaced_prefill": read_json(form.replaced_prefill or "{}"),
         "is_refused": bool(form.repeated_as),
         "is_changed_after_signature": found.is_changed(),
         "changes": changes,
+        "remark": None,
     }
 
 
-def _exported_change(change: ForcedChange, signature: Signature) -> ExportedChange:
+def _exported_change(change: ForcedChange, signature: FormSignature) -> ExportedChange:
     return {
         "kind": ForcedChange.Kind.Name(change.kind).lower(),
         "time": _time_text(change.time_ms),
@@ -233,7 +287,7 @@ def _exported_change(change: ForcedChange, signature: Signature) -> ExportedChan
         "name": change.name,
         "before": _json(change.before),
         "value": _json(change.value),
-        "is_after_signature": signature.precedes(change),
+        "is_after_signature": precedes(signature, change),
     }
 
 
@@ -259,45 +313,12 @@ def answer_texts(form: InboxTask) -> dict[str, str]:
 def _answer(form: InboxTask, describe_file: Callable[[bytes], object]) -> dict[str, object]:
     """Returns the answer as JSON, in which a description replaces each file."""
     answers = Answers(form)
-
-    def described(content: object, schemas: list[Schema]) -> object:
-        members = [member for schema in schemas for member in members_of(schema, answers.schema)]
-
-        def part(name: str | int, inner: object) -> object:
-            return described(inner, [schema for member in members for schema in parts_at(member, name)])
-
-        if isinstance(content, dict):
-            return {name: part(name, inner) for name, inner in content.items()}
-        if isinstance(content, list):
-            return [part(position, inner) for position, inner in enumerate(content)]
-        formats = {member.get("format") for member in members if member.get("type") == "string"}
-        if isinstance(content, str) and formats == {"byte"}:
-            with suppress(ValueError):  # a mask is no base64, and stays as it is
-                return describe_file(base64.b64decode(content, altchars=b"-_", validate=True))
-        return content
-
-    return {
-        name: described(_finite(answers.content_of(name, value)), parts_at(answers.schema, name))
-        for name, value in sorted(form.task.results.items())
-    }
+    contents = answers.contents(form.task.results)
+    return {name: reported_field(name, contents[name], answers.schema, describe_file) for name in sorted(contents)}
 
 
 def _json(value: VariableValue) -> object:
-    return _finite(to_exact_json(value))
-
-
-def _finite(content: object) -> object:
-    """Replaces NaN and infinities, which JSON lacks, by text."""
-    if isinstance(content, dict):
-        return {name: _finite(inner) for name, inner in content.items()}
-    if isinstance(content, list):
-        return [_finite(inner) for inner in content]
-    return json.dumps(content) if isinstance(content, float) and not math.isfinite(content) else content
-
-
-def _fingerprint(data: bytes) -> dict[str, object]:
-    """Identifies a file, whose content would fit into no cell of a spreadsheet."""
-    return {"size": len(data), "sha256": hashlib.sha256(data).hexdigest()}
+    return finite(to_exact_json(value))
 
 
 def _time_text(time_ms: int) -> str:

@@ -11,13 +11,13 @@ from littlehorse.client.answering import handed_over_fields, handed_over_text
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange
-from littlehorse.runs.signatures import change_text
+from littlehorse.runs.signatures import change_text, circumstance
 from littlehorse.values.readers.timestamps import from_milliseconds
 from littlehorse.values.readers.variables import value_text
 
 
 class DescribedChange(TypedDict, total=False):
-    """A forced change. It lacks `before` and `value` if the caller may not see them."""
+    """A change by an operator. It lacks `before` and `value` if the caller may not see them."""
 
     kind: str
     time: str
@@ -53,16 +53,12 @@ def signed_values(found: InboxTask) -> SignedValues:
 
 def signer_warnings(found: InboxTask) -> list[str]:
     """Returns the sentences that a person must read before signing."""
-    warnings = [f"{_forced_text(change)}, by force." for change in found.forced_changes]
+    warnings = [f"{change_text(change)}, {circumstance(change)}." for change in found.forced_changes]
     for present in found.changed_values:
         warnings.append(f"{present.name} is now {value_text(present.value)}, but this form shows its earlier value.")
     if names := handed_over_fields(found):
         warnings.append(f"{handed_over_text(found, names)}.")
     return warnings
-
-
-def _forced_text(change: ForcedChange) -> str:
-    return change_text(change) if change.HasField("value") else f"{change.principal} changed {change.name}"
 
 
 def _described(change: ForcedChange) -> DescribedChange:

@@ -51,6 +51,8 @@ def replay(script: Script, read_state: Callable[[RecordedStep], Sequence[StateCh
     finally:
         scope.reset()
     report = report_of(verdict, result.migration.replay.operations, choices.is_forced)
+    if report.needs_force and choices.signed_variables:
+        report.refusal += " Because of its signed forms, force needs the right override-signatures."
     if report.refusal:
         result = ActivationResult()
     result.migration.replay.report.CopyFrom(report)

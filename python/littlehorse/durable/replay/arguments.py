@@ -10,7 +10,7 @@ import hashlib
 import json
 from collections.abc import Collection, Iterable
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, RecordedStep
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, RecordedStep, ReplayRequest
 from littlehorse.definitions.calls import BINDING_INPUT, WORKER_DEFAULT, is_binding, is_omitted
 from littlehorse.durable.format import nodes
 from littlehorse.durable.machine.operations import Definition
@@ -118,6 +118,11 @@ def canonical(value: VariableValue) -> str:
     """Returns a text that is the same for all representations of a value. The server stores 1 as 1.0 for a `float`."""
     data = json.loads(json.dumps(data_of_message(value)), parse_float=_number)
     return json.dumps(data, sort_keys=True)
+
+
+def signed_hash(variable: ActivationVariable, replay: ReplayRequest) -> int:
+    """Returns the hash of the value of a variable that signed forms show, and 0 for any other variable."""
+    return hash(canonical(variable.value)) if variable.name in replay.signed_variables else 0
 
 
 def _number(text: str) -> float:

@@ -44,7 +44,7 @@ from littlehorse.durable.replay.items import require_certain_items
 from littlehorse.durable.replay.matching import PlayedCall
 from littlehorse.durable.replay.play import Moment, MustBackdate, Play, Script, can_adopt
 from littlehorse.durable.replay.record import WORK, RecordedCall, StepKey
-from littlehorse.durable.replay.values import differing_names, values_of_play, values_of_state
+from littlehorse.durable.replay.values import changed_signed_variables, differing_names, values_of_play, values_of_state
 from littlehorse.durable.state.loading import DamagedRows
 from littlehorse.model import Node
 from littlehorse.worker.calling.activations import CannotExecute
@@ -110,6 +110,8 @@ def decide(common: Script, read_state: Callable[[RecordedStep], Sequence[StateCh
     if kept := sorted(call.target for call in _outdated_failures(verdict.play)):
         verdict.notes.append(f"The caught error of {_listed(kept)} stays, although the new code has other arguments.")
     verdict.doubts += _doubts_about_defaults(common)
+    if signed := changed_signed_variables(verdict.play):
+        verdict.doubts.append(f"The new code changes {_listed(signed)}, which a signed form covers.")
     return verdict
 
 

@@ -17,7 +17,7 @@ from littlehorse.durable.activation.rendering import rendered
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import frames_of
 from littlehorse.durable.migration.versions import Version, is_hidden
-from littlehorse.durable.replay.arguments import canonical
+from littlehorse.durable.replay.arguments import canonical, signed_hash
 from littlehorse.durable.replay.play import Play
 from littlehorse.durable.replay.record import WORK
 from littlehorse.values.notes.messages import data_of_message
@@ -57,6 +57,22 @@ def values_of_state(state: RunState) -> Values:
 def differing_names(one: Values, other: Values) -> list[str]:
     """Returns the names whose values differ."""
     return sorted({name for name, _ in (one - other) + (other - one)})
+
+
+def changed_signed_variables(play: Play) -> list[str]:
+    """Returns the variables of signed forms for which a play computes other values than the old code (06/E-5718)."""
+    before, after = _signed_values(play.script.original or play), _signed_values(play)
+    return sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))
+
+
+def _signed_values(play: Play) -> dict[str, int]:
+    """Returns the hashes of the variables that signed forms show, after the moments that the run has passed."""
+    replay = play.script.request.migration.replay
+    hashes = {given.name: signed_hash(given, replay) for given in play.script.record.inputs or ()}
+    for moment in play.moments:
+        if moment.is_past:
+            hashes |= moment.written
+    return {name: hashes[name] for name in replay.signed_variables if name in hashes}
 
 
 @functools.lru_cache(maxsize=4)

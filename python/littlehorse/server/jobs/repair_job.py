@@ -133,7 +133,8 @@ class RepairJob:
     plan: str = ""
     # Number of entries with earlier results.
     parts: int = 0
-    # For `rerun`: the step to begin with, other values from there on in protobuf's JSON form, and the creator.
+    # For `rerun`: the step to begin with, other values from there on in protobuf's JSON form, and the creator,
+    # which a `rescue` has too.
     step: str = ""
     variables: dict[str, Any] = field(default_factory=dict)
     principal: str = ""
@@ -155,8 +156,8 @@ class RepairJob:
     own_workflows: list[str] = field(default_factory=list)
     # The type notes of `variables` in base64, because protobuf's JSON form omits them.
     type_notes: dict[str, str] = field(default_factory=dict)
-    # For a forced `rerun` with `variables`: the name of the creator, if the creator may override signatures
-    # (06/E-5714).
+    # For a forced repair with `variables` or `migrates`: the name of the creator, if the creator may override
+    # signatures (06/E-5714).
     overrider: str = ""
 
     @classmethod

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from littlehorse.connection.admin.admin_pb2 import RescuePlan
+from littlehorse.connection.admin.admin_pb2 import RescueOptions, RescuePlan
 from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import ERROR, RescueThreadRunRequest, WfRun, WfRunId
@@ -77,6 +77,8 @@ class Rescue:
         request = with_options(
             request, force=self.repair.force, migrate=self.repair.migrates, own_workflows=self.repair.own_workflows
         )
+        operator = RescueOptions(principal=self.repair.principal, overrider=self.repair.overrider)
+        request.MergeFromString(operator.SerializeToString())
         return conditional_command(self.tenant, request.wf_run_id, status, rescue_thread_run=request)
 
 

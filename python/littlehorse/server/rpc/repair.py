@@ -121,7 +121,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
         force=request.force,
         variables={name: MessageToDict(value) for name, value in request.variables.items()},
         type_notes=_type_notes(services, request),
-        principal=call.principal if does == RERUN else "",
+        principal=_principal(services, call, does),
         overrider=_overrider(services, call, request),
         migrates=request.migrates,
         cleanup=request.cleanup,
@@ -235,9 +235,17 @@ def _task(services: Services, call: Call, request: CreateRepairRequest) -> TaskS
     return TaskSelection(task.name, task.since_ms, task.until_ms, list(task.where))
 
 
+def _principal(services: Services, call: Call, does: str) -> str:
+    """Returns the name under which runs record the changes of a repair. Earlier releases know it only for reruns."""
+    is_recorded = does == RERUN or (does == RESCUE and not earlier_members(services, SIGNED_VALUES_SINCE))
+    return (call.profile.user_id or call.principal) if is_recorded else ""
+
+
 def _overrider(services: Services, call: Call, request: CreateRepairRequest) -> str:
-    """Returns the caller's name if it forces new values, and may override signatures (06/E-5714)."""
-    is_overriding = request.force and bool(request.variables) and call.profile.may_override_signatures
+    """Returns the caller's name if it forces new values or new code, and may override signatures (06/E-5714)."""
+    is_overriding = (
+        request.force and bool(request.variables or request.migrates) and call.profile.may_override_signatures
+    )
     if not is_overriding or earlier_members(services, SIGNED_VALUES_SINCE):
         return ""
     return call.profile.user_id or call.principal

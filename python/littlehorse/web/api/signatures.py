@@ -51,11 +51,11 @@ def _optional_text(description: str) -> Schema:
 
 _CHANGE = schemas.object_of(
     {
-        "kind": {"type": "string", "enum": ["correction", "rerun", "supplied_result", "present_value"]},
+        "kind": {"type": "string", "enum": ["correction", "rerun", "supplied_result", "migration", "present_value"]},
         "time": or_null(schemas.TIME),
         "by": or_null(schemas.TEXT),
         "run": schemas.described(schemas.TEXT, "The run that got the new value"),
-        "name": schemas.described(schemas.TEXT, "The variable, or the task whose result was supplied"),
+        "name": schemas.described(schemas.TEXT, "The variable, the task with the supplied result, or the workflow"),
         "before": {},
         "value": {},
         "is_after_signature": schemas.BOOLEAN,
@@ -63,7 +63,8 @@ _CHANGE = schemas.object_of(
 )
 _SIGNATURE = schemas.object_of(
     {
-        **dict.fromkeys(("run", "workflow", "user_task", "form"), schemas.TEXT),
+        **dict.fromkeys(("run", "workflow", "form"), schemas.TEXT),
+        "user_task": _optional_text("Null if the form was deleted, as are its other facts"),
         "group": or_null(schemas.TEXT),
         "signer": schemas.TEXT,
         "actor": _optional_text("The caller that answered on behalf of the signer"),
@@ -72,12 +73,14 @@ _SIGNATURE = schemas.object_of(
         "time": schemas.TIME,
         "started_by": _optional_text("The authenticated caller that started the run"),
         "rerun_of": _optional_text("The origin of a rerun, which may have the same signature"),
-        "notes": schemas.TEXT,
+        "notes": or_null(schemas.TEXT),
         "values": schemas.described(or_null({"type": "object"}), "What the form showed; null if that was not recorded"),
-        "answer": schemas.described({"type": "object"}, "A file appears as its `size` and its `sha256`"),
-        "is_refused": schemas.described(schemas.BOOLEAN, "The workflow's validator refused the answer"),
-        "is_changed_after_signature": schemas.BOOLEAN,
-        "changes": schemas.described(schemas.array_of(_CHANGE), "The changes since the form opened, oldest first"),
+        "answer": schemas.described(or_null({"type": "object"}), "A file appears as its `size` and its `sha256`"),
+        "replaced_prefill": schemas.described(or_null({"type": "object"}), "What the form had in the changed fields"),
+        "is_refused": schemas.described(or_null(schemas.BOOLEAN), "The workflow's validator refused the answer"),
+        "is_changed_after_signature": or_null(schemas.BOOLEAN),
+        "changes": schemas.described(schemas.array_of(_CHANGE), "The changes in the tree of runs, oldest first"),
+        "remark": _optional_text("Says that the form was deleted when its run continued as new"),
     }
 )
 _QUERY = {

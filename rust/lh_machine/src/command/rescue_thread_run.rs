@@ -1,5 +1,4 @@
-//! Executes RescueThreadRun: a thread that ended in ERROR retries its node, or
-//! continues after it (spec 03 section 8.1).
+//! Executes RescueThreadRun: a thread that ended in ERROR retries its node, or continues after it (03 section 8.1).
 //!
 //! A request takes the first of these routes that applies:
 //!
@@ -38,7 +37,7 @@ use crate::{
     state::Context,
     version::{
         ANCESTOR_PERMITS, CONFINED_RESCUES, REPAIR_OPTIONS, REPLAYED_FIXES, RERUN_TAKEOVER, RESCUED_PARENT_CHECK,
-        RESCUED_TASK_LINKS, RESCUES_KEEP_OTHER_WORK, SUPPLIED_RESULTS, WITHDRAWN_ATTEMPTS,
+        RESCUED_TASK_LINKS, RESCUES_KEEP_OTHER_WORK, SIGNED_VALUES, SUPPLIED_RESULTS, WITHDRAWN_ATTEMPTS,
     },
 };
 
@@ -58,6 +57,11 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
     }
 
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
+        let has_operator = !self.principal.is_empty() || !self.overrider.is_empty();
+        if has_operator && MachineVersion::from_stamp(stamp).is_before(SIGNED_VALUES) {
+            let known = Self { principal: String::new(), overrider: String::new(), ..self.clone() };
+            return known.apply(state, stamp, tenant, effects); // as replicas of earlier releases store it in a replay
+        }
         if !self.own_workflows.is_empty() {
             if MachineVersion::from_stamp(stamp).is_before(CONFINED_RESCUES) {
                 return Self { own_workflows: String::new(), ..self.clone() }.apply(state, stamp, tenant, effects);

@@ -134,6 +134,7 @@ fn public_history<'a>(
         key: history.key.clone(),
         starter: history.starter.as_deref().cloned(),
         forced_changes: history.signed_values.iter().flat_map(|signed| signed.forced_changes.clone()).collect(),
+        deleted_signatures: history.signed_values.as_ref().and_then(|signed| signed.deleted_signatures.clone()),
         unfinished_events: unfinished_events::all(history).cloned().collect(),
         failed_handlers: crate::run::activation::failed_handlers::public(history, status).collect(),
         runs_of_key: Vec::new(),

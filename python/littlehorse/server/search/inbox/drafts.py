@@ -12,7 +12,13 @@ from typing import NamedTuple
 from littlehorse.connection.admin.admin_pb2 import CallerProfile, InboxTask
 from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.model import ASSIGNED, CANCELLED, UNASSIGNED, UserTaskEvent, UserTaskRun, UserTaskRunId, VariableValue
+from littlehorse.runs.form_json import fingerprint, reported_field
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord
+from littlehorse.server.search.inbox.title_values import MASK
+from littlehorse.values.converter.json_schema import Schema
+from littlehorse.values.notes.messages import data_of_message
+from littlehorse.values.readers.json_text import write_json
+from littlehorse.values.readers.schema_values import answer_content
 
 NodeFinder = Callable[[UserTaskRunId], NodeRecord | None]
 """Finds the node of a task that is no longer in the record of its run."""
@@ -60,6 +66,25 @@ def hide_foreign_draft(row: InboxTask, draft: SignedDraft, profile: CallerProfil
         saves[-1].results[name].SetInParent()
     if not saves:  # the form has opened with a refused answer, or with the draft of a cancelled form
         task.events.insert(0, UserTaskEvent(time=task.scheduled_time, saved={"user_id": draft.author}))
+
+
+def replaced_prefill(run: RunRecord, node: NodeRecord, find_spilled: NodeFinder, form: Schema) -> str:
+    """Returns the prefilled fields that an answer has replaced, as a JSON object (06/E-5777).
+
+    A file appears as its size and its hash, because a response has no room for both files.
+    """
+
+    def reported(name: str, value: VariableValue) -> object:
+        content = answer_content(data_of_message(value), form.get("properties", {}).get(name, {}), form)
+        return reported_field(name, content, form, fingerprint)
+
+    answer, replaced = node.user_task_run.results, dict[str, object]()
+    for name, value in sorted(_first_prefill(run, node, find_spilled).items()):
+        given = answer.get(name, VariableValue())
+        # The same content may come back in another encoding.
+        if given != value and reported(name, given) != (shown := reported(name, value)):
+            replaced[name] = MASK.str if node.has_masked_answer else shown
+    return write_json(replaced)
 
 
 def _first_prefill(run: RunRecord, node: NodeRecord, find_spilled: NodeFinder) -> Mapping[str, VariableValue]:

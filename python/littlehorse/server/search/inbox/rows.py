@@ -26,6 +26,7 @@ from littlehorse.model import (
     Variable,
     VariableAssignment,
     VariableValue,
+    WfRunId,
     WfSpec,
 )
 from littlehorse.runs.fallback.names import named_variables
@@ -34,7 +35,8 @@ from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord, SpecRecord
 from littlehorse.server.search.inbox import related_forms
-from littlehorse.server.search.inbox.drafts import SignedDraft, signed_draft
+from littlehorse.server.search.inbox.drafts import SignedDraft, replaced_prefill, signed_draft
+from littlehorse.server.search.inbox.operator_changes import operator_changes
 from littlehorse.server.search.inbox.title_values import (
     MASK,
     TITLE_VALUES_MAX,
@@ -133,23 +135,19 @@ class TaskReader:
             task.has_recorded_values = True
         if with_schema and node.HasField("signing"):
             task.changed_values.extend(changed_values(node.signing.shown, run, keys))
-            task.forced_changes.extend(self._topmost_run(shard, run).history.signed_values.forced_changes)
+            task.forced_changes.extend(operator_changes(run, partial(self._run_record, shard)))
+            if node.signing.HasField("signature") and schema is not None:
+                task.replaced_prefill = replaced_prefill(run, node, partial(self._spilled_node, shard), schema)
         else:
             del task.title_values[TITLE_VALUES_MAX:]
         return TaskRow(task, _restriction(run, node), draft)
 
-    def _topmost_run(self, shard: int, run: RunRecord) -> RunRecord:
-        """Returns the highest ancestor of a run that has forced changes, or else the run."""
-        id = run.wf_run.id
-        while id.HasField("parent_wf_run_id"):
-            id = id.parent_wf_run_id
-            stored = self.index.run_record(shard, id)
-            key = self._services.keys.run_key(self._tenant, id.SerializeToString())
-            message = None if stored is None else self._services.keys.message_in(key, stored)
-            ancestor = RunRecord.FromString(message[1] if message else b"")
-            if ancestor.history.signed_values.forced_changes:
-                run = ancestor
-        return run
+    def _run_record(self, shard: int, id: WfRunId) -> RunRecord:
+        """Returns the record of another run of the tree, which is empty if that run was deleted."""
+        stored = self.index.run_record(shard, id)
+        key = self._services.keys.run_key(self._tenant, id.SerializeToString())
+        message = None if stored is None else self._services.keys.message_in(key, stored)
+        return RunRecord.FromString(message[1] if message else b"")
 
     def _preceding_forms(self, run: RunRecord, node: NodeRecord, schemas: Mapping[str, object]) -> Iterator[InboxTask]:
         for earlier in related_forms.preceding_forms(run, node):

@@ -38,12 +38,15 @@ def recorded_values(shown: ShownValues, run: RunRecord) -> list[TitleValue]:
 
 
 def changed_values(shown: ShownValues, run: RunRecord, keys: KeyLayout) -> list[TitleValue]:
-    """Returns the present values that differ from the recorded ones. A value that has gone is returned as null."""
+    """Returns the present values that differ from the recorded ones. A value that has gone is returned as null.
+
+    A variable without a value, such as the receipt of a later payment, was not on the form, so its value is no change.
+    """
     names = {recorded.variable for recorded in shown.values}
     variables = [it.SerializeToString() for it in run.variables if it.id.name in names and it.id.thread_run_number == 0]
     present = ShownValues.FromString(keys.present_values(shown.SerializeToString(), variables))
     pairs = zip(shown.values, present.values, strict=True)
-    changed = (now for recorded, now in pairs if now.digest != recorded.digest)
+    changed = (now for recorded, now in pairs if recorded.digest and now.digest != recorded.digest)
     return [TitleValue(name=_name(it), value=it.value) for it in changed if not is_generated(it.variable)]
 
 
@@ -51,6 +54,8 @@ def hide_other_values(row: InboxTask) -> None:
     """Removes the values from forced changes of anything but title values, for a caller without `workflow:read`."""
     names = {value.name for value in row.title_values}
     for change in row.forced_changes:
+        if change.kind == ForcedChange.MIGRATION:  # its values are versions
+            continue
         is_variable = change.kind != ForcedChange.SUPPLIED_RESULT
         if not (is_variable and change.name in names and _is_root_or_above(change.wf_run_id, row.task.id.wf_run_id)):
             change.ClearField("before")

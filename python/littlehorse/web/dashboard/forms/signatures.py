@@ -8,6 +8,7 @@ from typing import Any, TypedDict
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange
 from littlehorse.model import UserTaskRun, VariableValue
+from littlehorse.runs.signatures import circumstance
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.web.dashboard.forms.display import describe_fields
 from littlehorse.web.dashboard.forms.markdown import plain_text
@@ -18,6 +19,7 @@ _HOW = {
     ForcedChange.CORRECTION: "changed",
     ForcedChange.RERUN: "repeated the process and changed",
     ForcedChange.SUPPLIED_RESULT: "set the result of",
+    ForcedChange.MIGRATION: "changed the version of",
 }
 
 
@@ -52,10 +54,12 @@ class ValueChange(TypedDict):
 
 
 class ForcedValueChange(ValueChange):
-    """A change that an operator has forced."""
+    """A change by an operator."""
 
     by: str
     how: str
+    circumstance: str
+    isEarly: bool
     time: int
 
 
@@ -122,12 +126,17 @@ def changed_values(found: InboxTask) -> Iterator[ValueChange]:
 
 
 def forced_changes(found: InboxTask) -> Iterator[ForcedValueChange]:
-    """Yields the changes that operators have forced, the oldest first."""
+    """Yields the changes by operators, the oldest first."""
     for forced in found.forced_changes:
         before = forced.before if forced.HasField("before") else None
         change = _change(forced.name, before, forced.value if forced.HasField("value") else None)
         yield ForcedValueChange(
-            **change, by=forced.principal, how=_HOW.get(forced.kind, "changed"), time=forced.time_ms
+            **change,
+            by=forced.principal,
+            how=_HOW.get(forced.kind, "changed"),
+            circumstance=circumstance(forced),
+            isEarly=forced.is_early,
+            time=forced.time_ms,
         )
 
 

@@ -11,8 +11,9 @@ use crate::frontend::{
 /// Handles the RPC. Errors: `INVALID_ARGUMENT`, `NOT_FOUND`, `FAILED_PRECONDITION` (03/E-730).
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let mut request: pb::RescueThreadRunRequest = decode("RescueThreadRun", request)?;
-    // The machine trusts this field as proof of a right, so whatever the client has sent in it is replaced.
-    request.overrider = caller.overrider(request.is_forced && request.skip_current_node);
+    // The machine trusts these fields, so whatever the client has sent in them is replaced.
+    request.overrider = caller.overrider(request.is_forced);
+    request.principal = super::correction::client_name(caller);
     let root = placement::root_id(required_wf_run_id(request.wf_run_id.as_ref(), "wf_run_id")?);
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
     match frontend.propose(&shard, caller, command::Kind::RescueThreadRun(request)).await? {

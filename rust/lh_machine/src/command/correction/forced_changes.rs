@@ -3,6 +3,9 @@
 //! A signed form is a user task with rules about who may answer it. If somebody approves an amount and an operator then
 //! corrects that amount, the signature would seem to cover a value that the signer never saw. So a run is *protected*
 //! once such a form has opened in its tree, and a change needs `is_forced` and the right `override-signatures`.
+//!
+//! An *early* change comes before that, and needs neither. It is recorded too, because the workflow may still hold a copy
+//! of the old value, which no form shows (06/E-5717).
 
 use std::collections::BTreeMap;
 
@@ -26,15 +29,21 @@ const CHANGES_MAX: usize = 100;
 /// Size above which a value in a forced change is shortened, in bytes. All changes then fit into a response.
 const VALUE_BYTES_MAX: usize = 4 << 10;
 
+/// Maximum number of the early changes that a run keeps, and the size above which their values are shortened, in bytes.
+/// Runs without any signed form store them too, so they must stay small.
+const EARLY_CHANGES_MAX: usize = 100;
+const EARLY_VALUE_BYTES_MAX: usize = 1 << 10;
+
 /// The reason of the refusals, for programs.
 const REASON: &str = "SIGNED_VALUES";
 
 /// Whether a client forces a change. `overrider` is the name of the client if it has the right to do so, and is empty
-/// otherwise.
+/// otherwise. `principal` is its name in any case.
 #[derive(Clone, Copy)]
 struct Override<'a> {
     is_forced: bool,
     overrider: &'a str,
+    principal: &'a str,
 }
 
 /// Yields a run and its ancestors, as far as they exist.
@@ -42,7 +51,8 @@ fn lineage<'a>(state: &'a State, run: &'a Run) -> impl Iterator<Item = &'a Run> 
     run.wf_run.id.iter().flat_map(lineage_ids).filter_map(|id| state.run(&key::run(&run.tenant, id)))
 }
 
-fn is_protected(state: &State, run: &Run, stamp: &Stamp) -> bool {
+/// Returns whether a signed form covers the values of a run.
+pub(crate) fn is_protected(state: &State, run: &Run, stamp: &Stamp) -> bool {
     MachineVersion::from_stamp(stamp).is_at_least(SIGNED_VALUES) && lineage(state, run).any(has_signed_form)
 }
 
@@ -50,6 +60,32 @@ fn refusal(run: &Run, code: RejectionCode, advice: &str) -> Rejection {
     let id = key::path(&run.id()).join("_");
     let text = format!("A signed form covers the values of WfRun {id}. {advice}");
     Rejection::new(code, text).because(REASON, &[("run", &id)])
+}
+
+/// Returns the changes of a run as [`authorize`] does if the run is protected, and otherwise as early changes.
+fn admit(
+    state: &State,
+    run: &Run,
+    forcing: Override<'_>,
+    change: ForcedChange,
+    stamp: &Stamp,
+) -> Result<Vec<ForcedChange>, Rejection> {
+    if is_protected(state, run, stamp) {
+        return authorize(state, run, forcing, vec![change], stamp);
+    }
+    Ok(early(change, forcing.principal, stamp).into_iter().collect())
+}
+
+fn early(change: ForcedChange, principal: &str, stamp: &Stamp) -> Option<ForcedChange> {
+    let shortened = |value| shorten_values(pb::Variable { value, ..Default::default() }, EARLY_VALUE_BYTES_MAX).value;
+    MachineVersion::from_stamp(stamp).is_at_least(SIGNED_VALUES).then(|| ForcedChange {
+        time_ms: stamp.now_ms,
+        principal: principal.to_owned(),
+        before: shortened(change.before),
+        value: shortened(change.value),
+        is_early: true,
+        ..change
+    })
 }
 
 /// Returns the changes with their operator and time. Rejects the changes if they are not forced, if the client lacks
@@ -73,7 +109,8 @@ fn authorize(
         ));
     }
     let recorded = lineage(state, run).filter_map(|run| run.history.signed_values.as_ref());
-    if recorded.map(|signed| signed.forced_changes.len()).max().unwrap_or(0) + changes.len() > CHANGES_MAX {
+    let counts = recorded.map(|signed| signed.forced_changes.iter().filter(|it| it.kind() != Kind::Migration).count());
+    if counts.max().unwrap_or(0) + changes.len() > CHANGES_MAX {
         let advice = format!("At most {CHANGES_MAX} changes can be forced. Start a new run.");
         return Err(refusal(run, RejectionCode::ResourceExhausted, &advice));
     }
@@ -114,14 +151,12 @@ pub(super) fn of_correction(
     value: &pb::VariableValue,
     stamp: &Stamp,
 ) -> Result<Vec<ForcedChange>, Rejection> {
-    if !is_protected(state, run, stamp) {
-        return Ok(Vec::new());
-    }
     let variable = VariableRef::new(command.thread_run_number, &command.name);
     let before = run.variables.get(&variable).and_then(|variable| variable.value.as_ref());
     let change = variable_change(Kind::Correction, run, &variable, before, Some(value));
-    let forcing = Override { is_forced: command.is_forced, overrider: &command.overrider };
-    authorize(state, run, forcing, vec![change], stamp)
+    let forcing =
+        Override { is_forced: command.is_forced, overrider: &command.overrider, principal: &command.principal };
+    admit(state, run, forcing, change, stamp)
 }
 
 /// Checks a rerun that stays protected, and returns its forced changes. The rerun begins with the record
@@ -155,7 +190,51 @@ pub(super) fn of_rerun(
     if changes.is_empty() {
         return Ok(changes);
     }
-    authorize(state, old, Override { is_forced: command.is_forced, overrider: &command.overrider }, changes, stamp)
+    authorize(
+        state,
+        old,
+        Override { is_forced: command.is_forced, overrider: &command.overrider, principal: &command.principal },
+        changes,
+        stamp,
+    )
+}
+
+/// Returns the early changes of a rerun that is not protected. It has not got its `values` yet.
+pub(super) fn of_early_rerun(
+    rerun: &Run,
+    principal: &str,
+    values: &BTreeMap<VariableRef, pb::VariableValue>,
+    stamp: &Stamp,
+) -> Vec<ForcedChange> {
+    let changes = values.iter().filter_map(|(variable, value)| {
+        let before = rerun.variables.get(variable).and_then(|variable| variable.value.as_ref());
+        early(variable_change(Kind::Rerun, rerun, variable, before, Some(value)), principal, stamp)
+    });
+    changes.collect()
+}
+
+/// Describes the move of a protected run to the version `destination`, unless the run has that version (06/E-5718).
+pub(crate) fn of_migration(
+    state: &State,
+    run: &Run,
+    destination: &pb::WfSpecId,
+    principal: &str,
+    stamp: &Stamp,
+) -> Option<ForcedChange> {
+    let version = |id: &pb::WfSpecId| pb::VariableValue {
+        value: Some(pb::variable_value::Value::Str(format!("{}.{}", id.major_version, id.revision))),
+        ..Default::default()
+    };
+    (*destination != run.spec.id && is_protected(state, run, stamp)).then(|| ForcedChange {
+        kind: Kind::Migration.into(),
+        time_ms: stamp.now_ms,
+        principal: principal.to_owned(),
+        wf_run_id: Some(run.id()),
+        name: destination.name.clone(),
+        before: Some(version(&run.spec.id)),
+        value: Some(version(destination)),
+        is_early: false,
+    })
 }
 
 /// Checks the result that a rescue supplies for a task, and returns the forced changes to pass to [`record`].
@@ -166,9 +245,6 @@ pub(crate) fn of_result(
     result: &internal::SuppliedResult,
     stamp: &Stamp,
 ) -> Result<Vec<ForcedChange>, Rejection> {
-    if !is_protected(state, run, stamp) {
-        return Ok(Vec::new());
-    }
     // Whether the result will be masked is decided only when its task begins again, so it is masked here if in doubt.
     let task_def = state.definitions.task_def(&run.tenant, &result.task_def);
     let is_masked_type = task_def.is_some_and(|task_def| {
@@ -182,8 +258,9 @@ pub(crate) fn of_result(
         value: shown(result.value.as_ref(), may_be_masked),
         ..Default::default()
     };
-    let forcing = Override { is_forced: request.is_forced, overrider: &request.overrider };
-    authorize(state, run, forcing, vec![change], stamp)
+    let forcing =
+        Override { is_forced: request.is_forced, overrider: &request.overrider, principal: &request.principal };
+    admit(state, run, forcing, change, stamp)
 }
 
 /// Checks a rescue that skips a step. The workflow continues as if the step had returned nothing, so a skipped approval
@@ -194,9 +271,6 @@ pub(crate) fn of_skip(
     request: &pb::RescueThreadRunRequest,
     stamp: &Stamp,
 ) -> Result<Vec<ForcedChange>, Rejection> {
-    if !is_protected(state, run, stamp) {
-        return Ok(Vec::new());
-    }
     let failed = targets::failed_node(run, request.thread_run_number);
     let node_run = failed.and_then(|at| run.nodes.get(&at)?.node_run.as_ref());
     let change = ForcedChange {
@@ -206,8 +280,9 @@ pub(crate) fn of_skip(
         value: Some(pb::VariableValue::default()),
         ..Default::default()
     };
-    let forcing = Override { is_forced: request.is_forced, overrider: &request.overrider };
-    authorize(state, run, forcing, vec![change], stamp)
+    let forcing =
+        Override { is_forced: request.is_forced, overrider: &request.overrider, principal: &request.principal };
+    admit(state, run, forcing, change, stamp)
 }
 
 /// Checks that a migration overwrites no variable of a protected run. Its request cannot be forced.
@@ -234,7 +309,34 @@ pub(crate) fn record(state: &mut State, tenant: &str, id: &pb::WfRunId, changes:
     }
     for id in lineage_ids(id) {
         let Some(mut run) = state.take_run(&key::run(tenant, id)) else { continue };
-        run.history.signed_values.get_or_insert_default().forced_changes.extend_from_slice(changes);
+        add(&mut run, changes);
         state.put_run(run);
     }
+}
+
+/// Adds changes to one run.
+pub(super) fn add(run: &mut Run, changes: &[ForcedChange]) {
+    for mut change in changes.iter().cloned() {
+        if change.is_early {
+            // The values of a child must not outlive the child in a tree that may never have a signed form.
+            if change.wf_run_id != run.wf_run.id {
+                (change.before, change.value) = (None, None);
+            }
+            if run.history.early_changes.len() == EARLY_CHANGES_MAX {
+                run.history.early_changes.remove(0);
+            }
+            run.history.early_changes.push(change);
+        } else {
+            let forced = &mut run.history.signed_values.get_or_insert_default().forced_changes;
+            // An operator may move thousands of children to one version. The latest of these moves stands for all.
+            forced.retain(|earlier| !is_same_migration(earlier, &change));
+            forced.push(change);
+        }
+    }
+}
+
+fn is_same_migration(first: &ForcedChange, second: &ForcedChange) -> bool {
+    let is_in_child = |change: &ForcedChange| change.wf_run_id.iter().any(|id| id.parent_wf_run_id.is_some());
+    [first, second].into_iter().all(|change| change.kind() == Kind::Migration && is_in_child(change))
+        && (&first.principal, &first.name, &first.value) == (&second.principal, &second.name, &second.value)
 }

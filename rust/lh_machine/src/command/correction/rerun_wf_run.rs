@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{forced_changes, repeats, set_variable::accept};
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
+    admin::ForcedChange,
     command::{
         AdmissionClass, CommandBehavior, CommandProperties, empty_command, rescue_thread_run, run_wf::key_runs,
         scheduled_wf_run, tree_has_moved,
@@ -89,16 +90,9 @@ impl CommandBehavior for internal::RerunWfRun {
             start.kept_keys = kept_keys;
         }
         inherit_start(&mut run, old, version);
-        let mut forced = Vec::new();
-        if version.is_at_least(SIGNED_VALUES)
-            && let Some(mut signed) = signed_values::of_rerun(old, &moment.record, !values.is_empty())
-        {
-            forced = forced_changes::of_rerun(state, (old, &moment.record), self, &values, stamp)?;
-            signed.forced_changes.extend_from_slice(&forced);
-            run.history.signed_values = Some(signed);
-        }
+        let forced = record_values(state, &mut run, (old, &moment), self, &values, stamp)?;
         if self.uses_latest && version.is_at_least(REPLAYED_FIXES) {
-            rescue_thread_run::replayed::begin_rerun(&mut run, old, !self.avoids_repeats, state, stamp)?;
+            rescue_thread_run::replayed::begin_rerun(&mut run, old, self, state, stamp)?;
         }
         if is_dry {
             return Ok(Reply::WfRun(Box::new(public_wf_run(old, version))));
@@ -134,6 +128,30 @@ impl CommandBehavior for internal::RerunWfRun {
         state.put_back(run, related_runs);
         Ok(reply)
     }
+}
+
+/// Checks the `values` of a rerun against the signed forms, and records them as changes in the rerun. Returns the forced
+/// changes, which the old run must get too.
+fn record_values(
+    state: &State,
+    run: &mut Run,
+    (old, moment): (&Run, &Moment),
+    command: &internal::RerunWfRun,
+    values: &BTreeMap<VariableRef, pb::VariableValue>,
+    stamp: &Stamp,
+) -> Result<Vec<ForcedChange>, Rejection> {
+    if MachineVersion::from_stamp(stamp).is_before(SIGNED_VALUES) {
+        return Ok(Vec::new());
+    }
+    let Some(signed) = signed_values::of_rerun(old, &moment.record, !values.is_empty()) else {
+        let early = forced_changes::of_early_rerun(run, &command.principal, values, stamp);
+        forced_changes::add(run, &early);
+        return Ok(Vec::new());
+    };
+    let forced = forced_changes::of_rerun(state, (old, &moment.record), command, values, stamp)?;
+    run.history.signed_values = Some(signed);
+    forced_changes::add(run, &forced);
+    Ok(forced)
 }
 
 /// Returns a run as it was at a moment, with another id and incarnation.
@@ -175,6 +193,7 @@ fn inherit_start(run: &mut Run, old: &Run, version: MachineVersion) {
     run.history.inherited_failed_retention_seconds = old.history.inherited_failed_retention_seconds;
     run.history.scheduled.clone_from(&old.history.scheduled);
     run.history.starter.clone_from(&old.history.starter);
+    run.history.early_changes.clone_from(&old.history.early_changes);
     if version.is_at_least(UNFINISHED_EVENTS) {
         activation::unfinished_events::inherit(run, &old.history);
     }

@@ -18,7 +18,7 @@ use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     admin::{ReplayReport, ReplayRequest, ReplayStatus, replay_status},
     command::correction::forced_changes,
-    internal::{ChildRun, ContinueRescue, EndedChild, ReplayedRepair},
+    internal::{ChildRun, ContinueRescue, EndedChild, ReplayedRepair, RerunWfRun},
     key,
     pb::{self, LhStatus},
     read::public_wf_run,
@@ -33,11 +33,14 @@ use crate::{
             },
             rescue, supplied_result,
         },
-        advance, history, is_terminal,
+        advance,
+        history::{self, shown_values, signed_values},
+        is_terminal,
         migration::{self, Migration, whole},
     },
     schema::entrances::task_of_jobs,
     state::Context,
+    version::SIGNED_VALUES,
 };
 
 /// Number of the runs of a repair whose reports its owner keeps.
@@ -74,11 +77,16 @@ pub(super) fn begin_rescue(
     let id = owner.id();
     let mut repair = new_repair(owner, moves.iter().map(|(id, _)| id.clone()).collect(), stamp);
     repair.request = request.encode_to_vec();
+    repair.principal.clone_from(&request.principal);
     repair.status.get_or_insert_default().is_dry = request.is_dry;
     change(state, stamp, (tenant, &id), effects, |run, _| run.history.replayed_repair = Some(repair));
     for (member, migration) in moves {
         let skips = request.skip_current_node && member == id;
-        let choices = ReplayRequest { is_forced: request.is_forced, skips, ..Default::default() };
+        let mut choices = ReplayRequest { is_forced: request.is_forced, skips, ..Default::default() };
+        let moving = find(state, tenant, &member).filter(|run| run.spec.id != migration.destination.id);
+        if let Some(run) = moving.filter(|run| forced_changes::is_protected(state, run, stamp)) {
+            protect(&mut choices, run, &request.overrider);
+        }
         change(state, stamp, (tenant, &member), effects, |run, context| {
             replay::discard(run, context);
             if !run.is_terminal() && whole::pending(run).is_some() && !request.is_dry {
@@ -91,6 +99,12 @@ pub(super) fn begin_rescue(
     Ok(find(state, tenant, &id).map(|run| Reply::WfRun(Box::new(public_wf_run(run, version)))))
 }
 
+/// Makes the replay of a protected run keep its title values, and lets only an `overrider` force it (06/E-5718).
+fn protect(choices: &mut ReplayRequest, run: &Run, overrider: &str) {
+    choices.is_forced &= !overrider.is_empty();
+    choices.signed_variables = shown_values::record(run).values.into_iter().map(|shown| shown.variable).collect();
+}
+
 /// Makes a new rerun begin with a replay, unless the original run has the latest version (03/E-3010).
 ///
 /// # Errors
@@ -98,7 +112,7 @@ pub(super) fn begin_rescue(
 pub(crate) fn begin_rerun(
     run: &mut Run,
     origin: &Run,
-    is_forced: bool,
+    command: &RerunWfRun,
     state: &State,
     stamp: &Stamp,
 ) -> Result<(), Rejection> {
@@ -123,9 +137,17 @@ pub(crate) fn begin_rerun(
         }
         run.history.ended_children.push(child);
     }
-    run.history.replayed_repair = Some(new_repair(run, vec![run.id()], stamp));
+    let mut repair = new_repair(run, vec![run.id()], stamp);
+    let mut choices = ReplayRequest { is_forced: !command.avoids_repeats, ..Default::default() };
+    if MachineVersion::from_stamp(stamp).is_at_least(SIGNED_VALUES) {
+        repair.principal.clone_from(&command.principal);
+        if signed_values::has_signed_form(run) {
+            protect(&mut choices, run, &command.overrider);
+        }
+    }
+    run.history.replayed_repair = Some(repair);
     run.history.activations.get_or_insert_default().needs_replay = true;
-    replay::request(run, run.id(), &migration, ReplayRequest { is_forced, ..Default::default() }, &state.definitions);
+    replay::request(run, run.id(), &migration, choices, &state.definitions);
     Ok(())
 }
 
@@ -133,7 +155,7 @@ fn new_repair(owner: &Run, runs: Vec<pb::WfRunId>, stamp: &Stamp) -> Box<Replaye
     let earlier = owner.history.replayed_repair.as_ref().and_then(|repair| repair.status.as_ref());
     let number = earlier.map_or(0, |earlier| earlier.number) + 1;
     let status = ReplayStatus { number, began_ms: stamp.now_ms, ..Default::default() };
-    Box::new(ReplayedRepair { status: Some(status), runs, request: Vec::new() })
+    Box::new(ReplayedRepair { status: Some(status), runs, ..Default::default() })
 }
 
 fn find<'a>(state: &'a State, tenant: &str, id: &pb::WfRunId) -> Option<&'a Run> {
@@ -267,6 +289,9 @@ pub(crate) fn conclude(
     };
     let answers: Vec<Result<ReplayAnswer, String>> = members.into_iter().map(answer_of).collect();
     let mut status = decided(&repair, &answers);
+    if status.state() == replay_status::State::Applied {
+        record_moves(state, stamp, tenant, &repair, &answers);
+    }
     let is_applied = status.state() == replay_status::State::Applied;
     let has_failed = find(state, tenant, id).is_some_and(Run::is_terminal);
     let children = find(state, tenant, id).map(|owner| failed_handlers::blocking_children(&owner.history));
@@ -294,6 +319,22 @@ pub(crate) fn conclude(
     }
     let ended = ReplayedRepair { status: Some(status), ..Default::default() };
     change(state, stamp, (tenant, id), effects, |run, _| run.history.replayed_repair = Some(Box::new(ended)));
+}
+
+/// Shows signers and auditors that protected runs move to other code.
+fn record_moves(
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    repair: &ReplayedRepair,
+    answers: &[Result<ReplayAnswer, String>],
+) {
+    for (id, answer) in repair.runs.iter().zip(answers) {
+        let destination = answer.as_ref().ok().and_then(|answer| answer.report.destination.as_ref());
+        let (Some(run), Some(destination)) = (find(state, tenant, id), destination) else { continue };
+        let moved = forced_changes::of_migration(state, run, destination, &repair.principal, stamp);
+        forced_changes::record(state, tenant, id, moved.as_slice());
+    }
 }
 
 fn refused(id: &pb::WfRunId, refusal: String) -> ReplayReport {

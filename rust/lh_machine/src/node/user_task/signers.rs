@@ -129,6 +129,9 @@ pub(super) fn sign(
     });
     // A form that opened before the upgrade to `SIGNED_VALUES` has not protected the values yet.
     protect_values(run, node_ref, context);
+    if context.machine_version.is_at_least(SIGNED_VALUES) {
+        signed_values::record_signature(run, node_ref);
+    }
     if let Some(account) = sender.account {
         signed_values::record_signer(run, account, &mut context.related_runs);
     }

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     /// Fields whose values are not in records of runs, do not become large, or stay only for a moment.
-    const LEFT_OUT: [&str; 17] = [
+    const LEFT_OUT: [&str; 18] = [
         "lhadmin.BranchStep.unread",
         "lhinternal.ActivationRecord.result",
         "lhinternal.Activations.replay",
@@ -180,6 +180,7 @@ mod tests {
         "lhinternal.QueuedThread.thread",
         "lhinternal.RerunStart.steps",
         "lhinternal.RunHistory.cancellation",
+        "lhinternal.RunHistory.early_changes",
         "lhinternal.RunHistory.renewal",
         "lhinternal.RunHistory.replayed_repair",
         "lhinternal.RunRecord.correlation",

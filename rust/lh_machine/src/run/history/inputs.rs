@@ -56,6 +56,14 @@ pub fn keep_defaults(run: &mut Run) {
     }
 }
 
+/// Returns whether a variable of thread 0 has had a value from the start: a given one, or its default.
+pub(super) fn has_start_value(run: &Run, name: &str) -> bool {
+    let is_given = run.history.original_inputs.iter().any(|inputs| {
+        inputs.unchanged.iter().any(|given| given == name) || inputs.changed.iter().any(|given| given.name == name)
+    });
+    is_given || default_of(run, name).is_some_and(|default| default.value.is_some())
+}
+
 fn default_of<'a>(run: &'a Run, name: &str) -> Option<&'a pb::VariableValue> {
     let thread = run.spec.thread(&run.spec.wf_spec.entrypoint_thread_name)?;
     let mut declared = thread.variable_defs.iter().filter_map(|definition| definition.var_def.as_ref());

@@ -1,17 +1,18 @@
 //! Records the values that a signed form shows, and reads the same values again later (06/E-5705 to E-5707).
 //!
 //! These *title values* come from the same variables and fields as the title of the run (see `title.rs`), but none is
-//! left out. Each has a digest of its whole content, which reveals a change even if the value is masked or shortened.
+//! left out, and optional inputs count too. Each has a digest of its whole content, which reveals a change even if the
+//! value is masked or shortened.
 
 use prost::Message;
 use ring::digest::{SHA256, digest};
 use serde_json::Value as Json;
 
-use super::title;
+use super::{inputs, title};
 use crate::{
     index,
     internal::{ShownValue, ShownValues},
-    pb::{self, VariableValue},
+    pb::{self, VariableValue, variable_value::Value},
     read::{public_variable, response_size::shorten_values},
     run::{Run, VariableRef, encoding::large_values::LARGE_VALUE_BYTES},
     value::{json, mask, truncate::truncate_middle},
@@ -23,10 +24,14 @@ const FORM_BYTES_MAX: usize = 128 << 10;
 /// Size up to which a value, or a text in a long record, is never shortened, in bytes.
 const SHORT_VALUE_BYTES: usize = 1 << 10;
 
+/// Allowance for the quotes and separators around a field of a record, and for the record's own encoding, in bytes.
+const FIELD_SYNTAX_BYTES: usize = 16;
+
 /// Returns the title values of a run, for a signed form that opens now.
 pub fn record(run: &Run) -> ShownValues {
     let mut values = Vec::new();
-    for definition in title::definitions(run) {
+    let is_input = |it: &pb::ThreadVarDef| it.required || inputs::has_start_value(run, title::name_of(it));
+    for definition in title::indexed_or(run, is_input) {
         let whole = (definition.searchable || definition.json_indexes.is_empty()).then_some("");
         let fields = definition.json_indexes.iter().map(|it| it.field_path.trim_start_matches(['$', '.']));
         values.extend(whole.into_iter().chain(fields).map(|field| ShownValue {
@@ -77,15 +82,49 @@ fn part(value: &VariableValue, field: &str) -> Option<VariableValue> {
 }
 
 /// Shortens a value that has more than `bytes_max`, and notes that in its text. A record or a list first loses the
-/// middle of its long texts, so that an attached file does not hide the other fields.
-fn shortened(mut value: VariableValue, bytes_max: usize) -> Option<VariableValue> {
-    if value.encoded_len() > bytes_max
-        && let Ok(Some(mut content)) = json::of_json_value(&value)
-    {
-        shorten_texts(&mut content);
-        value = json::to_value(&content).unwrap_or(value);
+/// middle of its long texts, and a record then its largest fields, so that an attached file or a long list does not hide
+/// the other fields.
+fn shortened(value: VariableValue, bytes_max: usize) -> Option<VariableValue> {
+    if value.encoded_len() <= bytes_max {
+        return Some(value);
     }
-    shorten_values(pb::Variable { value: Some(value), ..Default::default() }, bytes_max).value
+    let note = |content: &[u8]| VariableValue { value: Some(Value::Str(omission_note(content))), ..Default::default() };
+    if let Some(Value::Bytes(file)) = &value.value {
+        return Some(note(file));
+    }
+    let Ok(Some(whole)) = json::of_json_value(&value) else {
+        return shorten_values(pb::Variable { value: Some(value), ..Default::default() }, bytes_max).value;
+    };
+    let mut content = whole.clone();
+    shorten_texts(&mut content);
+    if let Json::Object(fields) = &mut content {
+        omit_largest_fields(fields, &whole, bytes_max);
+    }
+    let short = json::to_value(&content).ok().filter(|short| short.encoded_len() <= bytes_max);
+    Some(short.unwrap_or_else(|| note(whole.to_string().as_bytes())))
+}
+
+/// Replaces fields by notes, the largest first, until the record fits. `whole` is the record with its whole texts.
+fn omit_largest_fields(fields: &mut serde_json::Map<String, Json>, whole: &Json, bytes_max: usize) {
+    let mut sized: Vec<_> = fields.iter_mut().map(|(name, field)| (field.to_string().len(), name, field)).collect();
+    sized.sort_by_key(|(bytes, ..)| std::cmp::Reverse(*bytes));
+    let mut total_bytes: usize = sized.iter().map(|(bytes, name, _)| bytes + name.len() + FIELD_SYNTAX_BYTES).sum();
+    for (bytes, name, field) in sized {
+        if total_bytes <= bytes_max {
+            return;
+        }
+        let note = omission_note(whole[name.as_str()].to_string().as_bytes());
+        if note.len() < bytes {
+            total_bytes -= bytes - note.len();
+            *field = Json::String(note);
+        }
+    }
+}
+
+/// Identifies content that is left out, so that an auditor can still compare it with a file or a JSON text.
+fn omission_note(content: &[u8]) -> String {
+    let hash: Vec<_> = digest(&SHA256, content).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("[A value of {} bytes was left out. SHA-256: {}]", content.len(), hash.concat())
 }
 
 fn shorten_texts(content: &mut Json) {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use prost::Message;
 
 use crate::{
-    admin::{Account, UserTaskPrefill},
+    admin::{Account, SignatureList, UserTaskPrefill, forced_change::Kind, signature_list::Entry},
     internal::{NodeRecord, RunRecord, SignedValues},
     key,
     node::user_task::{is_open, signers},
@@ -23,6 +23,9 @@ use crate::{
 /// Maximum number of signers' accounts that a run keeps, as many as a form can exclude. Earlier signers are known only
 /// by name.
 const SIGNERS_MAX: usize = 1_000;
+
+/// Maximum number of the entries in a list of signatures, because a run may continue as new without end.
+const LISTED_SIGNATURES_MAX: usize = 100;
 
 /// The place of a form that no rerun can precede.
 const BEFORE_START: NodeRunRef = NodeRunRef { thread: 0, position: 0 };
@@ -101,6 +104,27 @@ pub fn record_signer(run: &mut Run, account: &Account, related_runs: &mut Relate
     }
 }
 
+/// Lists the signature of a NodeRun, so that its signer stays known when the run continues as new (06/E-5776).
+pub fn record_signature(run: &mut Run, node_ref: NodeRunRef) {
+    if let Some(entry) = run.nodes.get(&node_ref).and_then(|record| list_entry(record)) {
+        append(run.history.signed_values.get_or_insert_default().signatures.get_or_insert_default(), entry);
+    }
+}
+
+fn list_entry(record: &NodeRecord) -> Option<Entry> {
+    let signature = record.signing.as_deref()?.signature.clone()?;
+    let form = record.user_task_run.as_deref()?.user_task_def_id.as_ref()?.name.clone();
+    Some(Entry { signature: Some(signature), form })
+}
+
+fn append(list: &mut SignatureList, entry: Entry) {
+    if list.latest.len() == LISTED_SIGNATURES_MAX {
+        list.latest.remove(0);
+        list.unlisted += 1;
+    }
+    list.latest.push(entry);
+}
+
 /// Yields the accounts that have started or signed a run or one of its ancestors, possibly several times.
 pub fn known_accounts<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> impl Iterator<Item = &'a Account> {
     lineage(run, related_runs).flat_map(|run| {
@@ -109,18 +133,30 @@ pub fn known_accounts<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> impl I
     })
 }
 
-/// Yields the names of the clients that have set a variable of a run or of its ancestors, possibly several times.
+/// Yields the names of the clients that have set a variable or a result in the tree of a run, possibly several times.
 pub fn correction_authors<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> impl Iterator<Item = &'a String> {
     let changes = lineage(run, related_runs).flat_map(|run| &run.history.changes);
-    changes.map(|change| &change.principal).filter(|name| !name.is_empty())
+    let of_tree = lineage(run, related_runs).flat_map(|run| {
+        let forced = run.history.signed_values.iter().flat_map(|signed| &signed.forced_changes);
+        run.history.early_changes.iter().chain(forced)
+    });
+    let authors = of_tree.filter(|change| change.kind() != Kind::Migration).map(|change| &change.principal);
+    changes.map(|change| &change.principal).chain(authors).filter(|name| !name.is_empty())
 }
 
 /// Returns the signed values that a run keeps when it continues as new. The forced changes are dropped together with
 /// the forms that they concern.
 pub fn of_next_generation(old: &Run) -> Option<Box<SignedValues>> {
-    let signers = old.history.signed_values.as_ref()?.signers.clone();
+    let SignedValues { signers, signatures, mut deleted_signatures, .. } = *old.history.signed_values.clone()?;
+    if let Some(signatures) = signatures {
+        let deleted = deleted_signatures.get_or_insert_default();
+        deleted.unlisted += signatures.unlisted;
+        for entry in signatures.latest {
+            append(deleted, entry);
+        }
+    }
     let first_positions = [(BEFORE_START.thread, BEFORE_START.position)].into();
-    Some(Box::new(SignedValues { first_positions, signers, forced_changes: Vec::new() }))
+    Some(Box::new(SignedValues { first_positions, signers, deleted_signatures, ..Default::default() }))
 }
 
 /// Returns the signed values that a rerun with the record `restored` keeps. Returns `None` if the rerun sets no
@@ -131,7 +167,11 @@ pub fn of_next_generation(old: &Run) -> Option<Box<SignedValues>> {
 pub fn of_rerun(old: &Run, restored: &RunRecord, sets_variables: bool) -> Option<Box<SignedValues>> {
     let mut signed = old.history.signed_values.clone().unwrap_or_default();
     let mut first_positions = BTreeMap::new();
+    signed.signatures = None;
     for record in &restored.nodes {
+        if let Some(entry) = list_entry(record) {
+            append(signed.signatures.get_or_insert_default(), entry);
+        }
         let Some(id) = record.node_run.as_ref().and_then(|node_run| node_run.id.as_ref()) else { continue };
         if record.signing.is_some() || signed.first_positions.get(&id.thread_run_number) == Some(&id.position) {
             first_positions.entry(id.thread_run_number).or_insert(id.position);

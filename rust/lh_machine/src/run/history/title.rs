@@ -59,12 +59,20 @@ pub fn terms(title: &RunTitle) -> impl Iterator<Item = String> {
 }
 
 /// Returns the variables that are searchable or have searchable fields, or else the required inputs.
-pub(super) fn definitions(run: &Run) -> impl Iterator<Item = &pb::ThreadVarDef> {
+fn definitions(run: &Run) -> impl Iterator<Item = &pb::ThreadVarDef> {
+    indexed_or(run, |definition| definition.required)
+}
+
+/// Returns the variables that are searchable or have searchable fields, or else those that `is_wanted` accepts.
+pub(super) fn indexed_or(
+    run: &Run,
+    is_wanted: impl Fn(&pb::ThreadVarDef) -> bool,
+) -> impl Iterator<Item = &pb::ThreadVarDef> {
     let thread = run.spec.thread(&run.spec.wf_spec.entrypoint_thread_name);
     let all = thread.map_or(&[][..], |thread| &thread.variable_defs);
     let is_indexed = |definition: &pb::ThreadVarDef| definition.searchable || !definition.json_indexes.is_empty();
     let has_indexed = all.iter().any(is_indexed);
-    all.iter().filter(move |definition| if has_indexed { is_indexed(definition) } else { definition.required })
+    all.iter().filter(move |definition| if has_indexed { is_indexed(definition) } else { is_wanted(definition) })
 }
 
 pub(super) fn name_of(definition: &pb::ThreadVarDef) -> &str {

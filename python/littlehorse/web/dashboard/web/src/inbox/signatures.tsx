@@ -49,12 +49,13 @@ export function ChangedValues({ task }: { task: TaskDetails }) {
   if (!forcedChanges.length && !changedValues.length) return null;
   const isChangedAfter = (time: number | null | undefined) => Boolean(time) && forcedChanges.some((change) => change.time >= time!);
   const when = isChangedAfter(signedAt) ? "this signature" : isChangedAfter(signatures[0]?.time) ? "an earlier signature" : "the signing had begun";
+  const isEarly = !changedValues.length && forcedChanges.every((change) => change.isEarly);
   return (
     <div class="trouble changed-values" role="alert">
-      <p><strong>Values were changed after {when}.</strong></p>
+      <p><strong>Values were changed {isEarly ? "before the signing began" : `after ${when}`}.</strong></p>
       <ul>
         {forcedChanges.map((change, index) => (
-          <li key={index}><bdi>{change.by}</bdi> {change.how} <Change of={change} />, by force (<Moment at={change.time} />).</li>
+          <li key={index}><bdi>{change.by}</bdi> {change.how} <Change of={change} />, {change.circumstance} (<Moment at={change.time} />).</li>
         ))}
         {changedValues.map((change) => (
           <li key={change.name}><bdi>{title(change.name)}</bdi> is now <strong><bdi>{change.after}</bdi></strong>. This form shows the value with which it opened.</li>
