@@ -6,6 +6,12 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.docs.pages import Reader, all_blocks
+from tests.support.driver import eventually
+
+
+def _listed_runs(reader: Reader) -> list[tuple[str, str]]:
+    reader.type(f"curl -sS --fail {reader.dashboard()}api/view/runs")
+    return [(run["workflow"], run["status"]) for run in json.loads(reader.printed)["rows"]]
 
 
 @contextmanager
@@ -19,9 +25,8 @@ def following_readme(repository: Path, folder: Path, programs: Path) -> Iterator
         for block in (program, develop, start):
             reader.follow(block)
         assert "receipt for Acme" in reader.printed
-        reader.type(f"curl -sS --fail {reader.dashboard()}api/view/runs")
-        (run,) = json.loads(reader.printed)["rows"]
-        assert (run["workflow"], run["status"]) == ("order", "COMPLETED")
+        # The dashboard's lists may be a second old.
+        eventually(lambda: _listed_runs(reader) == [("order", "COMPLETED")], "the dashboard lists the completed run")
         reader.type(f"curl -sS --fail {reader.dashboard()}")
         assert "<script" in reader.printed
         yield reader
