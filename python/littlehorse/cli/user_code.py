@@ -14,6 +14,7 @@ from types import ModuleType
 
 import grpc
 
+from littlehorse.cli.bytecode import distrust_old_bytecode, remove_old_bytecode
 from littlehorse.cli.errors import CliError
 from littlehorse.runs.fallback.tracebacks import is_about_null_bytes
 
@@ -28,6 +29,7 @@ def import_source(location: str) -> ModuleType:
         raise CliError(f"There is no file {location}.")
     if not is_file and not all(part.isidentifier() for part in location.replace("-", "_").split(".")):
         raise CliError(f"{location} is neither a file that ends with .py nor the name of a module.")
+    distrust_old_bytecode()
     with with_user_location(location, location if is_file else None):
         try:
             return _import_file(path) if is_file else _import_module(location)
@@ -62,6 +64,7 @@ def _import_file(path: Path) -> ModuleType:
     spec = importlib.util.spec_from_file_location(path.stem, path)
     if spec is None or spec.loader is None:
         raise CliError(f"{path} cannot be imported.")
+    remove_old_bytecode(spec)
     module = importlib.util.module_from_spec(spec)
     sys.modules[path.stem] = module
     spec.loader.exec_module(module)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 import inspect
 import os
 import site
@@ -15,6 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import littlehorse
+from littlehorse.cli.bytecode import change_time_ns
 from littlehorse.cli.user_code import place_in_package
 
 POLL_SECONDS = 0.3
@@ -26,7 +26,7 @@ DEV_ADDRESSES = "LH_DEV_ADDRESSES"
 """Variable in the environment of the workers of `lh dev`. They print one line when they are ready, with this text."""
 
 _FileState = tuple[int, int]
-"""Time of the last change in ns, which tools that copy or move files cannot preserve, and size."""
+"""The time of the last change in ns, and the size."""
 
 
 class Reloader:
@@ -69,17 +69,6 @@ class Reloader:
         while not has_ended() and self.changed_file() is None:
             time.sleep(POLL_SECONDS)
 
-    def remove_compiled_code(self) -> None:
-        """Removes the cached bytecode of changed files.
-
-        Python reuses bytecode if the source has the same size and the same time in seconds, so it can miss a quick
-        edit.
-        """
-        self._scan()
-        for path in self._changed:
-            with contextlib.suppress(OSError):
-                os.unlink(importlib.util.cache_from_source(str(path)))
-
     def _add_file(self, file: object) -> None:
         if not isinstance(file, str) or not file.endswith(".py"):
             return
@@ -114,6 +103,5 @@ def _file_states(folder: Path) -> dict[Path, _FileState]:
     for path in folder.glob("[!.]*.py"):
         with contextlib.suppress(OSError):  # it has just been removed
             status = path.stat()
-            # On Windows, `st_ctime` is the time of creation.
-            states[path] = status.st_mtime_ns if sys.platform == "win32" else status.st_ctime_ns, status.st_size
+            states[path] = change_time_ns(status), status.st_size
     return states

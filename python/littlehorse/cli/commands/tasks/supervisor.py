@@ -152,7 +152,6 @@ class Supervisor:
             reloader.add_packages_of(self._watched_source)
             print(f"lh: The workers' process {_ending(code)}.\n{WAITING}", file=sys.stderr, flush=True)
             reloader.wait_for_change(lambda: not self._signals.empty())
-            reloader.remove_compiled_code()
         elif ends_command or (code > 0 and not self._has_worked):
             if code < 0:
                 print(f"lh: The workers' process {_ending(code)}.", file=sys.stderr, flush=True)

@@ -164,7 +164,6 @@ def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     ):
         must_restart = _work_once(connection, arguments, reloader, status)
     if must_restart and reloader is not None:
-        reloader.remove_compiled_code()
         logging.shutdown()
         sys.stdout.flush()
         status.update(wants_successor=True)
