@@ -271,3 +271,13 @@ def test_a_text_that_is_passed_as_a_time_keeps_its_offset(lh_server: Server, tex
     with served(lh_server, book_payload) as client:
         run = client.start(book_payload, text, text)  # type: ignore[arg-type]
         assert run.result(timeout=DEADLINE_SECONDS) == [text] * 3
+
+
+@pytest.mark.parametrize("text", ["2027-03-01T00:30:00", MARCH])
+def test_a_repeated_request_with_a_time_is_a_repetition(text: str, lh_server: Server) -> None:
+    """03/E-5302."""
+    headers = {"Idempotency-Key": "booking"}
+    with served(lh_server, book), serving(lh_server.address) as api:
+        assert ok(api.post("/workflows/book/runs?wait=50", json={"at": text}, headers=headers), 201)["result"] == text
+        assert ok(api.post("/workflows/book/runs?wait=50", json={"at": text}, headers=headers))["result"] == text
+        assert api.post("/workflows/book/runs", json={"at": "2027-03-02T00:30:00"}, headers=headers).status_code == 422

@@ -7,8 +7,14 @@ from functools import partial
 from typing import Any
 
 from littlehorse.client import AsyncRun, TimedOut, Unreachable
-from littlehorse.client.catalog.descriptions import describe_user_task, fetch_user_task, outcome, summary, time_text
-from littlehorse.client.catalog.schemas import jsonable
+from littlehorse.client.catalog.descriptions import (
+    describe_user_task,
+    failure_content,
+    fetch_user_task,
+    outcome,
+    summary,
+    time_text,
+)
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.failures import failure_of
 from littlehorse.client.keys import user_task_id_of
@@ -70,7 +76,7 @@ async def describe(connection: AsyncConnection, run: AsyncRun) -> dict[str, Any]
         state["reasons"].append(f"and {len(reasons) - REASONS_MAX} more")
     if current.status in ENDS:
         failure = failure_of(story)
-        state["failure"] = {"name": failure.name, "content": jsonable(failure.content)}
+        state["failure"] = {"name": failure.name, "content": failure_content(story)}
     elif any(reason.kind == "person" for reason in reasons):
         state["user_tasks"] = await _open_user_tasks(connection, run)
     return state

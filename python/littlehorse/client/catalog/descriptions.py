@@ -28,6 +28,8 @@ from littlehorse.model import (
     WfRun,
     WfSpec,
 )
+from littlehorse.runs.story import Story
+from littlehorse.runs.story.outcome import final_failure
 from littlehorse.text.run_ids import run_name
 from littlehorse.utils import TYPE_TO_VARIABLE_TYPE_MAP
 
@@ -89,6 +91,13 @@ async def outcome(connection: AsyncConnection, run: WfRun) -> dict[str, Any]:
     if wf_spec is not None and is_function(wf_spec):
         return {"output": None}
     return {"variables": await _variables(connection, run, wf_spec)}
+
+
+def failure_content(story: Story) -> object:
+    """Returns the content of the failure that has ended a run, as JSON."""
+    failure = final_failure(story)
+    problem = None if failure is None else failure.problem
+    return None if problem is None or problem.content is None else to_json(problem.content)
 
 
 async def _variables(connection: AsyncConnection, run: WfRun, wf_spec: WfSpec | None) -> dict[str, Any]:

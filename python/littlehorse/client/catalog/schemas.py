@@ -7,7 +7,7 @@ import json
 import math
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import UTC, datetime, tzinfo
 from functools import partial
 from typing import Any
 
@@ -28,6 +28,7 @@ from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import INTEGER, Schema, key_schema, or_null, record_schema, text_schema
 from littlehorse.values.converter.json_values import require_supported
 from littlehorse.values.notes.format import notes_of
+from littlehorse.values.notes.messages import json_data
 from littlehorse.values.readers.composites import typed_value
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.timestamps import WrittenTime, parse_datetime
@@ -176,8 +177,10 @@ def _iso_time(text: str) -> datetime | None:
 
 
 def to_json(value: VariableValue) -> Any:
-    """Converts a value to JSON. Times have their offset, and bytes are in base64."""
-    return jsonable(read(value))
+    """Converts a value to JSON. Times have their offset, and bytes are in base64 (03/E-5302)."""
+    # The times in a Struct, and nested times without type notes, are read without a zone although they are in UTC.
+    keeps_naive_times = bool(notes_of(value)) and not _has_struct(value)
+    return jsonable(read(value), None if keeps_naive_times else UTC)
 
 
 def to_exact_json(value: VariableValue) -> Any:
@@ -191,20 +194,28 @@ def to_exact_json(value: VariableValue) -> Any:
         return text
 
 
-def jsonable(content: Any) -> Any:
-    """Converts what the client returns for a value to JSON."""
+def _has_struct(value: VariableValue) -> bool:
+    parts = [*value.array.items, *(entry.value for entry in value.map.entries)]
+    return value.HasField("struct") or any(map(_has_struct, parts))
+
+
+def jsonable(content: object, zone: tzinfo | None = UTC) -> Any:
+    """Converts what the client returns for a value to JSON. Times without a zone get `zone`."""
     if isinstance(content, dict):
-        return {key if isinstance(key, str) else _key(key): jsonable(item) for key, item in content.items()}
+        return {_key(key, zone): jsonable(item, zone) for key, item in content.items()}
     if isinstance(content, list):
-        return [jsonable(item) for item in content]
-    if isinstance(content, datetime):  # nested times without type notes have no zone, but are in UTC
-        return content.replace(tzinfo=content.tzinfo or UTC).isoformat()
+        return [jsonable(item, zone) for item in content]
+    if isinstance(content, datetime):
+        return content.replace(tzinfo=content.tzinfo or zone).isoformat()
     if isinstance(content, bytes):
         return base64.b64encode(content).decode()
-    return run_name(content) if isinstance(content, WfRunId) else content
+    if isinstance(content, WfRunId):
+        return run_name(content)
+    # Type notes restore any other class, such as Decimal, which gets the JSON that its sender has written.
+    return content if type(content) in (str, int, float) else json_data(content)
 
 
-def _key(key: Any) -> str:
+def _key(key: object, zone: tzinfo | None) -> str:
     """Returns the text of a key of a map, which may be a number or a time."""
-    plain = jsonable(key)
+    plain = jsonable(key, zone)
     return plain if isinstance(plain, str) else json.dumps(plain)

@@ -7,9 +7,11 @@ converts and masks values before it stores them, so these functions only report 
 from __future__ import annotations
 
 from datetime import datetime
+from typing import Any
 
 from littlehorse.client.catalog.readers import reader_of
-from littlehorse.client.catalog.schemas import to_json
+from littlehorse.client.catalog.schemas import jsonable
+from littlehorse.client.values import read
 from littlehorse.model import VariableValue
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import WRAPPED, Schema
@@ -27,7 +29,7 @@ def differs(sent: VariableValue, stored: VariableValue) -> bool:
     if case is None or stored == _MASK:
         return False
     if case != stored.WhichOneof("value"):
-        return bool(to_json(sent) != to_json(stored))
+        return bool(_content(sent) != _content(stored))
     if case == "utc_timestamp":  # earlier releases have stored no offset
         return sent.utc_timestamp != stored.utc_timestamp
     if case == "struct":
@@ -40,15 +42,15 @@ def differs(sent: VariableValue, stored: VariableValue) -> bool:
     if case == "map":
         ours, theirs = _entries(sent), _entries(stored)
         return ours.keys() != theirs.keys() or any(differs(item, theirs[key]) for key, item in ours.items())
-    return bool(to_json(sent) != to_json(stored))
+    return bool(_content(sent) != _content(stored))
 
 
 def differs_by_schema(sent: VariableValue, stored: VariableValue, schema: Schema) -> bool:
     """Like `differs`, for a value whose names, notation and defaults the server has normalised by a schema."""
-    read = reader_of(schema, drops_unknown=True)
-    contents = [unwrapped(to_json(each)) if schema.get(WRAPPED) else to_json(each) for each in (sent, stored)]
+    normalise = reader_of(schema, drops_unknown=True)
+    contents = [unwrapped(_content(each)) if schema.get(WRAPPED) else _content(each) for each in (sent, stored)]
     try:
-        ours, theirs = map(read, contents)
+        ours, theirs = map(normalise, contents)
     except ValueMismatch:  # only the server can read it; it never converts between objects, lists and scalars
         kinds = {type(each) if isinstance(each, dict | list) else None for each in contents if each is not None}
         return stored != _MASK and len(kinds) > 1
@@ -59,4 +61,9 @@ def differs_by_schema(sent: VariableValue, stored: VariableValue, schema: Schema
 
 
 def _entries(value: VariableValue) -> dict[object, VariableValue]:
-    return {to_json(each.key): each.value for each in value.map.entries}
+    return {_content(each.key): each.value for each in value.map.entries}
+
+
+def _content(value: VariableValue) -> Any:
+    """Returns the JSON of a value. Every time gets a zone, because the reader of a schema refuses others."""
+    return jsonable(read(value))

@@ -14,8 +14,7 @@ from starlette.responses import Response, StreamingResponse
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_end import read_at_end
 from littlehorse.client.catalog.catalog import Catalog
-from littlehorse.client.catalog.descriptions import outcome, summary, time_text
-from littlehorse.client.catalog.schemas import jsonable
+from littlehorse.client.catalog.descriptions import failure_content, outcome, summary, time_text
 from littlehorse.client.failures import failure_of
 from littlehorse.client.repairs import rescue_run
 from littlehorse.client.run_events import ENDED_ID, STREAM_HEADERS, event_stream
@@ -67,7 +66,7 @@ async def state_of(connection: CallerConnection, run: WfRun) -> dict[str, Any]:
         state["omitted_reasons"] = len(reasons) - REASONS_MAX
     if run.status in ENDS:
         failure = failure_of(story)
-        state["failure"] = {"name": failure.name, "message": failure.message, "content": jsonable(failure.content)}
+        state["failure"] = {"name": failure.name, "message": failure.message, "content": failure_content(story)}
     return state
 
 
