@@ -126,6 +126,20 @@ def test_staff_answer_their_own_tasks(
         assert "PERMISSION_DENIED" in lh(f"user-tasks {command} {first} --user bob").err
         assert lh(f"user-tasks {command} {first} --user ann").exit_code == 0
     assert lh(f"user-tasks get {first}").exit_code == 0
+
+    def search(options: str) -> list[str]:
+        found = lh(f"user-tasks search {options}")
+        assert (found.exit_code, "only show the ids" in found.out + found.err) == (0, False), found.err
+        return [id for id in (first, second, foreign) if id.partition("/")[0] in found.out]
+
+    assert search("--group office") == search("--form refund") == [first, second]
+    assert search("--user ann") == search("--status done") == [first]
+    assert search("--group hr") == search("--group office --latest 2001-01-01T00:00:00Z") == []
+    assert search("--group office --limit 1") == [second]
+    page = lh("user-tasks search --group office --limit 1")
+    bookmark = (page.out + page.err).partition("--bookmark ")[2].split()[0]
+    assert search(f"--group office --limit 1 --bookmark {bookmark}") == [first]
+    assert "PERMISSION_DENIED" in lh("user-tasks search --user bob").err
     with Client() as client:
         (task,) = client.user_tasks()
         for forbidden in (task.cancel, lambda: task.assign("ann", "hr"), lambda: client.user_task(foreign)):

@@ -35,15 +35,19 @@ _LISTS = {UNASSIGNED: SearchInboxRequest.AVAILABLE, ASSIGNED: SearchInboxRequest
 
 
 def with_inbox(call: Call) -> Call:
-    """Returns a function that falls back to the inbox. If that is denied too, it raises the first error."""
+    """Returns a function that falls back to the inbox. If that is denied too, it raises the first error.
+
+    The function serves one operation, because its searches read each list of the inbox only once.
+    """
+    in_inbox = _IN_INBOX | {"SearchUserTaskRun": _InboxSearch()}
 
     def call_or_use_inbox(rpc: str, request: object) -> object:
         try:
             return call(rpc, request)
         except grpc.RpcError as error:
-            if error.code() is PERMISSION_DENIED and rpc in _IN_INBOX:
+            if error.code() is PERMISSION_DENIED and rpc in in_inbox:
                 with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
-                    if (response := _IN_INBOX[rpc](call, request)) is not None:
+                    if (response := in_inbox[rpc](call, request)) is not None:
                         return response
             raise
 
@@ -55,29 +59,57 @@ def _get(call: Call, id: UserTaskRunId) -> UserTaskRun:
     return task
 
 
-def _search(call: Call, search: SearchUserTaskRunRequest) -> UserTaskRunIdList | None:
-    """Returns all matches as one page, because the inbox has another order. Ignores the period of the search."""
-    if not search.HasField("status") or search.status not in _LISTS:
-        return None
-    request = SearchInboxRequest(list=_LISTS[search.status], user_id=search.user_id, limit=_PAGE_SIZE)
+class _InboxSearch:
+    """SearchUserTaskRun over the lists of an inbox.
+
+    The inbox has no periods and another order, so a list is read whole. It is kept for further periods and pages.
+    """
+
+    def __init__(self) -> None:
+        self._lists: dict[tuple[SearchInboxRequest.List, str], list[UserTaskRun]] = {}
+
+    def __call__(self, call: Call, search: SearchUserTaskRunRequest) -> UserTaskRunIdList | None:
+        """Returns a page of matches, the oldest first. Without a limit, the page has all of them."""
+        if search.HasField("status") and search.status not in _LISTS:
+            return None
+        tasks: dict[bytes, UserTaskRun] = {}
+        for status in [search.status] if search.HasField("status") else _LISTS:
+            key = _LISTS[status], search.user_id
+            if key not in self._lists:
+                self._lists[key] = _read_list(call, *key)
+            tasks |= {_position(task): task for task in self._lists[key] if _matches(task, search)}
+        positions = sorted(position for position in tasks if position >= search.bookmark)
+        size = search.limit or len(positions)
+        ids = [tasks[position].id for position in positions[:size]]
+        return UserTaskRunIdList(results=ids, bookmark=positions[size] if size < len(positions) else None)
+
+
+def _read_list(call: Call, kind: SearchInboxRequest.List, user: str) -> list[UserTaskRun]:
+    request = SearchInboxRequest(list=kind, user_id=user, limit=_PAGE_SIZE)
     tasks: list[UserTaskRun] = []
     while True:
         page = call("SearchInbox", request)
         if page.missing_shards:
             _log.warning("Some user tasks are missing from the list, because their servers do not answer")
-        tasks += (found.task for found in page.tasks if _matches(found.task, search))
+        tasks += (found.task for found in page.tasks)
         if not page.bookmark:
-            break
+            return tasks
         request.bookmark = page.bookmark
-    tasks.sort(key=lambda task: task.scheduled_time.ToNanoseconds())
-    return UserTaskRunIdList(results=[task.id for task in tasks])
+
+
+def _position(task: UserTaskRun) -> bytes:
+    """Returns a key that orders tasks by time. A bookmark is the key of the next task."""
+    return task.scheduled_time.ToNanoseconds().to_bytes(8, "big") + task.id.SerializeToString()
 
 
 def _matches(task: UserTaskRun, search: SearchUserTaskRunRequest) -> bool:
+    time_ms = task.scheduled_time.ToMilliseconds()
     return (
         search.user_id in ("", task.user_id)
         and search.user_group in ("", task.user_group)
         and search.user_task_def_name in ("", task.user_task_def_id.name)
+        and time_ms >= search.earliest_start.ToMilliseconds()
+        and (not search.HasField("latest_start") or time_ms <= search.latest_start.ToMilliseconds())
     )
 
 
@@ -112,7 +144,6 @@ def _comment(call: Call, request: PutUserTaskRunCommentRequest) -> UserTaskRun:
 
 _IN_INBOX: dict[str, Callable[[Call, Any], object]] = {
     "GetUserTaskRun": _get,
-    "SearchUserTaskRun": _search,
     "AssignUserTaskRun": _claim,
     "SaveUserTaskRunProgress": save_in_inbox,
     "CompleteUserTaskRun": complete_in_inbox,

@@ -22,9 +22,10 @@ from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.display.show import error_text, result_text, wf_spec_id
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input.values import parse_value
-from littlehorse.cli.lookup import find
 from littlehorse.cli.owners import add_application_filter, owners_with
 from littlehorse.cli.parser import Parser, add_command, whole_number
+from littlehorse.connection.inbox_calls import with_inbox
+from littlehorse.connection.reads import find
 from littlehorse.model import (
     LHStatus,
     SearchTaskRunRequest,
@@ -156,7 +157,7 @@ def _owned_page(connection: Connection, rpc: str, request: Any, kind: str, appli
 
 def _by_time(connection: Connection, rpc: str, request: Any) -> Any:
     """Returns a page of a search whose results are ordered by time."""
-    call = partial(connection.call, rpc)
+    call = partial(with_inbox(connection.call), rpc)
     return newest_page(call, request) if is_current() else call(request)
 
 
@@ -204,7 +205,7 @@ def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     )
     # The result is empty, too, if the name is misspelt.
     needs_no_check = arguments.output == "json" or reply.results
-    if not needs_no_check and find(connection, "GetTaskDef", TaskDefId(name=arguments.task_def)) is None:
+    if not needs_no_check and find(connection.call, "GetTaskDef", TaskDefId(name=arguments.task_def)) is None:
         result.note = f"There is no task {arguments.task_def}"
     return result
 
@@ -293,7 +294,7 @@ def _with_objects(
     objects: list[Any]
     try:
         with ThreadPoolExecutor(CALLS_AT_ONCE) as calls:
-            objects = list(calls.map(partial(find, connection, get), reply.results))
+            objects = list(calls.map(partial(find, with_inbox(connection.call), get), reply.results))
     except grpc.RpcError as error:  # the ids are useful without the objects
         if arguments.output == "json" and error.code() is not grpc.StatusCode.PERMISSION_DENIED:
             raise
