@@ -17,6 +17,7 @@ from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.notes.messages import JsonWriter
 from littlehorse.values.passing.answers import holds_secret, with_real_secrets
 from littlehorse.values.readers.json_text import read_json, write_json
+from littlehorse.values.readers.schema_values import by_field_name
 from littlehorse.values.schemas import record_schema_of
 
 UserTaskStatus = Literal["UNASSIGNED", "ASSIGNED", "DONE", "CANCELLED"]
@@ -48,10 +49,10 @@ def field_of(field: UserTaskField) -> Field:
 
 
 def needs_schema(fields: tuple[Field, ...], answers: Mapping[str, Any]) -> bool:
-    """Returns whether only the form's schema says how to send an answer, because a text field may hold JSON."""
+    """Returns whether only the form's schema says how to send an answer, as for an alias, or JSON in a text field."""
     types = {field.name: field.type for field in fields}
-    return any(
-        it is None or name not in types or (types[name] is str and not _is_only_text(it))
+    return not answers.keys() <= types.keys() or any(
+        it is None or (types[name] is str and not _is_only_text(it))
         for name, it in answers.items()
         if not isinstance(it, VariableValue)
     )
@@ -90,12 +91,13 @@ def answers_by_schema(task: InboxTask, answers: Mapping[str, Any]) -> Mapping[st
     from littlehorse.client.catalog.answers import Answers  # slow to import
 
     form = Answers(task)
-    ready = {
-        name: it
-        for name, it in answers.items()
-        if isinstance(it, VariableValue) or (isinstance(it, str) and form.takes_no_text(name))
-    }
     try:
+        answers = by_field_name(answers, form.schema)
+        ready = {
+            name: it
+            for name, it in answers.items()
+            if isinstance(it, VariableValue) or (isinstance(it, str) and form.takes_no_text(name))
+        }
         others = {name: with_real_secrets(it) for name, it in answers.items() if name not in ready}
         return ready | form.read(read_json(json_text(others)))
     except (TypeError, ValueError, RecursionError) as error:

@@ -150,14 +150,31 @@ def _reporting_refusals() -> Iterator[None]:
 
 def _answers(found: InboxTask, arguments: argparse.Namespace) -> dict[str, VariableValue]:
     """Returns the fields of `--result` and of `--file`. Raises CliError or InvalidRequest."""
-    from littlehorse.client.catalog.files import check_files  # slow to import
+    from littlehorse.client.catalog.answers import Answers  # these are slow to import
+    from littlehorse.client.catalog.files import check_files
+    from littlehorse.values.converter import ValueMismatch
+    from littlehorse.values.readers.schema_values import by_field_name
 
-    answers = _results(found, arguments.result)
+    texts: dict[str, str] = {}
+    paths: dict[str, str] = {}
+    for text in arguments.result:
+        name, mark, value = text.partition("=")
+        if not mark:
+            raise CliError(f"--result {text} has no value: write --result {name}=VALUE.", exit_code=2)
+        texts[name] = value
     for text in arguments.file:
         name, _, path = text.partition("=")
-        if not path or name in answers:
+        if not path or name in texts or name in paths:
             raise CliError(f"Give {name} only once, as --file {name}=PATH.", exit_code=2)
-        answers[name] = _file(found, name, path)
+        paths[name] = path
+    try:
+        keys = by_field_name({key: key for key in texts | paths}, Answers(found).schema)
+    except ValueMismatch as mismatch:
+        raise CliError(f"The answers cannot be sent: {mismatch}.", exit_code=2) from None
+    answers = {
+        name: _file(found, name, paths[key]) if key in paths else _answer(found, name, texts[key])
+        for name, key in keys.items()
+    }
     check_files(found, answers)
     return answers
 
@@ -181,22 +198,12 @@ def _file(found: InboxTask, name: str, path: str) -> VariableValue:
         return form.value_of(name, base64.b64encode(data).decode())
 
 
-def _results(found: InboxTask, assignments: list[str]) -> dict[str, VariableValue]:
-    """Parses the fields in the types that the form declares. Raises CliError for a field that it does not declare."""
-    form = found.form
-    types = {field.name: field.type for field in form.fields}
-    results = {}
-    for text in assignments:
-        name, mark, value = text.partition("=")
-        if not mark:
-            raise CliError(f"--result {text} has no value: write --result {name}=VALUE.", exit_code=2)
-        if name not in types:
-            raise CliError(f"Form {form.name} has no field {name!r}; it has: {', '.join(types) or 'none'}.")
-        results[name] = _answer(found, name, value, TypeDefinition(primitive_type=types[name]))
-    return results
-
-
-def _answer(found: InboxTask, name: str, text: str, declared: TypeDefinition) -> VariableValue:
+def _answer(found: InboxTask, name: str, text: str) -> VariableValue:
+    """Parses a field in the type that the form declares. Raises CliError for a field that it does not declare."""
+    types = {field.name: field.type for field in found.form.fields}
+    if name not in types:
+        raise CliError(f"Form {found.form.name} has no field {name!r}; it has: {', '.join(types) or 'none'}.")
+    declared = TypeDefinition(primitive_type=types[name])
     is_text = declared.primitive_type == VariableType.STR
     if text == "null" and not is_text:  # the server knows whether the field allows it
         return VariableValue()

@@ -9,9 +9,16 @@ from littlehorse.client.catalog.schemas import converted, schema_of, to_json
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_schema import ALIASES, Schema, record_schema
+from littlehorse.values.converter.json_schema import Schema, record_schema
 from littlehorse.values.readers.json_text import read_json
-from littlehorse.values.readers.schema_values import allows_null, answer_content, answer_value, json_types, screened
+from littlehorse.values.readers.schema_values import (
+    allows_null,
+    answer_content,
+    answer_value,
+    by_field_name,
+    json_types,
+    screened,
+)
 
 
 class Answers:
@@ -50,19 +57,9 @@ class Answers:
         """Returns whether the form has this field, and text is none of its values."""
         return not json_types(self.schema["properties"].get(name, {}), self.schema) & {"string", "any"}
 
-    def _by_name(self, answers: dict[str, Any]) -> dict[str, Any]:
-        """Returns answers with the names of their fields in place of aliases. Raises ValueMismatch."""
-        fields, named = self.schema["properties"], dict[str, Any]()
-        names = {path[0]: name for name, it in fields.items() for path in it.get(ALIASES, ()) if len(path) == 1}
-        for key, content in answers.items():
-            if (name := key if key in fields else names.get(key, key)) in named:
-                raise ValueMismatch("is given under two of its names", (name,))
-            named[name] = content
-        return named
-
     def read(self, answers: dict[str, Any]) -> dict[str, VariableValue]:
         """Converts answers; null is no answer to a field whose annotation excludes it. Raises ValueMismatch."""
-        answers = self._by_name(answers)
+        answers = by_field_name(answers, self.schema)
         if unknown := ", ".join(sorted(answers.keys() - self._types.keys())):
             raise ValueMismatch(f"has no field {unknown[:100]}; it has: {', '.join(self._types) or 'none'}")
         results: dict[str, VariableValue] = {}

@@ -7,10 +7,11 @@ from collections.abc import Mapping
 from typing import Any
 
 from littlehorse.model import VariableValue
+from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_values import json_text, to_json_value
-from littlehorse.values.passing.answers import holds_secret
+from littlehorse.values.passing.answers import dumped_names, holds_secret
 from littlehorse.values.readers.json_text import read_json
-from littlehorse.values.readers.schema_values import allows_null, answer_value
+from littlehorse.values.readers.schema_values import allows_null, answer_value, by_field_name
 from littlehorse.values.schemas import record_schema_of
 
 _schema_of = functools.lru_cache(maxsize=256)(record_schema_of)
@@ -24,15 +25,26 @@ def prefilled_results(form: Any, prefill: Any) -> dict[str, VariableValue]:
         raise TypeError(f"prefill is a {form.__name__} or a dict of some of its fields, not {type(prefill).__name__}")
     schema, results = _schema_of(form), {}
     fields = schema["properties"]
-    for name, value in (prefill if isinstance(prefill, Mapping) else to_json_value(prefill)).items():
+    try:
+        values = by_field_name(prefill if isinstance(prefill, Mapping) else _without_secrets(prefill), schema)
+    except ValueMismatch as mismatch:
+        raise TypeError(f"The form {form.__name__} cannot be filled in: {mismatch}") from None
+    for name, value in values.items():
         if name not in fields:
             raise TypeError(f"The form {form.__name__} has no field {name!r}; it has: {', '.join(fields) or 'none'}")
         if value is None and not allows_null(fields[name], schema):
             continue
         try:
-            if holds_secret(value if isinstance(prefill, Mapping) else getattr(prefill, name, None)):
+            if holds_secret(value):
                 continue  # the user must not see it, and stars would come back as the answer
             results[name] = answer_value(read_json(json_text(value)), fields[name], schema)
         except (TypeError, ValueError, RecursionError):
             raise TypeError(f"{form.__name__}.{name} cannot be filled in with this {type(value).__name__}") from None
     return results
+
+
+def _without_secrets(instance: object) -> dict[str, Any]:
+    """Returns the JSON data of a filled-in form, without the fields that have a secret in them."""
+    attributes = {key: name for name, key in dumped_names(type(instance)).items()}
+    values = to_json_value(instance)
+    return {key: values[key] for key in values if not holds_secret(getattr(instance, attributes.get(key, key), None))}

@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any, TypeVar
 
 from littlehorse.model import VariableType, VariableValue
 from littlehorse.text.definition_names import folded_name
@@ -21,6 +21,8 @@ from littlehorse.values.converter.json_schema import ALIASES, UNCHECKED, WRAPPED
 from littlehorse.values.converter.json_values import require_supported
 from littlehorse.values.converter.unions import WRAPPER
 from littlehorse.values.readers.json_text import WrittenFloat, read_json, write_json
+
+T = TypeVar("T")
 
 _JSON_TYPES = {type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string"}
 _WRAPPER_START = re.compile(rf'\s*\{{\s*"{WRAPPER}"')
@@ -238,6 +240,22 @@ def parts_at(container: Schema, name: str | int) -> list[Schema]:
     # If an alias is a longer path, the name holds a container around the field, which may be anything.
     found = [each if len(path) == 1 else {} for each in fields for path in each.get(ALIASES, ()) if path[0] == name]
     return found or ([{}] if container.get("additionalProperties") == {} else [])
+
+
+def field_name(key: str, form: Schema) -> str:
+    """Returns the name under which a form stores the field with this name or alias; an unknown key as it is."""
+    fields = form["properties"]
+    return key if key in fields else next((name for name, it in fields.items() if [key] in it.get(ALIASES, ())), key)
+
+
+def by_field_name(answers: Mapping[str, T], form: Schema) -> dict[str, T]:
+    """Returns answers or a prefill with each key replaced by its `field_name` (03/E-1354). Raises ValueMismatch."""
+    named: dict[str, T] = {}
+    for key, answer in answers.items():
+        if (name := field_name(key, form)) in named:
+            raise ValueMismatch("is given under two of its names", (name,))
+        named[name] = answer
+    return named
 
 
 def field_type(schema: Schema, root: Schema) -> VariableType:
