@@ -15,9 +15,9 @@ from littlehorse.utils import to_type
 from littlehorse.values.converter import json_text
 from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.notes.messages import JsonWriter
-from littlehorse.values.passing.answers import holds_secret, with_real_secrets
+from littlehorse.values.passing.answers import holds_secret, omitted_keys, with_real_secrets
 from littlehorse.values.readers.json_text import read_json, write_json
-from littlehorse.values.readers.schema_values import by_field_name
+from littlehorse.values.readers.schema_values import by_field_name, field_name
 from littlehorse.values.schemas import record_schema_of
 
 UserTaskStatus = Literal["UNASSIGNED", "ASSIGNED", "DONE", "CANCELLED"]
@@ -104,10 +104,17 @@ def answers_by_schema(task: InboxTask, answers: Mapping[str, Any]) -> Mapping[st
         raise InvalidRequest(f"The answers cannot be sent: {error}") from error
 
 
-def answers_of(instance: Any, fields: tuple[Field, ...]) -> dict[str, Any]:
-    """Returns the values of an instance, without the defaults of fields that an older form lacks (09/E-1396)."""
+def answers_of(instance: Any, task: InboxTask, is_draft: bool) -> dict[str, Any]:
+    """Returns the values of an instance, without the defaults of fields that an older form lacks (09/E-1396).
+
+    The default of an omitted field is only sent to complete a task that has no value for that field (06/E-5320).
+    """
     values = JsonWriter(shows_secrets=True).data(instance) if holds_secret(instance) else to_json_step(instance)
-    names = {field.name for field in fields}
+    if omitted := omitted_keys(instance):
+        schema = read_json(task.form_schema) if task.form_schema else {"properties": {}}
+        kept = {key for key in omitted if is_draft or field_name(key, schema) in task.task.results}
+        values = {key: value for key, value in values.items() if key not in kept}
+    names = {field.name for field in task.form.fields}
     if values.keys() <= names:
         return dict(values)
     declared, written = record_schema_of(type(instance)).get("properties", {}), json.loads(json_text(values))

@@ -308,10 +308,12 @@ async def ask_signed(
 
 async def _take_answer(form: type, prefill: object, remind: object, remind_after: object) -> DirectAnswer:
     from littlehorse.durable.library.primitives import _remind, reminder_delays  # these are slow to import
-    from littlehorse.durable.values.prefill import prefilled_results
+    from littlehorse.durable.values.prefill import kept_values, prefilled_results
     from littlehorse.durable.values.user_tasks import accepting_timedeltas
+    from littlehorse.values.converter.json_values import to_json_value
+    from littlehorse.values.passing.answers import omitted_keys, with_real_secrets
 
-    prefilled_results(form, prefill)
+    results = prefilled_results(form, prefill)
     mailbox = _mailbox(f"the form {form.__name__}")
     delays = accepting_timedeltas(reminder_delays)(remind, remind_after)
     now = asyncio.get_running_loop().time()
@@ -321,7 +323,9 @@ async def _take_answer(form: type, prefill: object, remind: object, remind_after
     finally:
         if reminding is not None:
             reminding.cancel()
-    return given._replace(form=read_data(as_sent(given.form), form, f"The form {form.__name__}"))
+    kept = kept_values(form, omitted_keys(given.form), results) if results else {}
+    content = to_json_value(with_real_secrets(given.form)) | kept if kept else as_sent(given.form)
+    return given._replace(form=read_data(content, form, f"The form {form.__name__}"))
 
 
 async def emit(name: str, content: object = None, /) -> None:

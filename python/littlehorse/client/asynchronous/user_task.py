@@ -146,26 +146,28 @@ class AsyncUserTask:
         await self._change("AssignUserTaskRun", request)
         await self.refresh()
 
-    async def _prepare(self, answers: Mapping[str, Any]) -> tuple[InboxTask, dict[str, VariableValue]]:
+    async def _prepare(self, answers: Any, *, is_draft: bool) -> tuple[InboxTask, dict[str, VariableValue]]:
         """Returns the form with its present draft, and the answers as values of the contract."""
         found = await self._connection.fetch_with(partial(fetch_form, id=self._id))
         self._require_same(found.task)
         if found.form_schema:
             self._described = found
+        if not isinstance(answers, Mapping):
+            answers = answers_of(answers, found, is_draft)
         if needs_schema(self.fields, answers):
             answers = answers_by_schema(await self._describe(), answers)
         return found, answers_for(self.fields, answers)
 
-    async def save(self, user: str, answers: Mapping[str, Any]) -> None:
+    async def save(self, user: str, answers: Mapping[str, Any] | DataclassInstance | BaseModel) -> None:
         """Saves incomplete answers as a draft.
 
         Raises Conflict if the task is assigned to another user.
 
         Args:
             user: Id of the user that fills in the form.
-            answers: Values by the names of the fields. An omitted field keeps its prefilled or saved value.
+            answers: As in `complete`. An omitted field keeps its prefilled or saved value.
         """
-        found, results = await self._prepare(answers)
+        found, results = await self._prepare(answers, is_draft=True)
         await self._update(await self._connection.fetch_with(lambda call: save_answers(call, found, user, results)))
 
     async def complete(self, user: str, answers: Mapping[str, Any] | DataclassInstance | BaseModel) -> None:
@@ -177,11 +179,11 @@ class AsyncUserTask:
         Args:
             user: Id of the user that filled in the form.
             answers: An instance of the form, or values by the names of the fields. An omitted field keeps its
-                prefilled or saved value.
+                prefilled or saved value. A Pydantic model omits the fields that you did not set and that still have
+                their defaults. A dataclass cannot tell which fields you gave, so it answers all of them.
         """
         require_valid_model(answers, self.form)
-        given = answers if isinstance(answers, Mapping) else answers_of(answers, self.fields)
-        found, results = await self._prepare(given)
+        found, results = await self._prepare(answers, is_draft=False)
         current = await self._connection.fetch_with(lambda call: submit_answers(call, found, user, results))
         await self._update(current)
         require_accepted(found.task, current, user, results)

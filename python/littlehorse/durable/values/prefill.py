@@ -1,17 +1,25 @@
-"""Converts the values with which `ask` fills in its form."""
+"""Converts the values with which `ask` fills in its form, and adds them to the answers of a test."""
 
 from __future__ import annotations
 
 import functools
-from collections.abc import Mapping
+import json
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from littlehorse.model import VariableValue
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_values import json_text, to_json_value
 from littlehorse.values.passing.answers import dumped_names, holds_secret
-from littlehorse.values.readers.json_text import read_json
-from littlehorse.values.readers.schema_values import allows_null, answer_value, by_field_name
+from littlehorse.values.passing.contents import content_of
+from littlehorse.values.readers.json_text import read_json, write_json
+from littlehorse.values.readers.schema_values import (
+    allows_null,
+    answer_content,
+    answer_value,
+    by_field_name,
+    field_name,
+)
 from littlehorse.values.schemas import record_schema_of
 
 _schema_of = functools.lru_cache(maxsize=256)(record_schema_of)
@@ -41,6 +49,16 @@ def prefilled_results(form: Any, prefill: Any) -> dict[str, VariableValue]:
         except (TypeError, ValueError, RecursionError):
             raise TypeError(f"{form.__name__}.{name} cannot be filled in with this {type(value).__name__}") from None
     return results
+
+
+def kept_values(form: Any, omitted: Collection[str], results: Mapping[str, VariableValue]) -> dict[str, Any]:
+    """Returns the JSON data that the omitted keys of an answer keep from the prefilled results (06/E-5320)."""
+    schema, kept = _schema_of(form), {}
+    for key in omitted:
+        if (name := field_name(key, schema)) in results:
+            content = answer_content(content_of(results[name]), schema["properties"][name], schema)
+            kept[key] = json.loads(write_json(content))
+    return kept
 
 
 def _without_secrets(instance: object) -> dict[str, Any]:

@@ -55,6 +55,11 @@ def signing_rules_in(arguments: Node) -> SigningRules | None:
     return extension.signing if extension.HasField("signing") else None
 
 
+def prefilled_results_in(arguments: Node) -> Mapping[str, VariableValue]:
+    """Returns the results with which the user task of a step begins."""
+    return UserTaskPrefill.FromString(arguments.SerializeToString()).results
+
+
 def refused_author_in(arguments: Node) -> str:
     """Returns the user to whom a form returns because a validator has refused an answer; otherwise nothing."""
     return UserTaskPrefill.FromString(arguments.SerializeToString()).refused.user

@@ -227,7 +227,8 @@ class Director:
         receiver = self.receiver_of(arrival)
         assert receiver is not None, "only an expected event is ready"
         self.planned.remove(arrival)
-        if refusal := receiver.version.schemas.refusal_of_event(arrival.event):
+        event = arrival.event.with_prefill(receiver.call_for(arrival.event))
+        if refusal := receiver.version.schemas.refusal_of_event(event):
             raise InvalidRequest(refusal)
         self.arrived.append(arrival.label)
         if arrival.event.key and not arrival.event.is_answer:

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import itertools
+import json
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from littlehorse.connection.admin.inbox_pb2 import AnswerAuthor
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.durable.format.nodes import ASK, HANDLE, RECEIVE
 from littlehorse.durable.memory.calls import OpenCall, value_of
+from littlehorse.durable.values.prefill import kept_values
+from littlehorse.durable.values.user_tasks import prefilled_results_in
 from littlehorse.model import VariableValue
+from littlehorse.values.converter import json_text
 
 if TYPE_CHECKING:
     from littlehorse.testing.in_memory.runs import ServedRun
@@ -29,6 +33,16 @@ class Event:
     group: str = ""
     """Limits an answer to the forms of this group."""
     actor: str = ""
+    form: type | None = None
+    omitted: frozenset[str] = frozenset()
+    """The keys in an answer that only have their defaults."""
+
+    def with_prefill(self, call: OpenCall | None) -> Event:
+        """Returns it as a call gets it: an omitted field keeps its prefilled value (06/E-5320)."""
+        if call is None or not self.omitted:
+            return self
+        kept = kept_values(self.form, self.omitted, prefilled_results_in(call.node))
+        return replace(self, content=VariableValue(json_obj=json_text(json.loads(self.content.json_obj) | kept)))
 
     def is_for(self, run: ServedRun, call: OpenCall) -> bool:
         """Returns whether a call can take it."""
@@ -97,7 +111,7 @@ class Mailboxes:
             signature = run.signed_forms.sign(call, event.key, event.actor) if call in run.signed_forms else None
             author = AnswerAuthor(user=signature.user) if signature else None
             fields = {"key": key, "event": label, "signature": signature, "author": author}
-            run.finish(call, OperationOutcome.FINISHED, event.content, **fields)
+            run.finish(call, OperationOutcome.FINISHED, event.with_prefill(call).content, **fields)
             run.put_in_order(sequence)
             if call.kind != HANDLE:
                 return

@@ -19,7 +19,7 @@ from littlehorse.testing.in_memory.runs import ServedRun, Status
 from littlehorse.testing.in_memory.sizes import require_acceptable
 from littlehorse.text.definition_names import event_name
 from littlehorse.values.converter import json_text
-from littlehorse.values.passing.answers import with_real_secrets
+from littlehorse.values.passing.answers import omitted_keys, with_real_secrets
 from littlehorse.values.passing.contents import form_name
 
 R = TypeVar("R")
@@ -32,7 +32,16 @@ def answer_of(form: object, user: str | None, group: str | None = None, actor: s
     if isinstance(form, (type, dict)):
         raise TypeError(f"An answer is an instance of its form, such as Approval(approved=True), not {form!r}")
     content = VariableValue(json_obj=json_text(with_real_secrets(form)))
-    return Event(form_name(type(form)), content, user or "", is_answer=True, group=group or "", actor=actor or "")
+    return Event(
+        form_name(type(form)),
+        content,
+        user or "",
+        is_answer=True,
+        group=group or "",
+        actor=actor or "",
+        form=type(form),
+        omitted=omitted_keys(form),
+    )
 
 
 class WorldRun(Generic[R]):
@@ -143,7 +152,7 @@ class WorldRun(Generic[R]):
     def _post(self, event: Event) -> None:
         self._require_use(event.name)
         require_acceptable(event.name, event.content)
-        if refusal := self._run.version.schemas.refusal_of_event(event):
+        if refusal := self._run.version.schemas.refusal_of_event(event.with_prefill(self._run.call_for(event))):
             raise InvalidRequest(refusal)
         self._director.engine.mailboxes.post(self._run, event)
         self._director.play_due()

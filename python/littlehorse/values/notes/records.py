@@ -209,7 +209,7 @@ def require_valid(record: Any, unchecked: Collection[str]) -> None:
             if is_root_model(cls):
                 cls.__pydantic_validator__.validate_python(record.root)
             elif is_pydantic_model(cls):
-                given = {name: value for name, value in fields.items() if not _is_unset_default(record, name)}
+                given = {name: value for name, value in fields.items() if not is_unset_default(record, name)}
                 cls.__pydantic_validator__.validate_python(given, by_alias=False, by_name=True)
             elif has_declared_fields(cls):
                 construct(cls, fields)
@@ -223,7 +223,8 @@ def require_valid(record: Any, unchecked: Collection[str]) -> None:
                 raise ValueMismatch(f"not a valid {cls.__qualname__}: {reason}") from error
 
 
-def _is_unset_default(model: Any, name: str) -> bool:
+def is_unset_default(model: Any, name: str) -> bool:
+    """Returns whether a field of a model was not given, and equals its default. Calls its factory, if any."""
     field = declared_fields(type(model)).get(name)
     if field is None or field.is_required or name in model.__pydantic_fields_set__:
         return False

@@ -1,12 +1,14 @@
-"""Handles the secrets in the answers to a form, which have no type notes to carry them (03/E-3112)."""
+"""Handles the secrets and the unset fields in the answers to a form, which have no type notes to carry them."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 
 from littlehorse.values.classes import declared_fields
 from littlehorse.values.notes.annotations import has_secrets
 from littlehorse.values.notes.messages import ITEMS, JsonWriter
+from littlehorse.values.notes.records import is_unset_default, unset_fields
+from littlehorse.values.passing.unions import has_validators
 
 
 def holds_secret(answer: object) -> bool:
@@ -19,7 +21,10 @@ def holds_secret(answer: object) -> bool:
 
 
 def with_real_secrets(answer: object) -> object:
-    """Returns a value with secrets as JSON data that has their contents, and any other as it is. Raises ValueError."""
+    """Returns a value with secrets as JSON data that has their contents, and any other as it is (03/E-3112).
+
+    Raises ValueError.
+    """
     return JsonWriter(shows_secrets=True).data(answer) if holds_secret(answer) else answer
 
 
@@ -29,3 +34,22 @@ def dumped_names(form: type) -> dict[str, str]:
     return {
         name: field.alias if uses_aliases and field.alias else name for name, field in declared_fields(form).items()
     }
+
+
+def omitted_keys(answer: object) -> frozenset[str]:
+    """Returns the keys in the data of a filled-in form that count as omitted (06/E-5320). Only a model has any."""
+    keys = {} if holds_secret(answer) else dumped_names(type(answer))  # `with_real_secrets` writes no aliases
+    unset = (name for name in unset_fields(answer) if name in vars(answer))
+    return frozenset(keys.get(name, name) for name in unset if _has_default(answer, name))
+
+
+def _has_default(model: object, name: str) -> bool:
+    """Returns whether an unset field is unchanged. A list may have grown, or a validator may have replaced it."""
+    if is_unset_default(model, name):
+        return True
+    # A factory such as `uuid4` or `date.today` does not repeat its result, so a comparison proves no change.
+    cls: type = type(model)
+    field, value = declared_fields(cls)[name], vars(model)[name]
+    if field.factory is None or not isinstance(value, Hashable):
+        return False
+    return not has_validators(cls) or field.default_for(model) != field.default_for(model)
