@@ -14,8 +14,7 @@ from littlehorse.model import UserTaskField, VariableValue
 from littlehorse.utils import to_type
 from littlehorse.values.converter import json_text
 from littlehorse.values.converter.json_values import to_json_step
-from littlehorse.values.notes.messages import JsonWriter
-from littlehorse.values.passing.answers import holds_secret, omitted_keys, with_real_secrets
+from littlehorse.values.passing.answers import is_written_by_field, omitted_keys, writable_answer
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.schema_values import by_field_name, field_name
 from littlehorse.values.schemas import record_schema_of
@@ -98,7 +97,7 @@ def answers_by_schema(task: InboxTask, answers: Mapping[str, Any]) -> Mapping[st
             for name, it in answers.items()
             if isinstance(it, VariableValue) or (isinstance(it, str) and form.takes_no_text(name))
         }
-        others = {name: with_real_secrets(it) for name, it in answers.items() if name not in ready}
+        others = {name: writable_answer(it) for name, it in answers.items() if name not in ready}
         return ready | form.read(read_json(json_text(others)))
     except (TypeError, ValueError, RecursionError) as error:
         raise InvalidRequest(f"The answers cannot be sent: {error}") from error
@@ -109,7 +108,7 @@ def answers_of(instance: Any, task: InboxTask, is_draft: bool) -> dict[str, Any]
 
     The default of an omitted field is only sent to complete a task that has no value for that field (06/E-5320).
     """
-    values = JsonWriter(shows_secrets=True).data(instance) if holds_secret(instance) else to_json_step(instance)
+    values = writable_answer(instance) if is_written_by_field(instance) else to_json_step(instance)
     if omitted := omitted_keys(instance):
         schema = read_json(task.form_schema) if task.form_schema else {"properties": {}}
         kept = {key for key in omitted if is_draft or field_name(key, schema) in task.task.results}

@@ -311,7 +311,8 @@ async def _take_answer(form: type, prefill: object, remind: object, remind_after
     from littlehorse.durable.values.prefill import kept_values, prefilled_results
     from littlehorse.durable.values.user_tasks import accepting_timedeltas
     from littlehorse.values.converter.json_values import to_json_value
-    from littlehorse.values.passing.answers import omitted_keys, with_real_secrets
+    from littlehorse.values.passing.answers import omitted_keys, writable_answer
+    from littlehorse.values.schemas.form_files import with_files
 
     results = prefilled_results(form, prefill)
     mailbox = _mailbox(f"the form {form.__name__}")
@@ -324,7 +325,7 @@ async def _take_answer(form: type, prefill: object, remind: object, remind_after
         if reminding is not None:
             reminding.cancel()
     kept = kept_values(form, omitted_keys(given.form), results) if results else {}
-    content = to_json_value(with_real_secrets(given.form)) | kept if kept else as_sent(given.form)
+    content = with_files(to_json_value(writable_answer(given.form)) | kept, form) if kept else as_sent(given.form)
     return given._replace(form=read_data(content, form, f"The form {form.__name__}"))
 
 

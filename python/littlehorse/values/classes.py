@@ -130,6 +130,17 @@ def is_validated(cls: type) -> bool:
     return hasattr(cls, "__pydantic_fields__")
 
 
+def reads_bytes_as_text(config: Mapping[str, object]) -> bool:
+    """Returns whether a model with this configuration reads `bytes` from JSON as UTF-8, which is Pydantic's default."""
+    return config.get("val_json_bytes", "utf8") == "utf8"
+
+
+def config_of(cls: type) -> Mapping[str, Any]:
+    """Returns the configuration of a model or a dataclass of Pydantic."""
+    config: Mapping[str, Any] = getattr(cls, "model_config", getattr(cls, "__pydantic_config__", {}))
+    return config
+
+
 # ---- Fields
 
 

@@ -30,8 +30,12 @@ from littlehorse.values.passing.contents import NotedContent, read_data
 from littlehorse.values.passing.saved_rows import SentChanges
 from littlehorse.values.readers.schema_values import screened
 from littlehorse.values.schemas import schema_of
+from littlehorse.values.schemas.form_files import with_files
 from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.calling.task_log import TaskLog
+
+_ANSWER = "The previous answer"
+"""What the stored code of every release calls the answer to a form when it reads it."""
 
 
 class RunHost:
@@ -89,7 +93,8 @@ class RunHost:
         if annotation in (Any, object) and not is_noted:
             return content
         try:
-            value = read_data(content, annotation, what.capitalize())
+            data = with_files(content, annotation) if what == _ANSWER else content
+            value = read_data(data, annotation, what.capitalize())
             if what in self.plan.unchecked_events and annotation not in (Any, object):
                 _require_fit(content.data if is_noted else content, value, annotation, what)
         except Exception as error:  # the code of a class may raise anything

@@ -10,7 +10,7 @@ from typing import Any
 from littlehorse.model import VariableValue
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_values import json_text, to_json_value
-from littlehorse.values.passing.answers import dumped_names, holds_secret
+from littlehorse.values.passing.answers import dumped_names, holds_secret, writable_answer
 from littlehorse.values.passing.contents import content_of
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.schema_values import (
@@ -45,7 +45,7 @@ def prefilled_results(form: Any, prefill: Any) -> dict[str, VariableValue]:
         try:
             if holds_secret(value):
                 continue  # the user must not see it, and stars would come back as the answer
-            results[name] = answer_value(read_json(json_text(value)), fields[name], schema)
+            results[name] = answer_value(read_json(json_text(writable_answer(value))), fields[name], schema)
         except (TypeError, ValueError, RecursionError):
             raise TypeError(f"{form.__name__}.{name} cannot be filled in with this {type(value).__name__}") from None
     return results
@@ -64,5 +64,5 @@ def kept_values(form: Any, omitted: Collection[str], results: Mapping[str, Varia
 def _without_secrets(instance: object) -> dict[str, Any]:
     """Returns the JSON data of a filled-in form, without the fields that have a secret in them."""
     attributes = {key: name for name, key in dumped_names(type(instance)).items()}
-    values = to_json_value(instance)
+    values = to_json_value(writable_answer(instance))
     return {key: values[key] for key in values if not holds_secret(getattr(instance, attributes.get(key, key), None))}

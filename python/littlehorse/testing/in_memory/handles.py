@@ -19,7 +19,7 @@ from littlehorse.testing.in_memory.runs import ServedRun, Status
 from littlehorse.testing.in_memory.sizes import require_acceptable
 from littlehorse.text.definition_names import event_name
 from littlehorse.values.converter import json_text
-from littlehorse.values.passing.answers import omitted_keys, with_real_secrets
+from littlehorse.values.passing.answers import omitted_keys, writable_answer
 from littlehorse.values.passing.contents import form_name
 
 R = TypeVar("R")
@@ -31,7 +31,7 @@ def answer_of(form: object, user: str | None, group: str | None = None, actor: s
     """Returns a filled-in form as a run gets it. Raises TypeError."""
     if isinstance(form, (type, dict)):
         raise TypeError(f"An answer is an instance of its form, such as Approval(approved=True), not {form!r}")
-    content = VariableValue(json_obj=json_text(with_real_secrets(form)))
+    content = VariableValue(json_obj=json_text(writable_answer(form)))
     return Event(
         form_name(type(form)),
         content,

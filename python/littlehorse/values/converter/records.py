@@ -122,6 +122,7 @@ class PydanticCodec(ObjectCodec):
         super().__init__(kind)
         self.definition = definition
         self._read = kind.model_validate_json
+        self._read_objects = kind.model_validate
         fields = record_fields(kind).values()
         self.required = frozenset(field.name for field in fields if field.is_required)
         self.aliases = {alias: field.name for field in fields for alias in field.other_names}
@@ -135,10 +136,22 @@ class PydanticCodec(ObjectCodec):
 
     def _from_text(self, text: str | None, data: object = None) -> object:
         try:
+            try:
+                text = text or json.dumps(data)
+            except TypeError:
+                if not _has_bytes(data):
+                    raise
+                # The files of a form are decoded already. The rest is still JSON, which only a lax model reads.
+                return self._read_objects(data, strict=False, by_alias=True, by_name=True)
             # Parsed as JSON, because strict models accept text as dates in JSON only.
-            return self._read(text or json.dumps(data), by_alias=True, by_name=True)
+            return self._read(text, by_alias=True, by_name=True)
         except (TypeError, ValueError) as error:
             raise ValueMismatch(f"not a valid {self.kind.__qualname__}: {invalid_fields(error)}") from error
+
+
+def _has_bytes(data: object) -> bool:
+    parts = data.values() if isinstance(data, dict) else data if isinstance(data, list) else ()
+    return isinstance(data, bytes) or any(map(_has_bytes, parts))
 
 
 def invalid_fields(error: Exception) -> str:

@@ -1,13 +1,14 @@
-"""Handles the secrets and the unset fields in the answers to a form, which have no type notes to carry them."""
+"""Handles the secrets, files and unset fields in the answers to a form, which have no type notes to carry them."""
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Mapping
+from typing import Any
 
-from littlehorse.values.classes import declared_fields
+from littlehorse.values.classes import config_of, declared_fields, is_validated, reads_bytes_as_text
 from littlehorse.values.notes.annotations import has_secrets
 from littlehorse.values.notes.messages import ITEMS, JsonWriter
-from littlehorse.values.notes.records import is_unset_default, unset_fields
+from littlehorse.values.notes.records import fields_of, is_record_class, is_unset_default, unset_fields
 from littlehorse.values.passing.unions import has_validators
 
 
@@ -20,12 +21,26 @@ def holds_secret(answer: object) -> bool:
     return has_secrets(type(answer))
 
 
-def with_real_secrets(answer: object) -> object:
-    """Returns a value with secrets as JSON data that has their contents, and any other as it is (03/E-3112).
+def _holds_text_bytes(value: object, is_in_model: bool = False) -> bool:
+    """Returns whether a value has bytes that a model would write as UTF-8 text, which a file is not."""
+    cls = type(value)
+    if isinstance(value, bytes):
+        return is_in_model
+    if is_record_class(cls):
+        is_in_model = reads_bytes_as_text(config_of(cls)) if is_validated(cls) else is_in_model
+        value = fields_of(value)
+    parts = value.values() if isinstance(value, Mapping) else value if isinstance(value, ITEMS) else ()
+    return any(_holds_text_bytes(part, is_in_model) for part in parts)
 
-    Raises ValueError.
-    """
-    return JsonWriter(shows_secrets=True).data(answer) if holds_secret(answer) else answer
+
+def is_written_by_field(answer: object) -> bool:
+    """Returns whether the JSON that an answer's class writes would lose a secret (03/E-3112) or a file (06/E-5739)."""
+    return holds_secret(answer) or _holds_text_bytes(answer)
+
+
+def writable_answer(answer: object) -> Any:
+    """Returns an answer that `is_written_by_field` as JSON data, and any other as it is. Raises ValueError."""
+    return JsonWriter(shows_secrets=True).data(answer) if is_written_by_field(answer) else answer
 
 
 def dumped_names(form: type) -> dict[str, str]:
@@ -38,7 +53,7 @@ def dumped_names(form: type) -> dict[str, str]:
 
 def omitted_keys(answer: object) -> frozenset[str]:
     """Returns the keys in the data of a filled-in form that count as omitted (06/E-5320). Only a model has any."""
-    keys = {} if holds_secret(answer) else dumped_names(type(answer))  # `with_real_secrets` writes no aliases
+    keys = {} if is_written_by_field(answer) else dumped_names(type(answer))  # `writable_answer` writes no aliases
     unset = (name for name in unset_fields(answer) if name in vars(answer))
     return frozenset(keys.get(name, name) for name in unset if _has_default(answer, name))
 

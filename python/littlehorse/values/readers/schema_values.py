@@ -9,9 +9,11 @@ object `{"value": ...}`.
 
 from __future__ import annotations
 
+import base64
 import math
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from littlehorse.model import VariableType, VariableValue
@@ -240,6 +242,27 @@ def parts_at(container: Schema, name: str | int) -> list[Schema]:
     # If an alias is a longer path, the name holds a container around the field, which may be anything.
     found = [each if len(path) == 1 else {} for each in fields for path in each.get(ALIASES, ()) if path[0] == name]
     return found or ([{}] if container.get("additionalProperties") == {} else [])
+
+
+def with_converted_files(
+    content: object, schemas: list[Schema], root: Schema, format: str, convert: Callable[[bytes], object]
+) -> Any:
+    """Returns JSON in which `convert` has replaced the base64 of each text whose schemas have only this format."""
+    members = [member for schema in schemas for member in members_of(schema, root)]
+
+    def part(name: str | int, inner: object) -> object:
+        inner_schemas = [schema for member in members for schema in parts_at(member, name)]
+        return with_converted_files(inner, inner_schemas, root, format, convert)
+
+    if isinstance(content, dict):
+        return {name: part(name, inner) for name, inner in content.items()}
+    if isinstance(content, list):
+        return [part(position, inner) for position, inner in enumerate(content)]
+    formats = {member.get("format") for member in members if member.get("type") == "string"}
+    if isinstance(content, str) and formats == {format}:
+        with suppress(ValueError):  # any other text, such as a mask, stays as it is
+            return convert(base64.b64decode(content, altchars=b"-_", validate=True))
+    return content
 
 
 def field_name(key: str, form: Schema) -> str:

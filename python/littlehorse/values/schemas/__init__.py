@@ -11,7 +11,7 @@ from inspect import Parameter, Signature
 from typing import Any, get_args
 
 from littlehorse.lh_struct import fields_of, get_struct_def_name, is_lh_struct
-from littlehorse.values.converter.json_schema import AS_SENT, FORMAT_BOUNDS, WRAPPED, Schema
+from littlehorse.values.converter.json_schema import AS_SENT, FORMAT_BOUNDS, WRAPPED, Schema, text_schema
 from littlehorse.values.converter.reflection import members_of
 from littlehorse.values.notes.annotations import full_codec_for, is_passable
 from littlehorse.values.passing.sending import is_wrapped
@@ -54,8 +54,9 @@ def _with_zone(schema: Schema) -> Schema:
 
 
 def record_schema_of(cls: object) -> Schema:
-    """Returns the schema of a dataclass or a model with its properties at the top."""
-    schema = schema_of(cls)
+    """Returns the schema of a form with its properties at the top. Its `bytes` are always base64 (06/E-5739)."""
+    builder = SchemaBuilder(text_bytes=text_schema("byte"))
+    schema = builder.complete(builder.schema(cls))
     return {**resolved(schema, schema), "$defs": schema["$defs"]} if "$ref" in schema else schema
 
 

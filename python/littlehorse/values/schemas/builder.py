@@ -33,11 +33,13 @@ from littlehorse.values.classes import (
     NO_DEFAULT,
     Field,
     ValidatedField,
+    config_of,
     is_attrs_class,
     is_base_model,
     is_declarative_class,
     is_root_model,
     is_validated,
+    reads_bytes_as_text,
     record_fields,
     required_keys,
     validated_fields,
@@ -110,10 +112,13 @@ class SchemaBuilder:
 
     With `has_defaults`, the schemas include the defaults of fields. Only the schemas for values from other programs
     need them, and a default may be a setting that should not be stored without need.
+
+    By default, Pydantic reads the `bytes` of a model from JSON as UTF-8 text. `text_bytes` is their schema.
     """
 
-    def __init__(self, has_defaults: bool = True) -> None:
+    def __init__(self, has_defaults: bool = True, text_bytes: Schema = _SINGLE[str]) -> None:
         self._has_defaults = has_defaults
+        self._text_bytes = text_bytes
         self._definitions: dict[str, Schema] = {}
         self._names: dict[Any, str] = {}
         """The name of each class's definition. A type alias is listed with an empty name while it is being expanded."""
@@ -165,6 +170,8 @@ class SchemaBuilder:
 
     def _annotated(self, annotation: object, metadata: abc.Iterable[object]) -> Schema:
         schema, metadata = self.schema(annotation), list(flattened(metadata))
+        if annotation is bytes and any(type(each).__name__ == "EncodedBytes" for each in metadata):
+            schema = _SINGLE[bytes] | {UNCHECKED: True}  # Pydantic's `Base64Bytes` decodes its text itself
         for tag in (getattr(each, "discriminator", None) for each in metadata):
             schema = self._with_tag(schema, tag) if isinstance(tag, str) else schema
         return constrained(schema, metadata, self._config)
@@ -189,6 +196,8 @@ class SchemaBuilder:
         return schema
 
     def _single(self, cls: Any) -> Schema:
+        if cls is bytes and self._config and reads_bytes_as_text(self._config):
+            return self._text_bytes | {UNCHECKED: True}
         has_own_encoding = {
             str: self._config.get("coerce_numbers_to_str"),
             bytes: bool(self._config),  # Pydantic has several encodings
@@ -240,7 +249,7 @@ class SchemaBuilder:
             outer = self._config
             # The key "title" keeps the dict from being empty, because an empty `_config` means that no model encloses a
             # field.
-            self._config = {"title": "", **getattr(cls, "model_config", getattr(cls, "__pydantic_config__", {}))}
+            self._config = {"title": "", **config_of(cls)}
             try:
                 return self._model(cls)
             finally:

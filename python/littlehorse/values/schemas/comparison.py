@@ -149,6 +149,12 @@ def members_of(schema: Schema, root: Schema) -> Iterator[Schema]:
         yield schema
 
 
+def _are_same_model_bytes(first: Schema, second: Schema) -> bool:
+    """Returns whether one schema is a model's `bytes` as text, and the other is the same field from 0.3.0."""
+    are_unchecked = all(each.get(UNCHECKED) for each in (first, second))
+    return are_unchecked and {first.get("format"), second.get("format")} == {None, "byte"}
+
+
 def _member_names(schema: Schema, root: Schema) -> dict[object, set[str]]:
     """Returns the names that the enums among the alternatives of a schema have for each value, in capitals."""
     schema, found = resolved(schema, root), dict[Any, set[str]]()
@@ -355,6 +361,9 @@ class Comparison:
         ours = _as_range(member)
         types = ["integer", "number"] if ours.get("type") == "integer" else [ours.get("type", "")]
         similar = [it for it in accepted if it.get("type") in types]
+        for other in similar:
+            if _are_same_model_bytes(ours, other):
+                return other, []
         # A text in a format such as base64 would pass as a plain text, so the reader must have the same format.
         is_encoded = similar and types == ["string"] and ours.get("format") not in _READABLE
         if is_encoded and not (similar := [it for it in similar if it.get("format") == ours["format"]]):
