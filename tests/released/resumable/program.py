@@ -67,6 +67,9 @@ def successor_functions() -> Functions:
 def _outage(task: TaskInfo) -> Iterator[None]:
     if task.task_def_name in ("fragile", "insist"):
         raise ConnectionError("the network is down")
+    if task.task_def_name == "linger":  # the server cannot tell whether the function of a running task has begun
+        with Client() as client:
+            client.run(LINGERING).cancel("not needed")
     if task.wf_run_id == LINGERING and task.task_def_name.endswith(STEP_SUFFIX):
         with Client() as client:
             client.run(LINGERING).stop()

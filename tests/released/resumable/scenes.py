@@ -9,9 +9,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from littlehorse.client import AsyncClient, AsyncRun
-from littlehorse.config import LHConfig
 from littlehorse.durable import DirectRun, deploy
-from littlehorse.model import ListTaskRunsRequest, TaskStatus
 from littlehorse.testing import async_until, clock
 from tests.released.resumable import agent, holding, noted
 from tests.released.workflows import scenes as earlier
@@ -41,19 +39,12 @@ async def cancel_at_child(client: AsyncClient, run: AsyncRun) -> None:
     await run.cancel("not needed")
 
 
-async def cancel_at_task(_client: AsyncClient, run: AsyncRun) -> None:
-    """Cancels the run during its task, and waits until the worker of its first activation has stopped it."""
-
-    async def is_running() -> bool:
-        with LHConfig() as config:
-            tasks = config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id=run.wf_run_id)).results
-        return any(task.status == TaskStatus.TASK_RUNNING for task in tasks)
+async def await_stop(_client: AsyncClient, run: AsyncRun) -> None:
+    """Waits until the workers have cancelled the run during its task, and have stopped it at its first activation."""
 
     async def is_stopped() -> bool:
         return await run.status() == "HALTED"
 
-    await async_until(is_running, f"the task of {run.id} is running", SECONDS)
-    await run.cancel("not needed")
     await async_until(is_stopped, f"{run.id} is stopped", SECONDS)
 
 
@@ -153,7 +144,7 @@ SCENES = earlier.WAITING | {
         noted.cancelled_behind, ITEMS, CANCELLED, ["a", "cleaned", "aa"], ["child"], before=[cancel_at_child]
     ),
     LINGERING: Scene(
-        noted.lingering, {"text": "tea"}, CANCELLED, ["lingering 0", "Tea"], before=[cancel_at_task], after=[resume]
+        noted.lingering, {"text": "tea"}, CANCELLED, ["lingering 0", "Tea"], before=[await_stop], after=[resume]
     ),
     "reminded": Scene(noted.reminded, {}, True, [], ["approval"], after=[approve]),
     "derived-secret": Scene(noted.derived_secret, {}, MASKED, ["public"], SHIP),
@@ -255,4 +246,5 @@ async def finish_runs(
         outcomes["objects"] = scenes["objects"].outcome
     assert outcomes == {key: scene.outcome for key, scene in scenes.items()}
     effects = {key: sorted(waiting.EFFECTS[key]) for key in scenes}
-    assert effects == {key: sorted(scene.effects) for key, scene in scenes.items()}
+    unexpected = {key: effects[key] for key, scene in scenes.items() if effects[key] != sorted(scene.effects)}
+    assert not unexpected, unexpected  # outside pytest, a failed comparison would show no values
