@@ -92,7 +92,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "settings",
     ),
     "runs.": (
-        "display failed_handlers replays versions titles search signatures form_json",
+        "display failed_handlers replays versions titles search signatures form_json field_names",
         "calls",
         "story",
         "arguments fallback",

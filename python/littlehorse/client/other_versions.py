@@ -18,20 +18,33 @@ from typing import Any, Self
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import by_annotation, read
+from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.definitions.calls import BINDING_INPUT, has_arguments, is_omitted, rules_by_name
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import (
+    GetLatestWfSpecRequest,
     RunWfRequest,
     ScheduledWfRun,
     ScheduleWfRequest,
     TaskDefId,
     VariableValue,
+    WfRunId,
     WfSpec,
-    WfSpecId,
 )
 from littlehorse.runs.fallback.names import is_job_workflow
+from littlehorse.runs.field_names import (
+    DEPLOY_FIRST,
+    MIGRATE_FIRST,
+    FieldAdapter,
+    VersionSchema,
+    adapt_to_run,
+    as_property,
+    have_common_class,
+    may_have_fields,
+)
+from littlehorse.runs.story.event_schema import fetch_result_schema, fetch_version, variable_schema
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.schemas import any_schema, parameters_schema, schema_of
@@ -68,21 +81,8 @@ def event_schema(name: str, annotation: Any) -> Schema:
     return any_schema([annotation], "content" if name.startswith(REQUEST_PREFIX) else None)
 
 
-class Receiver:
-    """Adapts inputs or the content of an event to the version of a workflow that will read them.
-
-    `own` is the schema by which the client writes the values, and `theirs` is the version's schema, if it is known.
-    `advice` ends the error for a value that would be dropped.
-    """
-
-    def __init__(self, own: Schema, theirs: Schema | None, version: WfSpecId, advice: str) -> None:
-        self._advice = advice
-        self.lacks_schemas = bool(version.name) and theirs is None
-        """Whether the version is known, and has no schema for these values."""
-        self._version = f"version {version.major_version}.{version.revision} of {version.name}"
-        found = differences(own, theirs) if theirs and theirs != own else ()
-        has_other_fields = any(it.kind in (Kind.DROPPED, Kind.RENAMED) for it in found)
-        self._schemas = (own, theirs) if theirs and has_other_fields else None
+class Receiver(FieldAdapter):
+    """Adapts inputs or the content of an event to the version of a workflow that will read them."""
 
     @classmethod
     def of_inputs(cls, workflow: Any, latest: WfSpec) -> Self:
@@ -92,7 +92,7 @@ class Receiver:
     @classmethod
     def of_input_schema(cls, own: Schema, latest: WfSpec) -> Self:
         """Returns the receiver for inputs with the schema `own`, which comes from `own_inputs`."""
-        return cls(own, schemas_of(latest).get("inputs"), latest.id, "Deploy this program first")
+        return cls(own, schemas_of(latest).get("inputs"), latest.id, DEPLOY_FIRST)
 
     @classmethod
     def of_event(cls, name: str, annotation: Any, version: WfSpec) -> Self:
@@ -103,29 +103,55 @@ class Receiver:
         """
         own = event_schema(name, annotation)
         theirs = schemas_of(version).get("events", {}).get(name, {})
-        is_same_class = not own.get("$defs", {}).keys().isdisjoint(theirs.get("$defs", ()))
-        advice = "Migrate the run first, or leave the field at its default"
-        return cls(_named(own, name), _named(theirs, name) if is_same_class else None, version.id, advice)
+        compared = as_property(theirs, name) if have_common_class(own, theirs) else None
+        return cls(as_property(own, name), compared, version.id, MIGRATE_FIRST)
 
     def adapt(self, values: Mapping[str, VariableValue], keeps_aliases: bool = False) -> None:
         """Gives fields the version's names. Raises InvalidRequest for a value that the version would drop.
 
         With `keeps_aliases`, a field keeps its name if the version accepts that name as an alias.
         """
-        if self._schemas is None:
-            return
-        renaming = Renaming(*self._schemas, keeps_aliases)  # it collects what is dropped, so threads cannot share it
-        for name, value in values.items():
-            renaming.apply(value, *(it["properties"].get(name, {}) for it in (renaming.writer, renaming.reader)))
-            if renaming.dropped:
-                raise InvalidRequest(
-                    f"Invalid value of {name}: {self._version} has no field {min(renaming.dropped)}, and would drop "
-                    f"its value. {self._advice}"
-                )
+        if self._schemas is not None and (refusal := self.rename(values, keeps_aliases)):
+            raise InvalidRequest(refusal)
 
 
-def _named(schema: Schema, name: str) -> Schema:
-    return {"type": "object", "properties": {name: schema}, "$defs": schema.get("$defs", {})}
+def adapt_corrections(
+    call: Call, run: WfRunId, written: Mapping[str, VariableValue], given: Mapping[str, object], migrates: bool
+) -> None:
+    """Adapts new values for the variables of a run to its version (09/E-1406). Raises InvalidRequest.
+
+    `given` has the objects from which the values were written. With `migrates`, the run moves to the latest version.
+    """
+    if names := [name for name, value in written.items() if may_have_fields(value)]:
+        versions = _with_latest(call, run)
+        for name in names:
+            present, latest = (VersionSchema(it.id, variable_schema(call, it, name) or {}) for it in versions)
+            if refusal := adapt_to_run(name, written[name], _class_schema(given[name]), present, latest, migrates):
+                raise InvalidRequest(refusal)
+
+
+def adapt_result(call: Call, run: WfRunId, task: str, written: VariableValue, given: object, migrates: bool) -> None:
+    """Like `adapt_corrections`, for the result that a rescue supplies for a task."""
+    if may_have_fields(written):
+        deployed = fetch_result_schema(call, task)
+        # A job and a workflow of the builder expect nothing themselves, and their results are read as the task's.
+        present, latest = (
+            VersionSchema(it.id, schemas_of(it).get("tasks", {}).get(task, {}).get("result", deployed))
+            for it in _with_latest(call, run)
+        )
+        if refusal := adapt_to_run("result", written, _class_schema(given), present, latest, migrates, deployed):
+            raise InvalidRequest(refusal)
+
+
+def _with_latest(call: Call, run: WfRunId) -> tuple[WfSpec, WfSpec]:
+    """Returns the version of a run and the latest version of its workflow, as far as the caller may read them."""
+    version = fetch_version(call, run)
+    request = GetLatestWfSpecRequest(name=version.id.name)
+    return version, (request.name and find(call, "GetLatestWfSpec", request, *ABSENT_CODES)) or version
+
+
+def _class_schema(value: object) -> Schema:
+    return schema_of(record) if (record := record_type(value)) else {}
 
 
 def drop_needless_binding(request: RunWfRequest, latest: WfSpec) -> bool:

@@ -10,6 +10,7 @@ A `RescuePlan` says which step a rescue retries. All other plans in this module 
 
 from __future__ import annotations
 
+import copy
 import logging
 import time
 from collections.abc import Callable, Iterable, Sequence
@@ -19,6 +20,7 @@ import grpc
 
 from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.migration import fetch_migration
+from littlehorse.client.other_versions import adapt_result
 from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import poll_delay
 from littlehorse.connection.admin.admin_pb2 import (
@@ -95,7 +97,8 @@ def rescue_run(
             raise Conflict(refusal)
         execute_rescue(call, plan, request, force=force, migrate=migrate)
     else:
-        supply_result(call, plan, partial(to_request_value, result, "The result"), force=force, migrate=migrate)
+        write = partial(to_request_value, result, "The result")
+        supply_result(call, plan, write, force=force, migrate=migrate, given=result)
     if has_unretried_handlers(call, id, plan):
         _log.warning("Run %s was rescued. %s", run_name(id), UNRETRIED_HANDLERS)
     if not migrate and (versions := staying_runs(plan)):
@@ -127,12 +130,27 @@ def dismiss_handlers(call: Call, id: WfRunId) -> WfRun:
 
 
 def supply_result(
-    call: Call, plan: RescuePlan, write: Callable[[TypeDefinition], VariableValue], *, force: bool, migrate: bool
+    call: Call,
+    plan: RescuePlan,
+    write: Callable[[TypeDefinition], VariableValue],
+    *,
+    force: bool,
+    migrate: bool,
+    given: object = None,
 ) -> None:
-    """Continues after the failed task of a plan with the result that `write` converts. Raises Conflict."""
+    """Continues after the failed task of a plan with the result that `write` converts from `given`, or from text.
+
+    Raises Conflict, and InvalidRequest for a field that the run would drop.
+    """
+
+    def write_for_run(declared: TypeDefinition) -> VariableValue:
+        written = copy.deepcopy(write(declared))  # a VariableValue of the caller must stay as it is
+        adapt_result(call, plan.origin_wf_run_id, plan.task_def, written, given, migrate)
+        return written
+
     if refusal := refusal_of_result(plan):
         raise Conflict(refusal)
-    execute_rescue(call, plan, supplying_request(call, plan, write), force=force, migrate=migrate)
+    execute_rescue(call, plan, supplying_request(call, plan, write_for_run), force=force, migrate=migrate)
 
 
 def execute_rescue(

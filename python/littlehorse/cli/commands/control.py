@@ -16,7 +16,7 @@ from littlehorse.cli.input.questions import agrees, can_ask
 from littlehorse.cli.input.values import parse_result, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import add_command, whole_number
-from littlehorse.client.errors import Conflict
+from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.repairs import (
     UNRETRIED_HANDLERS,
     dismiss_handlers,
@@ -321,7 +321,7 @@ def _supply_result(connection: Connection, wf_run_id: WfRunId, arguments: argpar
     )
     try:
         supply_result(connection.call, plan, write, force=arguments.force, migrate=arguments.migrate)
-    except Conflict as error:
+    except (Conflict, InvalidRequest) as error:
         raise CliError(error.message) from error
     return plan
 

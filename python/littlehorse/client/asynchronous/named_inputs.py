@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Mapping
 
 from littlehorse.client.connection import AsyncConnection
+from littlehorse.client.other_versions import adapt_corrections
 from littlehorse.client.values import to_request_value
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.model import GetLatestWfSpecRequest, VariableDef, VariableValue, WfRunId, WfSpec
@@ -16,15 +18,17 @@ from littlehorse.values.readers.schema_values import is_wrapper, looks_wrapped, 
 
 
 async def corrections(
-    connection: AsyncConnection, run: WfRunId, values: Mapping[str, object]
+    connection: AsyncConnection, run: WfRunId, values: Mapping[str, object], migrates: bool = False
 ) -> dict[str, VariableValue]:
-    """Converts new values for the variables of a run to their declared types. Raises InvalidRequest."""
+    """Converts new values for the variables of a run to its types and field names. Raises InvalidRequest."""
     declared = await connection.fetch_with(lambda call: declared_variables(call, run))
-    values = await unambiguous(connection, run, values)
-    return {
-        name: to_request_value(value, name, declared.get(name, VariableDef()).type_def)
-        for name, value in values.items()
-    }
+    protected = await unambiguous(connection, run, values)
+    written = {
+        name: copy.deepcopy(to_request_value(value, name, declared.get(name, VariableDef()).type_def))
+        for name, value in protected.items()
+    }  # a VariableValue of the caller must stay as it is
+    await connection.fetch_with(lambda call: adapt_corrections(call, run, written, values, migrates))
+    return written
 
 
 async def unambiguous(

@@ -496,7 +496,7 @@ class AsyncRun(Generic[R]):
             avoids_repeats=not force,
             is_forced=force,
             uses_latest=migrate,
-            variables=await corrections(self._connection, self.wf_run_id, variables) if variables else None,
+            variables=await corrections(self._connection, self.wf_run_id, variables, migrate) if variables else None,
         )
         run = await self._connection.fetch_with(partial(start_rerun, request=request))
         await self._connection.fetch_with(partial(report_rerun, run=run, names=variables or ()))

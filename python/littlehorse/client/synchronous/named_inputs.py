@@ -5,9 +5,11 @@ Made of `asynchronous/named_inputs.py` by `python -m tests.client.make_twin`: ch
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Mapping
 
 from littlehorse.client.connection import Connection
+from littlehorse.client.other_versions import adapt_corrections
 from littlehorse.client.values import to_request_value
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.model import GetLatestWfSpecRequest, VariableDef, VariableValue, WfRunId, WfSpec
@@ -18,14 +20,18 @@ from littlehorse.values.converter.unions import WRAPPER
 from littlehorse.values.readers.schema_values import is_wrapper, looks_wrapped, unambiguous_input
 
 
-def corrections(connection: Connection, run: WfRunId, values: Mapping[str, object]) -> dict[str, VariableValue]:
-    """Converts new values for the variables of a run to their declared types. Raises InvalidRequest."""
+def corrections(
+    connection: Connection, run: WfRunId, values: Mapping[str, object], migrates: bool = False
+) -> dict[str, VariableValue]:
+    """Converts new values for the variables of a run to its types and field names. Raises InvalidRequest."""
     declared = connection.fetch_with(lambda call: declared_variables(call, run))
-    values = unambiguous(connection, run, values)
-    return {
-        name: to_request_value(value, name, declared.get(name, VariableDef()).type_def)
-        for name, value in values.items()
-    }
+    protected = unambiguous(connection, run, values)
+    written = {
+        name: copy.deepcopy(to_request_value(value, name, declared.get(name, VariableDef()).type_def))
+        for name, value in protected.items()
+    }  # a VariableValue of the caller must stay as it is
+    connection.fetch_with(lambda call: adapt_corrections(call, run, written, values, migrates))
+    return written
 
 
 def unambiguous(connection: Connection, receiver: str | WfRunId, inputs: Mapping[str, object]) -> Mapping[str, object]:

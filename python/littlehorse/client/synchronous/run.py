@@ -492,7 +492,7 @@ class Run(Generic[R]):
             avoids_repeats=not force,
             is_forced=force,
             uses_latest=migrate,
-            variables=corrections(self._connection, self.wf_run_id, variables) if variables else None,
+            variables=corrections(self._connection, self.wf_run_id, variables, migrate) if variables else None,
         )
         run = self._connection.fetch_with(partial(start_rerun, request=request))
         self._connection.fetch_with(partial(report_rerun, run=run, names=variables or ()))

@@ -80,10 +80,14 @@ def fetch_variable_schema(call: Call, run: WfRunId, name: str) -> dict[str, Any]
 
 def variable_schema(call: Call, wf_spec: WfSpec, name: str) -> dict[str, Any] | None:
     """Returns the schema of an input or a local in a version; None if no schemas are stored or readable."""
-    schemas: dict[str, dict[str, dict[str, dict[str, Any]]]] = schemas_of(wf_spec)
-    if not schemas:
+    if not (schemas := schemas_of(wf_spec)):
         of_job = fetch_input_schema(call, wf_spec)
         return _unchecked(of_job["properties"].get(name, {}), of_job) if of_job else None
+    return variable_in(schemas, name)
+
+
+def variable_in(schemas: dict[str, dict[str, dict[str, Schema]]], name: str) -> Schema:
+    """Returns the schema of an input or a local among the schemas of a version; an empty one if it has none."""
     inputs = schemas.get("inputs", {})
     own = inputs.get("properties", {}).get(name)
     return schemas.get("variables", {}).get(name, {}) if own is None else own | {"$defs": inputs.get("$defs", {})}

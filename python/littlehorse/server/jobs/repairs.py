@@ -82,6 +82,7 @@ from littlehorse.server.jobs.repair_job import (
     shorten,
 )
 from littlehorse.server.jobs.reruns import (
+    adapt_values,
     is_repetition,
     latest_step,
     new_run_id,
@@ -416,7 +417,10 @@ class RepairRunner:
             if not repair.step and step is None:
                 return replace(action, refusal="it no longer has the selected task")
             new_id = new_run_id(self._services.keys, index.tenant, repair.id, action.failure.run)
-            commands[RERUN] = {"rerun_wf_run": rerun_command(run.id, new_id, repair, step)}
+            rerun = rerun_command(run.id, new_id, repair, step)
+            if refusal := adapt_values(self._services, index.tenant, repair, run, rerun):
+                return replace(action, refusal=refusal)
+            commands[RERUN] = {"rerun_wf_run": rerun}
             action = replace(action, note=step.node_name if step else "")
         return replace(action, command=conditional_command(index.tenant, run.id, run.status, **commands[repair.does]))
 

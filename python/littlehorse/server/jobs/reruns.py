@@ -14,14 +14,28 @@ from collections.abc import Callable, Iterator
 
 from google.protobuf.json_format import ParseDict
 
-from littlehorse.model import COMPLETED, ERROR, EXCEPTION, STARTING, LHStatus, NodeRun, VariableValue, WfRunId
+from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.model import (
+    COMPLETED,
+    ERROR,
+    EXCEPTION,
+    STARTING,
+    LHStatus,
+    NodeRun,
+    VariableValue,
+    WfRun,
+    WfRunId,
+    WfSpec,
+)
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.server.cluster.placement.slot_plan import SLOTS
+from littlehorse.server.definitions import Kind
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.command_pb2 import Command, RerunWfRun
 from littlehorse.server.jobs.failures import FailurePoint, failure_of
 from littlehorse.server.jobs.repair_job import RepairJob
 from littlehorse.server.search.run_index import RunWithNodes
+from littlehorse.server.services import Services
 from littlehorse.values.notes.format import with_notes
 
 
@@ -70,6 +84,30 @@ def rerun_command(id: WfRunId, new_id: str, repair: RepairJob, step: NodeRun | N
         is_forced=repair.force,
         overrider=repair.overrider,
     )
+
+
+def adapt_values(services: Services, tenant: str, repair: RepairJob, run: WfRun, command: RerunWfRun) -> str:
+    """Gives the values of a rerun the field names of its run's version (09/E-1406). Returns the refusal, if any.
+
+    They were written for the version that was the latest when the repair was created.
+    """
+    if not command.variables:
+        return ""
+    from littlehorse.runs.field_names import VersionSchema, adapt_to_run  # these are slow to import
+    from littlehorse.runs.story.event_schema import variable_in
+
+    id, definitions = run.wf_spec_id, services.definitions
+    stored = definitions.get(Kind.WF_SPEC, tenant, id.name, id.major_version, id.revision)
+    versions = (WfSpec.FromString(it.value) for it in reversed(definitions.versions(Kind.WF_SPEC, tenant, id.name)))
+    written_for = next((it for it in versions if it.created_at.ToMilliseconds() <= repair.created_ms), None)
+    if stored is None or written_for is None or written_for.id == id:
+        return ""
+    schemas = [(it.id, schemas_of(it)) for it in (WfSpec.FromString(stored.value), written_for)]
+    for name, value in command.variables.items():
+        present, latest = (VersionSchema(version, variable_in(each, name)) for version, each in schemas)
+        if refusal := adapt_to_run(name, value, {}, present, latest, repair.migrates):
+            return refusal
+    return ""
 
 
 def latest_step(nodes: list[NodeRun], name: str) -> NodeRun | None:

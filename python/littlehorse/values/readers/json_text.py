@@ -3,22 +3,17 @@
 from __future__ import annotations
 
 import json
-import math
 from collections import Counter
-from decimal import Decimal
 from typing import Any
 
-from littlehorse.text.typed_text import quoted, trimmed
+from littlehorse.text.json_numbers import WrittenFloat as WrittenFloat
+from littlehorse.text.json_numbers import write_json as write_json
+from littlehorse.text.json_numbers import written_float
+from littlehorse.text.typed_text import trimmed
 
 _TYPOGRAPHIC_QUOTES = "“”„‟«»″＂"
 _STRAIGHT = str.maketrans(dict.fromkeys(_TYPOGRAPHIC_QUOTES, '"'))
 _NAMES: dict[type, str] = {dict: 'an object, e.g. {"a": 1}', list: "an array, e.g. [1, 2]"}
-
-
-class WrittenFloat(float):
-    """A JSON number with a fraction or an exponent. `exact` has all its digits, of which a float keeps about 16."""
-
-    exact: Decimal
 
 
 def read_json(text: str, *, is_file: bool = False) -> Any:
@@ -34,18 +29,6 @@ def read_json(text: str, *, is_file: bool = False) -> Any:
         raise ValueError(_cause(written, error, is_file)) from error
     except RecursionError as error:
         raise ValueError("its brackets are nested too deeply") from error
-
-
-def write_json(content: object) -> str:
-    """Returns the JSON text of what `read_json` has returned. Numbers keep all their digits."""
-    if isinstance(content, dict):
-        return "{" + ", ".join(f"{write_json(str(name))}: {write_json(it)}" for name, it in content.items()) + "}"
-    if isinstance(content, list):
-        return "[" + ", ".join(map(write_json, content)) + "]"
-    if isinstance(content, WrittenFloat) and not str(content.exact).lstrip("-").isdigit():
-        return str(content.exact)
-    # Only a lone surrogate is escaped, because UTF-8 cannot encode it.
-    return _ENCODER.encode(content).encode(errors="backslashreplace").decode()
 
 
 def json_of(text: str, expected: type) -> str:
@@ -65,16 +48,6 @@ def _content(text: str) -> object:
     return _DECODER.decode(text)
 
 
-def _float(text: str) -> WrittenFloat:
-    number = WrittenFloat(text)
-    # A number such as 1e-999 also becomes the float 0.0. Only the digits tell it from a real zero.
-    is_zero = not text.lower().partition("e")[0].strip("-0.")
-    if math.isinf(number) or not (number or is_zero):
-        raise ValueError(f"the number {quoted(text)} is too {'large' if number else 'small'}")
-    number.exact = Decimal(0 if is_zero else text)
-    return number
-
-
 def _object(pairs: list[tuple[str, object]]) -> dict[str, object]:
     content = dict(pairs)
     if len(content) < len(pairs):
@@ -87,8 +60,7 @@ def _no_number(name: str) -> object:
     raise ValueError(f"JSON has no {name}")
 
 
-_ENCODER = json.JSONEncoder(ensure_ascii=False)
-_DECODER = json.JSONDecoder(object_pairs_hook=_object, parse_float=_float, parse_constant=_no_number)
+_DECODER = json.JSONDecoder(object_pairs_hook=_object, parse_float=written_float, parse_constant=_no_number)
 
 
 def _cause(text: str, error: json.JSONDecodeError, is_file: bool) -> str:

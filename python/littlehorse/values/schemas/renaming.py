@@ -6,10 +6,10 @@ class, which knows nothing of `postcode`. So the worker renames that field to `z
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.text.json_numbers import read_stored_json, write_json
 from littlehorse.values.converter.json_schema import ALIASES, WRAPPED, Schema
 from littlehorse.values.converter.unions import WRAPPER
 from littlehorse.values.schemas.comparison import Comparison, item_of, members_of, paired_fields
@@ -31,12 +31,12 @@ class Renaming(Comparison):
         """Renames the fields of a VariableValue in place. `writer` and `reader` are the two schemas of that value."""
         case = value.WhichOneof("value")
         if case in ("json_obj", "json_arr"):
-            data = json.loads(getattr(value, case))
+            data = read_stored_json(getattr(value, case))
             if writer.get(WRAPPED):
                 data[WRAPPER] = self.renamed(data[WRAPPER], writer, reader)
             else:
                 data = self.renamed(data, writer, reader)
-            setattr(value, case, json.dumps(data))
+            setattr(value, case, write_json(data))
         elif case == "array":
             ours, theirs = self._members([], writer, reader)
             for position, item in enumerate(value.array.items):

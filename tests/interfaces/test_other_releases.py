@@ -1,0 +1,171 @@
+"""A value means the same when its writer and its reader have different releases of a class."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+from anyio.from_thread import start_blocking_portal
+
+from littlehorse.client import Client, InvalidRequest, Run
+from littlehorse.testing import Server, until
+from tests.cli.conftest import Result
+from tests.durable.versions.releases import Shop
+from tests.support.driver import DEADLINE_SECONDS
+
+Lh = Callable[[str], Result]
+
+PAYMENTS = """
+from dataclasses import dataclass, field
+from decimal import Decimal
+from pydantic import AliasChoices, BaseModel, Field
+from littlehorse.durable import receive, task, workflow
+
+@dataclass
+class Pay:
+    cents: int = 0
+    rate: Decimal = Decimal(1)
+
+@task
+def fetch_N() -> Pay:
+    raise ValueError("down")
+
+@task
+def show_N(text: str) -> str:
+    return text
+
+@workflow
+async def pay_N(pay: Pay, parts: dict[str, Pay]) -> str:
+    await receive("go-N")
+    await show_N("last")
+    return f"{pay.cents} {[it.cents for it in parts.values()]}"
+
+@workflow
+async def fetched_N() -> str:
+    pay = await fetch_N()
+    return f"{pay.cents} {pay.rate}"
+"""
+FIELD = "    cents: int = 0\n"
+RENAMED = {
+    FIELD: '    amount: int = field(default=0, metadata={"formerly": "cents"})\n    unit: str = "EUR"\n',
+    ".cents": ".amount",
+}
+MODEL = {"@dataclass\nclass Pay:": "class Pay(BaseModel):"}
+ALIAS = '    amount: int = Field(0, validation_alias=AliasChoices("cents", "amount"))\n    unit: str = "EUR"\n'
+NO_UNIT = r"version 0\.0 of \S+ has no field unit, and would drop its value"
+
+
+class Rollout:
+    """A run of each workflow of the first release, and the deployed second release."""
+
+    def __init__(self, shop: Shop, client: Client, old: dict[str, Any], edits: dict[str, str]) -> None:
+        self.event = f"go-{shop.number}"
+        self.step = f"show-{shop.number}"
+        self.waiting = client.start(old["pay"].name, inputs={"pay": {"cents": 1}, "parts": {}})
+        self.ended = client.start(old["pay"].name, inputs={"pay": {"cents": 1}, "parts": {}})
+        self.failed = client.start(old["fetched"].name)
+        assert (self.finish(self.ended), self.failed.wait(DEADLINE_SECONDS)) == ("1 []", "ERROR")
+        self.new = release(shop, PAYMENTS, edits)
+        self.pay = self.new["pay"].function.__globals__["Pay"]
+
+    def finish(self, run: Run) -> Any:
+        run.send_event(self.event)
+        return run.result(timeout=DEADLINE_SECONDS)
+
+
+def release(shop: Shop, text: str, edits: dict[str, str] | None = None) -> dict[str, Any]:
+    return {each.name.partition("-")[0]: each for each in shop.load(edits, text)}
+
+
+@contextmanager
+def working(server: Server, *definitions: Any) -> Iterator[None]:
+    with (
+        start_blocking_portal() as portal,
+        portal.wrap_async_context_manager(portal.call(server.workers, *definitions)),
+    ):
+        yield
+
+
+@pytest.fixture
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lh_server: Server) -> Shop:
+    return Shop(tmp_path, monkeypatch)
+
+
+@pytest.fixture(params=["dataclass", "model"])
+def rollout(request: pytest.FixtureRequest, shop: Shop, lh_server: Server) -> Iterator[Rollout]:
+    first, second = ({}, RENAMED) if request.param == "dataclass" else (MODEL, MODEL | RENAMED | {FIELD: ALIAS})
+    old = release(shop, PAYMENTS, first)
+    with Client() as client:
+        with working(lh_server, old["pay"], old["fetched"]):
+            rollout = Rollout(shop, client, old, second)
+        with working(lh_server, rollout.new["pay"], rollout.new["fetched"]):
+            yield rollout
+
+
+def test_corrections_and_results_get_the_field_names_of_the_run(rollout: Rollout) -> None:
+    """09/E-1406"""
+    pay, in_yen = rollout.pay(amount=500), rollout.pay(amount=500, unit="JPY")
+    for change in (
+        lambda: rollout.waiting.set_variable("pay", in_yen),
+        lambda: rollout.waiting.set_variable("pay", {"unit": "JPY"}),
+        lambda: rollout.ended.rerun(rollout.step, variables={"pay": in_yen}),
+        lambda: rollout.failed.rescue(result=in_yen),
+    ):
+        with pytest.raises(InvalidRequest, match=NO_UNIT):
+            change()
+    rollout.waiting.set_variable("pay", pay)
+    rollout.waiting.set_variable("parts", {"a": pay, "b": {"amount": 7}, "c": {"cents": 8}})
+    assert rollout.finish(rollout.waiting) == "500 [500, 7, 8]"
+    assert rollout.ended.rerun(rollout.step, variables={"pay": pay}).result(timeout=DEADLINE_SECONDS) == "500 []"
+    rollout.failed.rescue(result=pay)
+    assert rollout.failed.result(timeout=DEADLINE_SECONDS) == "500 1"
+
+
+def test_a_repair_that_migrates_takes_the_fields_of_the_latest_version(rollout: Rollout) -> None:
+    """09/E-1406"""
+    in_yen = rollout.pay(amount=500, unit="JPY")
+    again = rollout.ended.rerun(rollout.step, variables={"pay": in_yen}, migrate=True)
+    assert again.result(timeout=DEADLINE_SECONDS) == "500 []"
+    assert again.variable("pay", rollout.pay) == in_yen
+    rollout.failed.rescue(result=in_yen, migrate=True)
+    assert rollout.failed.result(timeout=DEADLINE_SECONDS) == "500 1"
+
+
+def test_lh_gives_a_supplied_result_the_field_names_of_the_run(rollout: Rollout, lh: Lh) -> None:
+    """09/E-1406"""
+    rescue = f"runs rescue {rollout.failed.id} --result "
+    refused = lh(rescue + """'{"unit": "JPY"}'""")
+    assert (refused.exit_code, "has no field unit" in refused.err) == (1, True)
+    assert lh(rescue + """'{"amount": 500, "rate": 2.5}'""").exit_code == 0
+    assert rollout.failed.result(timeout=DEADLINE_SECONDS) == "500 2.5"
+
+
+def test_a_bulk_rerun_gives_its_values_the_field_names_of_each_run(rollout: Rollout, lh: Lh) -> None:
+    """09/E-1406"""
+    name = rollout.new["pay"].name
+    rerun = f"repairs rerun {name} --status completed --from {rollout.step} --set "
+    refused = lh(rerun + """'pay={"unit": "JPY"}'""")
+    assert "has no field unit" in refused.out + refused.err
+    assert lh(rerun + """'pay={"amount": 500}'""").exit_code == 0
+    with Client() as client:
+        (again,) = until(
+            lambda: [it for it in client.runs(name) if it.id not in (rollout.waiting.id, rollout.ended.id)]
+        )
+        assert again.result(timeout=DEADLINE_SECONDS) == "500 []"
+
+
+def test_the_values_for_a_job_get_the_field_names_of_its_task(shop: Shop, lh_server: Server) -> None:
+    """09/E-1406, for a client that is newer than the deployment."""
+    edits = {"def fetch_N()": "def fetch_N(pay: Pay)", "await fetch_N()": "await fetch_N(Pay())"}
+    old = release(shop, PAYMENTS, edits)["fetch"]
+    with Client() as client:
+        with working(lh_server, old):
+            job = client.run_task(old, old.function.__globals__["Pay"]())
+            assert job.wait(DEADLINE_SECONDS) == "ERROR"
+        pay = release(shop, PAYMENTS, edits | RENAMED)["fetch"].function.__globals__["Pay"]
+        with pytest.raises(InvalidRequest, match=r"has no field unit.*Deploy this program first"):
+            job.set_variable("pay", pay(unit="JPY"))
+        job.set_variable("pay", pay(amount=7))
+        job.rescue(result=pay(amount=500))
+        assert (job.variable("pay")["cents"], job.result(timeout=DEADLINE_SECONDS).cents) == (7, 500)
