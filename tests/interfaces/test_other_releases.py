@@ -133,12 +133,12 @@ def test_a_repair_that_migrates_takes_the_fields_of_the_latest_version(rollout: 
 
 
 def test_lh_gives_a_supplied_result_the_field_names_of_the_run(rollout: Rollout, lh: Lh) -> None:
-    """09/E-1406"""
+    """09/E-1406, 03/E-5301"""
     rescue = f"runs rescue {rollout.failed.id} --result "
     refused = lh(rescue + """'{"unit": "JPY"}'""")
     assert (refused.exit_code, "has no field unit" in refused.err) == (1, True)
-    assert lh(rescue + """'{"amount": 500, "rate": 2.5}'""").exit_code == 0
-    assert rollout.failed.result(timeout=DEADLINE_SECONDS) == "500 2.5"
+    assert lh(rescue + """'{"amount": 500, "rate": 123456789012345678.90}'""").exit_code == 0
+    assert rollout.failed.result(timeout=DEADLINE_SECONDS) == "500 123456789012345678.90"
 
 
 def test_a_bulk_rerun_gives_its_values_the_field_names_of_each_run(rollout: Rollout, lh: Lh) -> None:
@@ -147,16 +147,17 @@ def test_a_bulk_rerun_gives_its_values_the_field_names_of_each_run(rollout: Roll
     rerun = f"repairs rerun {name} --status completed --from {rollout.step} --set "
     refused = lh(rerun + """'pay={"unit": "JPY"}'""")
     assert "has no field unit" in refused.out + refused.err
-    assert lh(rerun + """'pay={"amount": 500}'""").exit_code == 0
+    assert lh(rerun + """'pay={"amount": 500, "rate": 19.90}'""").exit_code == 0
     with Client() as client:
         (again,) = until(
             lambda: [it for it in client.runs(name) if it.id not in (rollout.waiting.id, rollout.ended.id)]
         )
         assert again.result(timeout=DEADLINE_SECONDS) == "500 []"
+        assert again.variable("pay")["rate"] == "19.90"
 
 
-def test_the_values_for_a_job_get_the_field_names_of_its_task(shop: Shop, lh_server: Server) -> None:
-    """09/E-1406, for a client that is newer than the deployment."""
+def test_the_values_for_a_job_get_the_field_names_of_its_task(shop: Shop, lh_server: Server, lh: Lh) -> None:
+    """09/E-1406, 03/E-5301, for a client that is newer than the deployment."""
     edits = {"def fetch_N()": "def fetch_N(pay: Pay)", "await fetch_N()": "await fetch_N(Pay())"}
     old = release(shop, PAYMENTS, edits)["fetch"]
     with Client() as client:
@@ -166,6 +167,8 @@ def test_the_values_for_a_job_get_the_field_names_of_its_task(shop: Shop, lh_ser
         pay = release(shop, PAYMENTS, edits | RENAMED)["fetch"].function.__globals__["Pay"]
         with pytest.raises(InvalidRequest, match=r"has no field unit.*Deploy this program first"):
             job.set_variable("pay", pay(unit="JPY"))
+        assert lh(f"variables set {job.id} pay " + """'{"rate": 19.90}'""").exit_code == 0
+        assert job.variable("pay")["rate"] == "19.90"
         job.set_variable("pay", pay(amount=7))
         job.rescue(result=pay(amount=500))
         assert (job.variable("pay")["cents"], job.result(timeout=DEADLINE_SECONDS).cents) == (7, 500)

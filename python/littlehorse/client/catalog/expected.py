@@ -16,7 +16,7 @@ from littlehorse.client.catalog.time_notes import TimeDescriber, may_have_times,
 from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.values.converter.json_schema import UNCHECKED, Schema
 from littlehorse.values.readers.composites import StructDefs
-from littlehorse.values.readers.schema_values import has_several_types, screened, sent_value
+from littlehorse.values.readers.schema_values import has_several_types, screened, sent_value, with_decimal_texts
 from littlehorse.values.readers.timestamps import WrittenTime, local_zone, parse_time
 
 _ISO_DATE = re.compile("[0-9]{4}-[0-9]{2}-[0-9]{2}([Tt ]|$)")
@@ -54,6 +54,8 @@ class ExpectedValue:
 
         Where the contract declares a number or a time, it may also be text in any form that `lh` reads.
         """
+        if self.schema.get(UNCHECKED):
+            content = with_decimal_texts(content, [self.schema], self.schema)
         if self.declared.WhichOneof("defined_type") is None or has_several_types(self.schema):
             return self.read(content)
         content = screened(content, [self.schema], self.schema)

@@ -221,6 +221,26 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
     return kept if kind == "object" else list(kept.values())
 
 
+def with_decimal_texts(content: Any, schemas: Sequence[Schema], root: Schema) -> Any:
+    """Returns JSON with each number as text that can only be a decimal, as the Python client writes it.
+
+    The server does that where it checks a value (03/E-1242). Elsewhere it rounds the number to a DOUBLE (01/VAL-2).
+    """
+    members = list({id(it): it for each in schemas for it in members_of(each, root)}.values())
+    members = [each for each in members if each.get("type") != "null"]
+    if isinstance(content, WrittenFloat) and {each.get("format") for each in members} == {"decimal"}:
+        return str(content.exact)
+    kind = "object" if type(content) is dict else "array" if type(content) is list else None
+    if kind is None or any("type" not in each for each in members):
+        return content
+    containers = [each for each in members if each["type"] == kind]
+    exact = {
+        name: with_decimal_texts(item, [part for each in containers for part in parts_at(each, name)], root)
+        for name, item in (content.items() if kind == "object" else enumerate(content))
+    }
+    return exact if kind == "object" else list(exact.values())
+
+
 def _is_misspelled(name: str, record: Schema, content: object) -> bool:
     """Returns whether a name differs from that of an omitted field only in case, `_` or `-`."""
     return folded_name(name) in map(folded_name, record["properties"].keys() - content)
