@@ -1,5 +1,6 @@
 """A value means the same when its writer and its reader have different releases of a class."""
 
+import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -9,9 +10,15 @@ import pytest
 from anyio.from_thread import start_blocking_portal
 
 from littlehorse.client import Client, InvalidRequest, Run
+from littlehorse.client.catalog.workflow import Workflow
+from littlehorse.config import LHConfig
+from littlehorse.durable import deploy
+from littlehorse.durable.deploying.task_schemas import stored_schemas
+from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest
 from littlehorse.testing import Server, until
 from tests.cli.conftest import Result
 from tests.durable.versions.releases import Shop
+from tests.http_api.conftest import ok, serving
 from tests.support.driver import DEADLINE_SECONDS
 
 Lh = Callable[[str], Result]
@@ -172,3 +179,50 @@ def test_the_values_for_a_job_get_the_field_names_of_its_task(shop: Shop, lh_ser
         job.set_variable("pay", pay(amount=7))
         job.rescue(result=pay(amount=500))
         assert (job.variable("pay")["cents"], job.result(timeout=DEADLINE_SECONDS).cents) == (7, 500)
+
+
+CHARGE = """
+import os
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import Any
+from pydantic import BaseModel, SecretStr
+from littlehorse.durable import task
+
+@dataclass
+class Bank:
+    name: str = "EUR bank"
+    token: SecretStr = SecretStr("hidden")
+    fee: Any = Decimal("1.5")
+
+class Pay(BaseModel):
+    cents: int
+    currency: str = "EUR"
+    region: str = os.environ.get("REGION_OF_TEST", "north")
+
+@task
+def charge_N(pay: Pay, bank: Bank) -> str:
+    return f"{pay.currency} {sorted(pay.model_fields_set)} {bank.name} {bank.token.get_secret_value()} {bank.fee!r}"
+"""
+
+
+def test_a_job_gets_the_defaults_of_fields_at_its_start(shop: Shop, lh_server: Server, lh: Lh) -> None:
+    """03/E-1880, through every interface."""
+    deploy(old := release(shop, CHARGE)["charge"])
+    jobs, inputs, classes = f"task-{old.name}", {"pay": {"cents": 5}, "bank": {}}, old.function.__globals__
+    with Client() as client, serving(lh_server.address) as api:
+        runs = [client.run_task(old, classes["Pay"](cents=5), classes["Bank"]()), client.start(jobs, inputs=inputs)]
+        assert lh(f"tasks start {old.name} --id lh --input '{json.dumps(inputs)}'").exit_code == 0
+        ok(api.post(f"/workflows/{jobs}/runs?key=http", json=inputs), 201)
+        runs.append(client.run_by_id(client.schedule(old, "0 0 1 1 *", inputs=inputs).run_now().run_id or ""))
+        with LHConfig() as config:
+            stored = json.dumps(stored_schemas(old.name, config, DEADLINE_SECONDS))
+            wf_spec = config.stub().GetLatestWfSpec(GetLatestWfSpecRequest(name=jobs))
+            of_assistant = Workflow(wf_spec, task_schemas=stored).read_inputs(inputs)
+            config.stub().RunWf(RunWfRequest(wf_spec_name=jobs, id="assistant", variables=of_assistant))
+        assert not any(secret in stored for secret in ("north", "hidden"))
+        runs += map(client.run, ("lh", "http", "assistant"))
+        with working(lh_server, release(shop, CHARGE, {"EUR": "USD"})["charge"]):
+            results = {it.result(timeout=DEADLINE_SECONDS) for it in runs}
+            assert results == {"EUR ['cents'] EUR bank hidden Decimal('1.5')"}
+            assert client.start(jobs, inputs=inputs).result(timeout=DEADLINE_SECONDS).startswith("USD")

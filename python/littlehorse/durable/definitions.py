@@ -79,7 +79,7 @@ from littlehorse.values.compiled.direct_calls import (
     passed_workflow_result,
     with_passed_arguments,
 )
-from littlehorse.values.schemas import function_schemas, parameters_schema
+from littlehorse.values.schemas import definitions_with_defaults, function_schemas, parameters_schema
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
 from littlehorse.worker.calling.traits import TaskTraits, is_coroutine_function, set_traits
 from littlehorse.worker.task_definition import (
@@ -257,6 +257,17 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         """Returns the JSON Schemas of its `inputs` and its `result`, with an `id` that only equal ones have."""
         schemas = function_schemas(self.signature, input_name, has_defaults=False)
         return schemas | {"id": hashlib.sha256(json.dumps(schemas).encode()).hexdigest()[:16]} | self.masked_fields
+
+    def task_def_schemas(self) -> dict[str, Any]:
+        """Returns the `schemas` with the defaults of the inputs' fields, which the server gives to a job (03/E-1880).
+
+        The `id` stays the same, because a default does not change which workers fit a caller. The defaults of the
+        parameters are in the TaskDef itself, unless they are masked or left to the worker.
+        """
+        schemas = self.schemas()
+        if "$defs" in schemas["inputs"]:
+            schemas["inputs"]["$defs"] = definitions_with_defaults(self.signature.parameters.values())
+        return schemas
 
     def _accepted_schemas(self) -> dict[str, Any]:
         """Returns the schemas of the inputs that a worker accepts.

@@ -140,26 +140,26 @@ async def test_a_job_is_declined_only_for_its_values(tmp_path: Path, monkeypatch
     text = (
         PAYMENTS.partition("@workflow")[0].replace(*times.popitem()).replace(".amount}", ".amount * times + sum(fees)}")
     )
-    (old,), edits = (
-        shop.load(text=text),
-        {"times: int": "times: float", "[int]": "[float]"} | dict(list(IN_YEN.items())[:2]),
-    )
+    (old,), edits = shop.load(text=text), {"times: int": "times: float", "[int]": "[float]"}
     deploy(old)
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(AsyncClient())
         queued = await client.run_task("pay", {"amount": 5}, 1, [0])
         with pytest.raises(DeploymentError, match=r"task-pay, used by 1 open run: task pay: payment\.amount"):
             deploy(*shop.load({"amount": "cents"}, text), check=True)
-        deploy(*(new := shop.load(edits, text)), check=True)
+        deploy(*shop.load(edits, text), check=True)
         client = await stack.enter_async_context(AsyncClient())  # it has not seen the old TaskDef
         five, yen = {"amount": 5}, {"amount": 5, "currency": "JPY"}
-        given = ((five, 2.5, []), (five, 2, [0.5]), (yen, 2, []), (five, 2, [0]))
-        fraction, with_fee, in_yen, plain = [await client.run_task("pay", *each) for each in given]
+        given = ((five, 2.5, []), (five, 2, [0.5]), (five, 2, [0]))
+        fraction, with_fee, plain = [await client.run_task("pay", *each) for each in given]
+        deploy(*(new := shop.load(edits | dict(list(IN_YEN.items())[:2]), text)), check=True)
+        # From now on, an omitted currency gets its default at the start (03/E-1880).
+        waiting = [fraction, with_fee, *[await client.run_task("pay", each, 2, []) for each in (yen, five)]]
         async with Workers([old]):
             assert await results(queued, plain) == ["5 EUR", "10 EUR"]
-            await until_all_wait([fraction, with_fee, in_yen], "waits for a worker that fits its inputs")
+            await until_all_wait(waiting, "waits for a worker that fits its inputs")
             async with Workers(new):
-                assert await results(fraction, with_fee, in_yen) == ["12.5 EUR", "10.5 EUR", "10.0 JPY"]
+                assert await results(*waiting) == ["12.5 EUR", "10.5 EUR", "10.0 JPY", "10.0 EUR"]
 
 
 async def test_arguments_are_matched_by_name() -> None:

@@ -24,7 +24,7 @@ def digest_of(deployment: Deployment) -> bytes:
 def _declarations(deployment: Deployment) -> Iterator[object]:
     for name, task in sorted(deployment.tasks.items()):
         if not task.is_external:
-            yield name, task.schemas(), stored_options(task.job_options, with_defaults=True)
+            yield name, task.task_def_schemas(), stored_options(task.job_options, with_defaults=True)
             yield raised_by(task) if task.application else None
     for workflow in deployment.registrations:
         options = workflow.definition.options

@@ -54,11 +54,11 @@ def put_with_schemas(
             known["exception_aliases"] = {task.name: aliases}
     known |= stored_options(task.job_options, with_defaults=bool(task.application))
     try:
-        _put(task, _with_earlier(task.schemas(), stored) | known, config, timeout, replaces=False)
+        _put(task, _with_earlier(task.task_def_schemas(), stored) | known, config, timeout, replaces=False)
     except TaskDefDiffers:
         if not may_replace:
             raise
-        _put(task, task.schemas() | known, config, timeout, replaces=True)
+        _put(task, task.task_def_schemas() | known, config, timeout, replaces=True)
 
 
 def _put(task: AnyTask, schemas: Mapping[str, Any], config: LHConfig, timeout: float, replaces: bool) -> None:

@@ -70,6 +70,15 @@ def parameters_schema(
     return builder.complete({"type": "object", "properties": properties, "required": required})
 
 
+def definitions_with_defaults(parameters: Iterable[Parameter]) -> dict[str, Schema]:
+    """Returns the `$defs` of `parameters_schema`, with those defaults of fields that their JSON restores exactly."""
+    builder = SchemaBuilder(needs_exact_defaults=True)
+    for each in parameters:
+        builder.field(each.annotation, each.default)
+    definitions: dict[str, Schema] = builder.complete({}).get("$defs", {})
+    return definitions
+
+
 def function_schemas(
     signature: Signature, name_of: NameOf = lambda each: each.name, has_defaults: bool = True
 ) -> dict[str, Any]:

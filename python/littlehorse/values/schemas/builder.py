@@ -42,7 +42,7 @@ from littlehorse.values.classes import (
     required_keys,
     validated_fields,
 )
-from littlehorse.values.converter import UnsupportedAnnotation, json_text
+from littlehorse.values.converter import UnsupportedAnnotation, codec_for, json_text
 from littlehorse.values.converter.codec_builder import all_aliases_of
 from littlehorse.values.converter.json_schema import (
     ALIASES,
@@ -109,11 +109,13 @@ class SchemaBuilder:
     """Builds schemas that share their definitions.
 
     With `has_defaults`, the schemas include the defaults of fields. Only the schemas for values from other programs
-    need them, and a default may be a setting that should not be stored without need.
+    need them, and a default may be a setting that should not be stored without need. With
+    `needs_exact_defaults`, they leave to the reader each default that its JSON does not restore, such as a secret.
     """
 
-    def __init__(self, has_defaults: bool = True) -> None:
+    def __init__(self, has_defaults: bool = True, needs_exact_defaults: bool = False) -> None:
         self._has_defaults = has_defaults
+        self._needs_exact_defaults = needs_exact_defaults
         self._definitions: dict[str, Schema] = {}
         self._names: dict[Any, str] = {}
         """The name of each class's definition. A type alias is listed with an empty name while it is being expanded."""
@@ -159,7 +161,10 @@ class SchemaBuilder:
         if default is NO_DEFAULT or not self._has_defaults:
             return schema
         try:
-            return schema | {"default": json.loads(json_text(default))}
+            data = json.loads(json_text(default))
+            if self._needs_exact_defaults and data is not None and codec_for(annotation).from_json(data) != default:
+                return schema
+            return schema | {"default": data}
         except (TypeError, ValueError, RecursionError):  # e.g. an infinity, which the reader supplies
             return schema
 
