@@ -44,7 +44,7 @@ from littlehorse.values.classes import (
     required_keys,
     validated_fields,
 )
-from littlehorse.values.converter import UnsupportedAnnotation, json_text
+from littlehorse.values.converter import UnsupportedAnnotation, codec_for, json_text
 from littlehorse.values.converter.codec_builder import all_aliases_of
 from littlehorse.values.converter.json_schema import (
     ALIASES,
@@ -111,13 +111,17 @@ class SchemaBuilder:
     """Builds schemas that share their definitions.
 
     With `has_defaults`, the schemas include the defaults of fields. Only the schemas for values from other programs
-    need them, and a default may be a setting that should not be stored without need.
+    need them, and a default may be a setting that should not be stored without need. With `needs_exact_defaults`, they
+    leave to the reader each default that its JSON does not restore, such as a secret.
 
     By default, Pydantic reads the `bytes` of a model from JSON as UTF-8 text. `text_bytes` is their schema.
     """
 
-    def __init__(self, has_defaults: bool = True, text_bytes: Schema = _SINGLE[str]) -> None:
+    def __init__(
+        self, has_defaults: bool = True, needs_exact_defaults: bool = False, text_bytes: Schema = _SINGLE[str]
+    ) -> None:
         self._has_defaults = has_defaults
+        self._needs_exact_defaults = needs_exact_defaults
         self._text_bytes = text_bytes
         self._definitions: dict[str, Schema] = {}
         self._names: dict[Any, str] = {}
@@ -164,7 +168,10 @@ class SchemaBuilder:
         if default is NO_DEFAULT or not self._has_defaults:
             return schema
         try:
-            return schema | {"default": json.loads(json_text(default))}
+            data = json.loads(json_text(default))
+            if self._needs_exact_defaults and data is not None and codec_for(annotation).from_json(data) != default:
+                return schema
+            return schema | {"default": data}
         except (TypeError, ValueError, RecursionError):  # e.g. an infinity, which the reader supplies
             return schema
 
