@@ -65,6 +65,13 @@ async def approve(number: str, euros: int, first: str, second: str, invoice: byt
 
 
 @workflow
+async def approve_on_delivery(euros: int, group: str, invoice: bytes) -> int:
+    await receive("delivered", None)
+    await ask_signed(Approval, group=group, prefill={"invoice": invoice})
+    return euros
+
+
+@workflow
 async def approve_at_once(groups: list[str], invoice: bytes) -> int:
     forms = (ask_signed(Approval, group=group, prefill={"invoice": invoice}, distinct="all") for group in groups)
     return len(await asyncio.gather(*forms))
@@ -112,4 +119,4 @@ async def correct(batch: str, group: str) -> None:
     await asyncio.gather(*noted, *prefilled)
 
 
-ALL: list[Any] = [submit, approve, approve_at_once, approve_after_check, hire, personal, correct]
+ALL: list[Any] = [submit, approve, approve_on_delivery, approve_at_once, approve_after_check, hire, personal, correct]

@@ -11,7 +11,7 @@ import pytest
 
 from littlehorse.client import UserTask
 from littlehorse.client.catalog.files import FILES_BYTES_MAX
-from tests.dashboard.inbox.invoices import approve, correct, submit
+from tests.dashboard.inbox.invoices import approve, approve_on_delivery, correct, submit
 from tests.dashboard.inbox.office import PHONE
 from tests.dashboard.inbox.staff import PDF, Clerk, Company, fields_of, new_group
 from tests.signed_forms.forms import open_form
@@ -115,6 +115,19 @@ def test_a_colleague_sees_the_first_signature_and_the_changed_amount(company: Co
     assert cem.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
     press(bob, "Take it back")
     bob.get_by_role("button", name="Give it back").wait_for()
+
+
+def test_a_signer_sees_a_correction_from_before_the_form(company: Company, visit: Visit) -> None:
+    """06/E-5717."""
+    group = new_group()
+    run = company.client.start(approve_on_delivery, 900, group, PDF)
+    eventually(lambda: run.waits_for("delivered"), "the run waits")
+    run.set_variable("euros", 90_000)
+    run.send_event("delivered")
+    page = visit(company.clerk("ann", group), open_form(run, group))
+    warning = page.locator(".changed-values").inner_text()
+    assert all(text in warning for text in ("Values were changed before the signing began", "Euros from 900 to 90000"))
+    assert "by force" not in warning
 
 
 def test_no_two_cards_of_a_run_look_alike(company: Company, visit: Visit) -> None:
