@@ -1,5 +1,6 @@
 """A value means the same when its writer and its reader have different releases of a class."""
 
+import asyncio
 import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -9,12 +10,15 @@ from typing import Any
 import pytest
 from anyio.from_thread import start_blocking_portal
 
-from littlehorse.client import Client, InvalidRequest, Run
+from littlehorse.client import AsyncClient, Client, InvalidRequest, Run, StartsFailed
 from littlehorse.client.catalog.workflow import Workflow
+from littlehorse.client.synchronous.prepared import JobStart
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.durable.deploying.task_schemas import stored_schemas
 from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest
+from littlehorse.outbox.sender import _StoredJobCall
+from littlehorse.outbox.writer import _job_message, written_tasks
 from littlehorse.testing import Server, until
 from tests.cli.conftest import Result
 from tests.durable.versions.releases import Shop
@@ -226,3 +230,95 @@ def test_a_job_gets_the_defaults_of_fields_at_its_start(shop: Shop, lh_server: S
             results = {it.result(timeout=DEADLINE_SECONDS) for it in runs}
             assert results == {"EUR ['cents'] EUR bank hidden Decimal('1.5')"}
             assert client.start(jobs, inputs=inputs).result(timeout=DEADLINE_SECONDS).startswith("USD")
+
+
+TOTAL = (
+    PAYMENTS.partition("@task")[0]
+    + """
+@task
+def total_N(pay: Pay | None, parts: dict[str, Pay]) -> str:
+    return f"{pay.cents} {[it.cents for it in parts.values()]}"
+
+@workflow
+async def sum_N(pay: Pay | None, parts: dict[str, Pay]) -> str:
+    return await total_N(pay, parts)
+"""
+)
+NO_UNIT_IN_TASK = r"Invalid value of pay: the deployed task \S+ has no field unit.*Deploy this program first"
+YEARLY = "0 0 1 1 *"
+
+
+@pytest.fixture(params=["dataclass", "model"])
+def undeployed(request: pytest.FixtureRequest, shop: Shop, lh_server: Server) -> Iterator[dict[str, Any]]:
+    """The second release with its class `Pay`, while the first one is deployed."""
+    first, second = ({}, RENAMED) if request.param == "dataclass" else (MODEL, MODEL | RENAMED | {FIELD: ALIAS})
+    with working(lh_server, *release(shop, TOTAL, first).values()):
+        new = release(shop, TOTAL, second)
+        yield new | {"Pay": new["total"].function.__globals__["Pay"]}
+
+
+def test_a_job_gets_the_field_names_of_the_deployed_task(undeployed: dict[str, Any]) -> None:
+    """09/E-1396"""
+    total, pay, in_yen = undeployed["total"], undeployed["Pay"](amount=5), undeployed["Pay"](unit="JPY")
+
+    async def start_asynchronously() -> Any:
+        async with AsyncClient() as client:
+            return await (await client.run_task(total, pay, {"a": pay})).result(timeout=DEADLINE_SECONDS)
+
+    assert asyncio.run(start_asynchronously()) == "5 [5]"
+    with Client() as client:
+        with pytest.raises(InvalidRequest, match=NO_UNIT_IN_TASK):
+            client.run_task(total, in_yen, {})
+        with pytest.raises(StartsFailed, match=NO_UNIT_IN_TASK):
+            client.start_many([client.task(total).prepare(in_yen, {})])
+        (started,) = client.start_many([client.task(total).prepare(pay, {"a": pay})])
+        runs = [started, client.run_task(total, pay, {"a": pay})]
+        assert [run.result(timeout=DEADLINE_SECONDS) for run in runs] == ["5 [5]"] * 2
+
+
+def test_a_job_keeps_its_values_without_the_function(
+    undeployed: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """09/E-1396, for a task that is known only by its name, and for the sender of an outbox."""
+    total, pay = undeployed["total"], undeployed["Pay"](amount=5)
+    message = _job_message(total, {}, {}, (pay, {"a": pay}), {}, shares_keywords=False)
+    monkeypatch.delitem(written_tasks, total.name)
+    monkeypatch.setattr("littlehorse.client.job_call.known_task", lambda name: None)
+    with Client() as client:
+        stored = JobStart(client._connection, client._jobs, _StoredJobCall(message))._start()
+        runs = [stored, client.run_task(total.name, pay, parts={"a": pay})]
+        assert [run.result(timeout=DEADLINE_SECONDS) for run in runs] == ["5 [5]"] * 2
+
+
+def test_a_job_keeps_the_fields_of_a_renamed_parameter(shop: Shop, lh_server: Server) -> None:
+    """09/E-1396"""
+    with working(lh_server, release(shop, TOTAL)["total"]), Client() as client:
+        total = release(shop, TOTAL, RENAMED | {"total_N(pay:": "total_N(paid:", "{pay.": "{paid."})["total"]
+        job = client.run_task(total, total.function.__globals__["Pay"](amount=5), {})
+        assert job.result(timeout=DEADLINE_SECONDS) == "5 []"
+
+
+@pytest.mark.parametrize("target", ["total", "sum"])
+def test_a_schedule_gets_the_deployed_field_names(undeployed: dict[str, Any], target: str) -> None:
+    """09/E-1396"""
+    pay = undeployed["Pay"]
+    inputs = {"pay": pay(amount=5), "parts": {"a": {"amount": 6}}}
+    with Client() as client:
+        with pytest.raises(InvalidRequest, match="has no field unit"):
+            client.schedule(undeployed[target], YEARLY, inputs=inputs | {"pay": pay(unit="JPY")})
+        for _ in range(2):  # the second call finds the schedule
+            schedule = client.schedule(undeployed[target], YEARLY, key=target, inputs=inputs)
+        assert client.run_by_id(schedule.run_now().run_id or "").result(timeout=DEADLINE_SECONDS) == "5 [6]"
+        schedule.update(inputs={"pay": pay(amount=7), "parts": {"a": pay(amount=8)}})
+        assert client.run_by_id(schedule.run_now().run_id or "").result(timeout=DEADLINE_SECONDS) == "7 [8]"
+
+
+def test_jobs_share_one_reading_of_the_schemas(shop: Shop, lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    """09/E-1396"""
+    for name in ("RECENT_SECONDS", "RENEWAL_SECONDS"):
+        monkeypatch.setattr(f"littlehorse.client.recent.{name}", DEADLINE_SECONDS)
+    deploy(total := release(shop, TOTAL)["total"])
+    with Client() as client:
+        client.run_task(total, None, {})
+        monkeypatch.setattr(client._connection, "fetch_with", None)
+        assert client.run_task(total, total.function.__globals__["Pay"](), {}).is_new

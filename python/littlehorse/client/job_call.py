@@ -17,9 +17,10 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from inspect import Parameter
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from littlehorse.client.errors import InvalidRequest
+from littlehorse.client.other_versions import records_schema, records_schema_of_values
 from littlehorse.client.values import to_request_value
 from littlehorse.client.workflow_call import checked_input, inputs_with_binding, require_valid
 from littlehorse.definitions.calls import BINDING_INPUT, PLAIN_CALLS, USUAL_BINDING, Arguments, CallRules, as_omitted
@@ -80,16 +81,24 @@ NOT_GIVEN: Any = _NotGiven()
 _OPTIONS_BY_FIELD = {"retries": "retries", "timeout_seconds": "timeout", "exponential_backoff": "backoff"}
 """The options of `with_options`, by the fields of a TASK node that they set."""
 
-_signatures: dict[str, tuple[Callable[..., Any], list[Parameter]]] = {}
-"""The function that was last used for each TaskDef, with its parameters."""
+
+class _Signature(NamedTuple):
+    function: Callable[..., Any]
+    parameters: list[Parameter]
+    records_schema: str
 
 
-def _parameters_of(function: Callable[..., Any], task_def_name: str) -> list[Parameter]:
+_signatures: dict[str, _Signature] = {}
+"""The function that was last used for each TaskDef."""
+
+
+def _signature_of(function: Callable[..., Any], task_def_name: str) -> _Signature:
     """Returns the parameters for the inputs. They are cached: resolving annotations takes as long as a call."""
     known = _signatures.get(task_def_name)
-    if known is None or known[0] != function:
-        known = _signatures[task_def_name] = function, [parameter for parameter, _ in task_inputs(function)]
-    return known[1]
+    if known is None or known.function != function:
+        parameters = [parameter for parameter, _ in task_inputs(function)]
+        known = _signatures[task_def_name] = _Signature(function, parameters, records_schema(parameters))
+    return known
 
 
 def _declared_task(task: Task) -> Task:
@@ -123,6 +132,8 @@ class JobCall:
     """Whether a deployment has stored the options of the task. Those in this program may then be outdated."""
     input_schema: Schema = field(default_factory=dict)
     """The stored schema of the inputs, for the arguments whose annotations this program does not know."""
+    input_names: tuple[str, ...] = ()
+    """The names of the inputs of the TaskDef."""
 
     def __post_init__(self) -> None:
         self.task = _declared_task(self.task)
@@ -154,6 +165,12 @@ class JobCall:
         """Whether only the server knows how the call must travel."""
         definition = self._definition()
         return definition is None or definition.is_external
+
+    def records_schema(self) -> str:
+        """Returns the schema by which the arguments are written, as JSON; empty if they have no records (09/E-1396)."""
+        if (function := self.function) is not None:
+            return _signature_of(function, self.name).records_schema
+        return records_schema_of_values({**dict(zip(self.input_names, self.positional, strict=False)), **self.named})
 
     def exceeds(self, task_def: TaskDef) -> bool:
         """Returns whether the call has a value for a parameter that the function has, but the TaskDef does not."""
@@ -305,7 +322,7 @@ class JobCall:
 
     def _parameters(self) -> list[Parameter]:
         function = self.function
-        return [] if function is None else _parameters_of(function, self.name)
+        return [] if function is None else _signature_of(function, self.name).parameters
 
     def _separate_keywords(self, open_parameters: list[str]) -> tuple[dict[str, Any], dict[str, Any]]:
         """Returns the named inputs and the options. Raises TypeError for a keyword that may be both.

@@ -33,6 +33,7 @@ class _Cached(NamedTuple):
     workflow: JobWorkflow
     is_deployed: bool
     input_schema: Schema
+    input_names: tuple[str, ...]
     read_at: float
 
 
@@ -57,6 +58,7 @@ class JobRegistry:
         workflow = cached.workflow
         job_call.is_deployed = cached.is_deployed
         job_call.input_schema = cached.input_schema
+        job_call.input_names = cached.input_names
         job_call.rules_by_name = workflow.call_rules
         try:
             job = job_call.to_job(workflow.task_def)
@@ -79,10 +81,11 @@ class JobRegistry:
             schemas = find(call, "GetTaskDefSchema", task_def.id, *ABSENT_CODES)
             job_call.is_deployed = bool(schemas and schemas.json)
             job_call.input_schema = json.loads(schemas.json).get("inputs", {}) if job_call.is_deployed else {}
+            job_call.input_names = tuple(variable.name for variable in task_def.input_vars)
             job = job_call.to_job(task_def)
             workflow, request = register_job_workflow(call, task_def, job)
             self._workflows[job_call.name] = _Cached(
-                workflow, job_call.is_deployed, job_call.input_schema, time.monotonic()
+                workflow, job_call.is_deployed, job_call.input_schema, job_call.input_names, time.monotonic()
             )
             return request
 

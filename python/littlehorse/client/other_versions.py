@@ -4,24 +4,27 @@ A client may be older or newer than the deployed workflow. Suppose that its clas
 knows by another name, or not at all. The worker would ignore that field, and its value would be lost without an error.
 So the client compares the JSON Schema of its own classes with the schema that the version has stored. It gives renamed
 fields the receiver's names, and refuses to send a value that the receiver would drop. Results are renamed in the other
-direction.
+direction. The inputs of a job are compared with the schema that the deployment of its task has stored.
 """
 
 from __future__ import annotations
 
+import copy
 import dataclasses
 import functools
 import json
-from collections.abc import Iterator, Mapping
+import operator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from inspect import Parameter
 from types import GenericAlias
 from typing import Any, Self
 
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.client.values import by_annotation, read
+from littlehorse.client.values import by_annotation, read, to_request_value
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.definitions.calls import BINDING_INPUT, has_arguments, is_omitted, rules_by_name
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
-from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.definitions.spec_schemas import schemas_of, task_of_jobs
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import (
     GetLatestWfSpecRequest,
@@ -32,6 +35,7 @@ from littlehorse.model import (
     VariableValue,
     WfRunId,
     WfSpec,
+    WfSpecId,
 )
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.runs.field_names import (
@@ -44,14 +48,18 @@ from littlehorse.runs.field_names import (
     have_common_class,
     may_have_fields,
 )
-from littlehorse.runs.story.event_schema import fetch_result_schema, fetch_version, variable_schema
-from littlehorse.values.converter.json_schema import Schema
+from littlehorse.runs.story.event_schema import fetch_input_schema, fetch_result_schema, fetch_version, variable_schema
+from littlehorse.values.converter.json_schema import WRAPPED, Schema
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.schemas import any_schema, parameters_schema, schema_of
+from littlehorse.values.schemas.builder import SchemaBuilder
 from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.values.schemas.renaming import Renaming
 from littlehorse.worker.calling.written_calls import read_binding
 from littlehorse.worker.task_definition import input_name
+
+_OF_VALUES = "x-of-values"
+"""Marks a schema that describes the classes of some values, which may be unrelated to the receiver's classes."""
 
 
 @functools.lru_cache(256)
@@ -63,6 +71,36 @@ def own_inputs(workflow: Any) -> Schema:
 def has_records(workflow: Any) -> bool:
     """Returns whether the parameters of a decorated workflow contain classes with fields."""
     return "$defs" in own_inputs(workflow)
+
+
+def records_schema(parameters: Iterable[Parameter]) -> str:
+    """Returns the schema of some parameters as JSON; empty if they contain no classes with fields."""
+    schema = parameters_schema(parameters, input_name)
+    return json.dumps(schema) if "$defs" in schema else ""
+
+
+def records_schema_of_values(values: Mapping[str, object]) -> str:
+    """Like `records_schema`, for inputs whose annotations are unknown. The classes of the values take their place."""
+    annotations = tuple((name, found) for name, value in values.items() if (found := _annotation_of(value)))
+    return _schema_of_annotations(annotations) if annotations else ""
+
+
+def _annotation_of(value: object) -> Any:
+    """Like `record_type`, but also for tuples, the values of dicts, and such containers inside each other."""
+    if not isinstance(value, (list, tuple, dict)):
+        return record_type(value)
+    items = value.values() if isinstance(value, dict) else value
+    if not (found := dict.fromkeys(filter(None, map(_annotation_of, items)))):
+        return None
+    item = functools.reduce(operator.or_, found)
+    return GenericAlias(dict, (str, item)) if isinstance(value, dict) else GenericAlias(list, item)
+
+
+@functools.lru_cache(256)
+def _schema_of_annotations(annotations: tuple[tuple[str, Any], ...]) -> str:
+    builder = SchemaBuilder()
+    properties = {name: builder.schema(annotation) for name, annotation in annotations}
+    return json.dumps(builder.complete({"type": "object", "properties": properties, _OF_VALUES: True}))
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -95,6 +133,35 @@ class Receiver(FieldAdapter):
         return cls(own, schemas_of(latest).get("inputs"), latest.id, DEPLOY_FIRST)
 
     @classmethod
+    def of_job(cls, call: Call, task: str, own: str, names: Sequence[str]) -> Self:
+        """Returns the receiver for the inputs of a job. `own` is their `records_schema`, and `names` the TaskDef's."""
+        id = TaskDefId(name=task)
+        stored = find(call, "GetTaskDefSchema", id, *ABSENT_CODES)
+        theirs = json.loads(stored.json or "{}").get("inputs", {}) if stored else {}
+        return cls._of_named(own, _with_input_names(theirs, names), id, names)
+
+    @classmethod
+    def of_schedule(cls, call: Call, workflow: str, own: str) -> Self:
+        """Returns the receiver for the inputs of a schedule of a workflow or of jobs; see `records_schema`."""
+        latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow), *ABSENT_CODES) or WfSpec()
+        if (task := task_of_jobs(latest)) and (task_def := find(call, "GetTaskDef", task, *ABSENT_CODES)):
+            return cls.of_job(call, task.name, own, [variable.name for variable in task_def.input_vars])
+        return cls._of_named(own, fetch_input_schema(call, latest), latest.id, ())
+
+    @classmethod
+    def _of_named(cls, text: str, theirs: Schema, reader: WfSpecId | TaskDefId, names: Sequence[str]) -> Self:
+        """As for an event, the classes of values are compared only if the reader has a class of the same name."""
+        own = json.loads(text)
+        if not own.pop(_OF_VALUES, False):
+            own = _with_input_names(own, names)
+        elif not have_common_class(own, theirs):
+            theirs = {}
+        for name, schema in own["properties"].items():  # a union on one side only would end the comparison
+            schema.pop(WRAPPED, None)
+            schema |= {WRAPPED: True} if theirs.get("properties", {}).get(name, {}).get(WRAPPED) else {}
+        return cls(own, theirs or None, reader, DEPLOY_FIRST)
+
+    @classmethod
     def of_event(cls, name: str, annotation: Any, version: WfSpec) -> Self:
         """Returns the receiver for the content of an event (09/E-1406).
 
@@ -113,6 +180,22 @@ class Receiver(FieldAdapter):
         """
         if self._schemas is not None and (refusal := self.rename(values, keeps_aliases)):
             raise InvalidRequest(refusal)
+
+
+def _with_input_names(schema: Schema, names: Sequence[str]) -> Schema:
+    """Gives renamed parameters the names of the TaskDef's inputs, which they get by position (09/E-1304)."""
+    properties = schema.get("properties", {})
+    others = (name for name in properties if name not in names)
+    new_names = dict(zip(others, (name for name in names if name not in properties), strict=False))
+    return schema and schema | {"properties": {new_names.get(name, name): it for name, it in properties.items()}}
+
+
+def adapt_scheduled(call: Call, workflow: str, own: str, inputs: Mapping[str, object]) -> dict[str, VariableValue]:
+    """Returns the inputs of a schedule that need other field names for the latest version. Raises InvalidRequest."""
+    written = {name: to_request_value(value, name) for name, value in inputs.items()}
+    adapted = copy.deepcopy(written)  # a VariableValue of the caller must stay as it is
+    Receiver.of_schedule(call, workflow, own).adapt(adapted)
+    return {name: value for name, value in adapted.items() if [*_keys_in(value)] != [*_keys_in(written[name])]}
 
 
 def adapt_corrections(

@@ -200,6 +200,9 @@ class _StoredJobCall(JobCall):
         self.name = message.name
         self._message = message
 
+    def records_schema(self) -> str:
+        return self._message.schema
+
     def exceeds(self, task_def: TaskDef) -> bool:
         return len(self._message.values.keys() - {BINDING_INPUT}) > len(task_def.input_vars)
 

@@ -267,6 +267,7 @@ def _job_message(
         task_def = _task_def_of(function, call.name)
         written_tasks[call.name] = call.task
     _set_job(message, call.to_job(task_def))
+    message.schema = call.records_schema()
     return message
 
 

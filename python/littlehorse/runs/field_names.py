@@ -11,7 +11,7 @@ import copy
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from littlehorse.model import VariableValue, WfSpecId
+from littlehorse.model import TaskDefId, VariableValue, WfSpecId
 from littlehorse.values.converter.json_schema import WRAPPED, Schema
 from littlehorse.values.readers.schema_values import looks_wrapped
 from littlehorse.values.schemas.comparison import Kind, differences
@@ -24,15 +24,19 @@ MIGRATE_FIRST = "Migrate the run first, or leave the field at its default"
 class FieldAdapter:
     """Adapts named values to the version of a workflow that will read them.
 
-    `own` is the schema by which the values are written, and `theirs` is the version's schema, if it is known. `advice`
-    ends the refusal of a value that would be dropped.
+    `own` is the schema by which the values are written, and `theirs` is the version's schema, if it is known. The
+    reader of a job's inputs is a task instead of a version. `advice` ends the refusal of a value that would be dropped.
     """
 
-    def __init__(self, own: Schema, theirs: Schema | None, version: WfSpecId, advice: str) -> None:
+    def __init__(self, own: Schema, theirs: Schema | None, reader: WfSpecId | TaskDefId, advice: str) -> None:
         self._advice = advice
-        self.lacks_schemas = bool(version.name) and theirs is None
+        self.lacks_schemas = bool(reader.name) and theirs is None
         """Whether the version is known, and has no schema for these values."""
-        self._version = f"version {version.major_version}.{version.revision} of {version.name}"
+        self._reader = (
+            f"version {reader.major_version}.{reader.revision} of {reader.name}"
+            if isinstance(reader, WfSpecId)
+            else f"the deployed task {reader.name}"
+        )
         found = differences(own, theirs) if theirs and theirs != own else ()
         has_other_fields = any(it.kind in (Kind.DROPPED, Kind.RENAMED) for it in found)
         self._schemas = (own, theirs) if theirs and has_other_fields else None
@@ -49,7 +53,7 @@ class FieldAdapter:
             renaming.apply(value, *(it["properties"].get(name, {}) for it in (renaming.writer, renaming.reader)))
             if renaming.dropped:
                 return (
-                    f"Invalid value of {name}: {self._version} has no field {min(renaming.dropped)}, and would drop "
+                    f"Invalid value of {name}: {self._reader} has no field {min(renaming.dropped)}, and would drop "
                     f"its value. {self._advice}"
                 )
         return ""

@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo
 
 from littlehorse.client.asynchronous.bulk_start import CONCURRENCY_DEFAULT, AsyncBulkStart
 from littlehorse.client.asynchronous.completion import AsyncCompletionWait
-from littlehorse.client.asynchronous.named_inputs import unambiguous
+from littlehorse.client.asynchronous.named_inputs import scheduled_inputs
 from littlehorse.client.asynchronous.prepared import AsyncJobStart, AsyncNamedStart, AsyncPreparedStart
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_of_key import AsyncRunOfKey
@@ -389,23 +389,23 @@ class AsyncClient:
         set_dates(options, {"first_date": first_date, "last_date": last_date})
         has_times = any(option is not None for option in (every, time_zone, first_date, last_date))
         is_plain = not has_times and (overlap, catch_up, update) == ("allow", "all", False)
-        name = workflow_name(workflow := scheduled_workflow(workflow))
+        name = workflow_name(scheduled_workflow(workflow))
         if named_task(name):
             await self._connection.fetch_with(lambda call: register_if_missing(call, name))
-        inputs = await unambiguous(self._connection, name, inputs or {})
+        adapted = await scheduled_inputs(self._connection, name, inputs or {}, workflow)
         request = ScheduleWfRequest(
             wf_spec_name=name,
             cron_expression=cron,
             id=options.id,
-            variables=to_scheduled_values(to_request_values(inputs)),
+            variables=to_scheduled_values(to_request_values(adapted)),
         )
         try:
-            stored = await store_schedule(self._connection, request, None if is_plain else options, inputs)
+            stored = await store_schedule(self._connection, request, None if is_plain else options, adapted)
         except Conflict:
             found = await self._connection.read(
                 self._connection.rpcs.GetScheduledWfRun, ScheduledWfRunId(id=request.id)
             )
-            if found is None or not is_plain or not is_same_schedule(found, request, workflow, inputs):
+            if found is None or not is_plain or not is_same_schedule(found, request, workflow, inputs or {}):
                 raise
             stored = found
         return AsyncSchedule(self._connection, stored)

@@ -311,8 +311,17 @@ class AsyncJobStart(AsyncPreparedStart[Any]):
         request = self._registry.prepare_from_cache(self._call)
         if request is None:
             request = await self._connection.fetch_with(lambda call: self._registry.prepare(self._call, call))
+        if own := self._call.records_schema():
+            (await self._deployed_inputs(own)).adapt(request.variables)
         request.id = new_run_id(self.key)
         return request
+
+    async def _deployed_inputs(self, own: str) -> Receiver:
+        connection, kind = self._connection, (self._call.name, own, self._call.input_names)
+        known: Receiver | None = connection.recent.get(kind)
+        if known is None:
+            connection.recent.put(kind, known := await connection.fetch_with(lambda call: Receiver.of_job(call, *kind)))
+        return known
 
     async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
         """Reads the definitions again: they may have been deleted, and registered again."""

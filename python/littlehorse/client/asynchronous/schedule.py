@@ -7,7 +7,7 @@ from datetime import date, timedelta
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from littlehorse.client.asynchronous.named_inputs import unambiguous
+from littlehorse.client.asynchronous.named_inputs import scheduled_inputs
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.job_call import NOT_GIVEN
@@ -67,7 +67,7 @@ class AsyncSchedule:
         dates = {"first_date": first_date, "last_date": last_date}
         set_dates(request, {name: day for name, day in dates.items() if day is not NOT_GIVEN})
         if inputs:
-            inputs = await unambiguous(self._connection, self.workflow, inputs)
+            inputs = await scheduled_inputs(self._connection, self.workflow, inputs)
             await self._connection.fetch_with(lambda call: register_if_missing(call, self.workflow, creates=False))
             declared = await _declared(self._connection, self.workflow, inputs)
             if BINDING_INPUT in declared:

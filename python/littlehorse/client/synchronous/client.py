@@ -24,7 +24,7 @@ from littlehorse.client.schedule_status import change_request
 from littlehorse.client.start_options import KeyOptions, StartOptions
 from littlehorse.client.synchronous.bulk_start import CONCURRENCY_DEFAULT, BulkStart
 from littlehorse.client.synchronous.completion import CompletionWait
-from littlehorse.client.synchronous.named_inputs import unambiguous
+from littlehorse.client.synchronous.named_inputs import scheduled_inputs
 from littlehorse.client.synchronous.prepared import JobStart, NamedStart, PreparedStart
 from littlehorse.client.synchronous.run import Run
 from littlehorse.client.synchronous.run_of_key import RunOfKey
@@ -386,21 +386,21 @@ class Client:
         set_dates(options, {"first_date": first_date, "last_date": last_date})
         has_times = any(option is not None for option in (every, time_zone, first_date, last_date))
         is_plain = not has_times and (overlap, catch_up, update) == ("allow", "all", False)
-        name = workflow_name(workflow := scheduled_workflow(workflow))
+        name = workflow_name(scheduled_workflow(workflow))
         if named_task(name):
             self._connection.fetch_with(lambda call: register_if_missing(call, name))
-        inputs = unambiguous(self._connection, name, inputs or {})
+        adapted = scheduled_inputs(self._connection, name, inputs or {}, workflow)
         request = ScheduleWfRequest(
             wf_spec_name=name,
             cron_expression=cron,
             id=options.id,
-            variables=to_scheduled_values(to_request_values(inputs)),
+            variables=to_scheduled_values(to_request_values(adapted)),
         )
         try:
-            stored = store_schedule(self._connection, request, None if is_plain else options, inputs)
+            stored = store_schedule(self._connection, request, None if is_plain else options, adapted)
         except Conflict:
             found = self._connection.read(self._connection.rpcs.GetScheduledWfRun, ScheduledWfRunId(id=request.id))
-            if found is None or not is_plain or not is_same_schedule(found, request, workflow, inputs):
+            if found is None or not is_plain or not is_same_schedule(found, request, workflow, inputs or {}):
                 raise
             stored = found
         return Schedule(self._connection, stored)

@@ -7,9 +7,15 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Mapping
+from typing import Any
 
 from littlehorse.client.connection import Connection
-from littlehorse.client.other_versions import adapt_corrections
+from littlehorse.client.other_versions import (
+    adapt_corrections,
+    adapt_scheduled,
+    records_schema,
+    records_schema_of_values,
+)
 from littlehorse.client.values import to_request_value
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.model import GetLatestWfSpecRequest, VariableDef, VariableValue, WfRunId, WfSpec
@@ -32,6 +38,21 @@ def corrections(
     }  # a VariableValue of the caller must stay as it is
     connection.fetch_with(lambda call: adapt_corrections(call, run, written, values, migrates))
     return written
+
+
+def scheduled_inputs(
+    connection: Connection, workflow: str, inputs: Mapping[str, object], target: Any = None
+) -> Mapping[str, object]:
+    """Returns the inputs of a schedule with the field names of the latest version (09/E-1396). Raises InvalidRequest.
+
+    `target` is the decorated workflow or task, if the caller has it.
+    """
+    signature = getattr(target, "signature", None)
+    own = records_schema(signature.parameters.values()) if signature else records_schema_of_values(inputs)
+    protected = unambiguous(connection, workflow, inputs)
+    if not (own and inputs):
+        return protected
+    return {**protected, **connection.fetch_with(lambda call: adapt_scheduled(call, workflow, own, protected))}
 
 
 def unambiguous(connection: Connection, receiver: str | WfRunId, inputs: Mapping[str, object]) -> Mapping[str, object]:

@@ -15,7 +15,7 @@ from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.job_call import NOT_GIVEN
 from littlehorse.client.keys import Key, key_text, new_id, new_run_id
 from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus, change_request
-from littlehorse.client.synchronous.named_inputs import unambiguous
+from littlehorse.client.synchronous.named_inputs import scheduled_inputs
 from littlehorse.client.values import inputs_as_declared, moment, to_scheduled_values
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
 from littlehorse.connection.admin.admin_pb2 import Schedule as StoredSchedule
@@ -70,7 +70,7 @@ class Schedule:
         dates = {"first_date": first_date, "last_date": last_date}
         set_dates(request, {name: day for name, day in dates.items() if day is not NOT_GIVEN})
         if inputs:
-            inputs = unambiguous(self._connection, self.workflow, inputs)
+            inputs = scheduled_inputs(self._connection, self.workflow, inputs)
             self._connection.fetch_with(lambda call: register_if_missing(call, self.workflow, creates=False))
             declared = _declared(self._connection, self.workflow, inputs)
             if BINDING_INPUT in declared:

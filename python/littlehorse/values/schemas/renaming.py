@@ -32,7 +32,7 @@ class Renaming(Comparison):
         case = value.WhichOneof("value")
         if case in ("json_obj", "json_arr"):
             data = read_stored_json(getattr(value, case))
-            if writer.get(WRAPPED):
+            if writer.get(WRAPPED) and isinstance(data, dict) and [*data] == [WRAPPER]:  # else the server adds it
                 data[WRAPPER] = self.renamed(data[WRAPPER], writer, reader)
             else:
                 data = self.renamed(data, writer, reader)
