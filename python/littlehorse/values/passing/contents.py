@@ -93,6 +93,15 @@ def read_data(content: object, annotation: object, what: str, rules: Rules = ARG
     return value
 
 
+def has_annotated_type(value: object, annotation: object) -> bool:
+    """Returns whether a value and its parts have the classes that `read_data` requires."""
+    try:
+        _require_type(value, _type_of(annotation), "it")
+    except ValueError:
+        return False
+    return True
+
+
 def _type_of(annotation: object) -> Type:
     try:
         return type_of(annotation)

@@ -2,6 +2,7 @@
 
 A schema describes the form that the converter gives a value inside JSON, and has its own `$defs`. `builder.py` walks
 the annotations, and `constraints.py` reads their bounds. `converter/json_schema.py` lists the keywords that are ours.
+`defaults.py` decides which defaults a schema may have if it `is_stored`.
 """
 
 from __future__ import annotations
@@ -21,18 +22,18 @@ from littlehorse.values.schemas.builder import SchemaBuilder
 NameOf = Callable[[Parameter], str]
 
 
-def schema_of(annotation: object, has_defaults: bool = True) -> Schema:
+def schema_of(annotation: object, has_defaults: bool = True, is_stored: bool = False) -> Schema:
     """Returns the schema of an annotation; an empty one if it accepts any value."""
-    builder = SchemaBuilder(has_defaults)
+    builder = SchemaBuilder(has_defaults, is_stored)
     return builder.complete(builder.schema(annotation))
 
 
-def any_schema(annotations: Iterable[object], field: str | None = None) -> Schema:
+def any_schema(annotations: Iterable[object], field: str | None = None, is_stored: bool = False) -> Schema:
     """Returns the schema of a value that is read by any one of these annotations.
 
     With `field`, the result describes an object that has the value under that name.
     """
-    builder, members = SchemaBuilder(), list[Schema]()
+    builder, members = SchemaBuilder(is_stored=is_stored), list[Schema]()
     for annotation in annotations:
         schema = builder.schema(annotation)
         if (schema := _with_zone(schema) if field is None else schema) not in members:
@@ -53,18 +54,21 @@ def _with_zone(schema: Schema) -> Schema:
     return schema | ({FORMAT_BOUNDS: {"hasZone": True} | schema.get(FORMAT_BOUNDS, {})} if is_time else {})
 
 
-def record_schema_of(cls: object) -> Schema:
+def record_schema_of(cls: object, is_stored: bool = False) -> Schema:
     """Returns the schema of a form with its properties at the top. Its `bytes` are always base64 (06/E-5739)."""
-    builder = SchemaBuilder(text_bytes=text_schema("byte"))
+    builder = SchemaBuilder(is_stored=is_stored, text_bytes=text_schema("byte"))
     schema = builder.complete(builder.schema(cls))
     return {**resolved(schema, schema), "$defs": schema["$defs"]} if "$ref" in schema else schema
 
 
 def parameters_schema(
-    parameters: Iterable[Parameter], name_of: NameOf = lambda each: each.name, has_defaults: bool = True
+    parameters: Iterable[Parameter],
+    name_of: NameOf = lambda each: each.name,
+    has_defaults: bool = True,
+    is_stored: bool = False,
 ) -> Schema:
     """Returns the schema of an object with one property for each parameter, in their order."""
-    builder, properties, required = SchemaBuilder(has_defaults), {}, []
+    builder, properties, required = SchemaBuilder(has_defaults, is_stored), {}, []
     for each in parameters:
         properties[name_of(each)] = builder.field(each.annotation, each.default) | _wrapping(each.annotation)
         required += [name_of(each)] if each.default is each.empty else []
@@ -73,21 +77,28 @@ def parameters_schema(
 
 def definitions_with_defaults(parameters: Iterable[Parameter]) -> dict[str, Schema]:
     """Returns the `$defs` of `parameters_schema`, with those defaults of fields that their JSON restores exactly."""
-    builder = SchemaBuilder(needs_exact_defaults=True)
+    builder = SchemaBuilder(is_stored=True)
     for each in parameters:
         builder.field(each.annotation, each.default)
     definitions: dict[str, Schema] = builder.complete({}).get("$defs", {})
     return definitions
 
 
+def is_default_left_to_reader(cls: object, name: str) -> bool:
+    """Returns whether the default of a record's field has JSON, which the stored schema lacks (03/E-1242)."""
+    schemas = schema_of(cls), schema_of(cls, is_stored=True)
+    own, stored = (resolved(schema, schema).get("properties", {}).get(name, {}) for schema in schemas)
+    return "default" in own and "default" not in stored
+
+
 def function_schemas(
     signature: Signature, name_of: NameOf = lambda each: each.name, has_defaults: bool = True
 ) -> dict[str, Any]:
-    """Returns the schemas of the `inputs` and of the `result` of a task or a workflow."""
+    """Returns the schemas of the `inputs` and of the `result` of a task or a workflow, to be stored."""
     result = signature.return_annotation
     return {
-        "inputs": parameters_schema(signature.parameters.values(), name_of, has_defaults),
-        "result": schema_of(result, has_defaults) | _wrapping(result),
+        "inputs": parameters_schema(signature.parameters.values(), name_of, has_defaults, is_stored=True),
+        "result": schema_of(result, has_defaults, is_stored=True) | _wrapping(result),
     }
 
 

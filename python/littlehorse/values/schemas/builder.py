@@ -44,7 +44,7 @@ from littlehorse.values.classes import (
     required_keys,
     validated_fields,
 )
-from littlehorse.values.converter import UnsupportedAnnotation, codec_for, json_text
+from littlehorse.values.converter import UnsupportedAnnotation, json_text
 from littlehorse.values.converter.codec_builder import all_aliases_of
 from littlehorse.values.converter.json_schema import (
     ALIASES,
@@ -74,9 +74,11 @@ from littlehorse.values.converter.reflection import (
     row_of,
     unqualified,
 )
+from littlehorse.values.passing.answers import writable_answer
 from littlehorse.values.passing.conditions import flattened, is_field_info
 from littlehorse.values.passing.unions import has_validators, unions_in
 from littlehorse.values.schemas.constraints import constrained, notes
+from littlehorse.values.schemas.defaults import is_restored, shows_secret, with_base64
 from littlehorse.values.schemas.settings import settings_in
 
 _FORMATS = {
@@ -111,17 +113,18 @@ class SchemaBuilder:
     """Builds schemas that share their definitions.
 
     With `has_defaults`, the schemas include the defaults of fields. Only the schemas for values from other programs
-    need them, and a default may be a setting that should not be stored without need. With `needs_exact_defaults`, they
-    leave to the reader each default that its JSON does not restore, such as a secret.
+    need them, and a default may be a setting that should not be stored without need. No schema has the secret default
+    of a field.
+
+    The server fills omitted fields from a schema that `is_stored`, so that schema leaves to the reader each default
+    that its JSON does not restore. A writer keeps those in its own schema, to recognise a field that was not changed.
 
     By default, Pydantic reads the `bytes` of a model from JSON as UTF-8 text. `text_bytes` is their schema.
     """
 
-    def __init__(
-        self, has_defaults: bool = True, needs_exact_defaults: bool = False, text_bytes: Schema = _SINGLE[str]
-    ) -> None:
+    def __init__(self, has_defaults: bool = True, is_stored: bool = False, text_bytes: Schema = _SINGLE[str]) -> None:
         self._has_defaults = has_defaults
-        self._needs_exact_defaults = needs_exact_defaults
+        self._is_stored = is_stored
         self._text_bytes = text_bytes
         self._definitions: dict[str, Schema] = {}
         self._names: dict[Any, str] = {}
@@ -168,12 +171,30 @@ class SchemaBuilder:
         if default is NO_DEFAULT or not self._has_defaults:
             return schema
         try:
-            data = json.loads(json_text(default))
-            if self._needs_exact_defaults and data is not None and codec_for(annotation).from_json(data) != default:
-                return schema
-            return schema | {"default": data}
+            return schema | {"default": json.loads(json_text(default))}
         except (TypeError, ValueError, RecursionError):  # e.g. an infinity, which the reader supplies
             return schema
+
+    def _record_field(self, annotation: object, default: object, info: Any = None, is_filled: bool = True) -> Schema:
+        """Like `field`, for a field of a record. `is_filled` says whether the server uses the record's defaults."""
+        schema = self.field(annotation, default, [] if info is None else [info])
+        if "default" in schema and not self._can_have_default(annotation, default, schema["default"], info, is_filled):
+            del schema["default"]
+        return schema
+
+    def _can_have_default(self, annotation: object, default: object, data: object, info: Any, is_filled: bool) -> bool:
+        if shows_secret(annotation, default, data):
+            return False
+        if not (self._is_stored and is_filled):
+            return True
+        if self._text_bytes == _SINGLE[str]:
+            return is_restored(annotation, default, data, self._config, info)
+        # This is a form. It would take the text that a model in the default writes for its bytes for base64.
+        try:
+            is_written_alike = json.loads(json_text(writable_answer(default))) == data
+        except (TypeError, ValueError):
+            return False
+        return is_written_alike and is_restored(annotation, default, data, with_base64(self._config), info)
 
     def _annotated(self, annotation: object, metadata: abc.Iterable[object]) -> Schema:
         schema, metadata = self.schema(annotation), list(flattened(metadata))
@@ -280,7 +301,7 @@ class SchemaBuilder:
             if is_field_info(default):  # only a model around the class reads it
                 properties[name] = {}
                 continue
-            schema = self.field(hints[name], default) | texts
+            schema = self._record_field(hints[name], default, is_filled=bool(field.parameter)) | texts
             properties[name] = {key: it for key, it in schema.items() if field.parameter or key != "default"}
             aliases = [[it] for it in all_aliases_of(cls, field)]
             properties[name] |= {ALIASES: aliases} if aliases else {}
@@ -297,12 +318,12 @@ class SchemaBuilder:
             if each.info.mode != "after"
             for name in (fields if "*" in each.info.fields else each.info.fields)
         }
-        properties, required = {}, []
+        properties, required, is_filled = {}, [], not has_validators(cls)
         for name, field in fields.items():
             stored, aliases = self._names_of(field)
             is_setting = field.default is not NO_DEFAULT and name in settings_in(cls)
             default = NO_DEFAULT if is_setting or field.is_excluded else _fixed_default(field)
-            schema = self.field(field.annotation, default, [field.info])
+            schema = self._record_field(field.annotation, default, field.info, is_filled)
             properties[stored] = schema | ({ALIASES: aliases} if aliases else {})
             properties[stored] |= {UNCHECKED: True} if name in converted else {}
             required += [stored] if field.is_required else []
@@ -316,7 +337,7 @@ class SchemaBuilder:
         has_swap = any(
             path[0] in properties.keys() - {name} for name, it in properties.items() for path in it.get(ALIASES, ())
         )
-        marks = {UNCHECKED: has_own_encoding or has_swap, OWN_DEFAULTS: has_validators(cls)}
+        marks = {UNCHECKED: has_own_encoding or has_swap, OWN_DEFAULTS: not is_filled}
         closed = {"additionalProperties": False} if self._config.get("extra") == "forbid" else {}
         schema = schema | {"additionalProperties": {}} if self._config.get("extra") == "allow" else schema
         return schema | closed | {LAX: not self._config.get("strict")} | {key: True for key, it in marks.items() if it}

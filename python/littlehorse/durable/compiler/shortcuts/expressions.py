@@ -61,6 +61,7 @@ from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
 from littlehorse.values.classes import has_declared_fields
 from littlehorse.values.converter.json_values import is_pydantic_model, to_json_value
 from littlehorse.values.converter.reflection import field_annotations
+from littlehorse.values.schemas import is_default_left_to_reader
 from littlehorse.values.schemas.settings import stores_settings
 
 _ARITHMETIC: dict[type, str] = {
@@ -248,6 +249,9 @@ class Expressions(Conversions, abc.ABC):
         try:
             stored = term("get", owner.term, name, default_of(cls, name))
         except Unsupported:
+            # The field may be missing, and only a worker can supply its default.
+            if self.is_standalone and is_default_left_to_reader(cls, name):
+                raise
             stored = term("getitem", owner.term, name)
         field = self.part(stored, fields[name], owner.origin and (*owner.origin, name), accepts_int=True)
         if field.annotation is float and is_pydantic_model(cls):  # reading it converts an int

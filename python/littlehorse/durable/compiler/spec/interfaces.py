@@ -177,10 +177,10 @@ class Interfaces:
         of_variables: dict[str, Schema] = {name: {"format": "decimal"} for name in decimals}
         of_variables |= {name: schema_of(annotation, has_defaults=False) for name, annotation in variables.items()}
         of_events = {
-            name: any_schema(annotations, "content" if name in self._request_events else None)
+            name: any_schema(annotations, "content" if name in self._request_events else None, is_stored=True)
             for name, annotations in self._contents.items()
         }
-        of_forms = {name: record_schema_of(form) for name, form in self._forms.items()}
+        of_forms = {name: record_schema_of(form, is_stored=True) for name, form in self._forms.items()}
         for part, by_name in (("variables", of_variables), ("events", of_events), ("forms", of_forms)):
             schemas[part] = {name: by_name[name] for name in sorted(by_name) if by_name[name]}
         return schemas
