@@ -312,7 +312,7 @@ async def _take_answer(form: type, prefill: object, remind: object, remind_after
     from littlehorse.durable.values.user_tasks import accepting_timedeltas
     from littlehorse.values.converter.json_values import to_json_value
     from littlehorse.values.passing.answers import omitted_keys, writable_answer
-    from littlehorse.values.schemas.form_files import with_files
+    from littlehorse.values.readers.form_files import with_files
 
     results = prefilled_results(form, prefill)
     mailbox = _mailbox(f"the form {form.__name__}")

@@ -120,6 +120,7 @@ async def test_a_notification_names_the_missing_worker(
     shop = Shop(tmp_path, monkeypatch)
     old, new = shop.load(text=PAYMENTS), shop.load(IN_YEN, PAYMENTS)
     deploy(*new)
+    deploy(old[0])  # jobs then get no currency, so the old worker fits them
     with receiver() as (url, messages):
         assert await asyncio.to_thread(main, ["notify", "put", "on-call", url]) == 0
         async with AsyncClient() as client, Workers([new[1], old[0]]):

@@ -28,9 +28,9 @@ from littlehorse.values.passing.annotations import plain_annotation
 from littlehorse.values.passing.conditions import require_conditions
 from littlehorse.values.passing.contents import NotedContent, read_data
 from littlehorse.values.passing.saved_rows import SentChanges
+from littlehorse.values.readers.form_files import with_files
 from littlehorse.values.readers.schema_values import screened
 from littlehorse.values.schemas import schema_of
-from littlehorse.values.schemas.form_files import with_files
 from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.calling.task_log import TaskLog
 
