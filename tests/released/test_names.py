@@ -11,9 +11,7 @@ from tests.sdk.test_published_names import accepts
 ALSO_TAKES = {None: ("?", "+", "*"), "?": ("*",), "+": ("*",)}
 
 # Deliberate changes, each with its reason; cleared when a release renews `names.txt`.
-DECIDED: dict[str, str] = {
-    "coroutine littlehorse.durable.receive": "without an annotation, it returns the content (03/E-5310)",
-}
+DECIDED: dict[str, str] = {}
 
 
 def is_compatible(kind: str, now: Any, then: Any) -> bool:
