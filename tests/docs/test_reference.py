@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
+from typing import is_typeddict
 
 from littlehorse import model
 from littlehorse.cli import grammar
@@ -59,6 +60,8 @@ def test_every_name_of_the_sdk_is_in_the_reference(repository: Path) -> None:
     assert len(released) > 300
     inherited = {*dir(Exception), *dir(int)}
     names = {name for name in released if name.rpartition(".")[2] not in inherited}
+    typed_dicts = [name for name, found in public_objects() if is_typeddict(found)]
+    names -= {f"{name}.{method}" for name in typed_dicts for method in dir(dict)}
     assert names.union(dict(public_objects())) - sdk_sections().keys() == set()
 
 
