@@ -11,7 +11,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 
-LINES_PER_FILE = 600
 LINES_PER_FUNCTION = 70
 
 

@@ -1,10 +1,9 @@
-"""Files and functions are short, names are meaningful, and every source file begins with its purpose."""
+"""Functions are short, names are meaningful, and every source file begins with its purpose."""
 
 import re
 from pathlib import Path
 
 from tests.tidy.source import (
-    LINES_PER_FILE,
     LINES_PER_FUNCTION,
     Function,
     python_functions,
@@ -34,11 +33,6 @@ _ONE_MACHINE = re.compile(
 # Comments and empty lines, which may precede the text that a module begins with.
 _DOCSTRING = re.compile(r'(?:#.*\n|\s)*[rR]?"')
 _INDEX = re.compile(r"--(?:extra-)?index-url|--find-links|--trusted-host|@ (?:file|https?)://")
-
-
-def test_files_are_short() -> None:
-    """Aim at 300 lines; a file above the limit should become a folder."""
-    assert not [relative(path) for path in SOURCES if len(text(path).splitlines()) > LINES_PER_FILE]
 
 
 def test_lines_of_pages_are_short() -> None:

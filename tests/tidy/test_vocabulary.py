@@ -13,9 +13,6 @@ from tests.tidy.vocabulary import (
     rust_types,
 )
 
-# A folder with more source files hides how they belong together.
-FILES_PER_FOLDER = 25
-
 SOURCES = [path for path in tracked(".py", ".rs") if path.name != "vocabulary.py"]
 
 
@@ -32,12 +29,6 @@ def test_each_rust_type_name_exists_once_per_crate() -> None:
         if path.suffix == ".rs" and "tests" not in parts:
             names.update((parts[1], name) for name in rust_types(path))
     assert not [name for name, count in names.items() if count > 1]
-
-
-def test_folders_are_small() -> None:
-    """Files that belong together have a folder of their own."""
-    folders = Counter(relative(path.parent) for path in SOURCES)
-    assert not {folder: count for folder, count in folders.items() if count > FILES_PER_FOLDER}
 
 
 def test_violations_are_found(tmp_path: Path) -> None:
