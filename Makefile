@@ -37,13 +37,14 @@ WHEEL = $(PY) -m pip wheel --disable-pip-version-check --no-deps
 # maturin checks which libraries the extension needs, and tags the wheel with the oldest systems that have them.
 PORTABLE = MATURIN_PEP517_ARGS="--profile wheel --compatibility pypi $$MATURIN_PEP517_ARGS"
 # The Python tests of `make check`.
-QUICK_TESTS := tests/admin tests/dashboard/test_built_page.py tests/durable/compiler tests/durable/language \
-	tests/sdk/values tests/sdk/workflow tests/shard tests/story tests/wire/calls tests/wire/runs
+QUICK_TESTS := tests/connection/admin tests/durable/compiler tests/durable/language \
+	tests/sdk/values tests/sdk/workflow tests/shard tests/runs/story tests/web/dashboard/test_built_page.py \
+	tests/wire/calls tests/wire/runs
 # The Python tests of `make test`, by part. The server gets every folder that is not named here, so none is left out.
-DURABLE_TESTS := tests/agents tests/durable tests/examples tests/extensions tests/pydantic_ai tests/released tests/source tests/teams
+DURABLE_TESTS := tests/agents tests/durable tests/examples tests/pydantic_ai tests/released
 SDK_TESTS := tests/applications tests/client tests/sdk tests/testing
-CLI_TESTS := tests/cli tests/docs tests/interfaces tests/mcp_server tests/story
-WEB_TESTS := tests/dashboard tests/http_api tests/web
+CLI_TESTS := tests/cli tests/docs tests/interfaces tests/mcp_server tests/runs
+WEB_TESTS := tests/web
 OTHER_TIERS := tests/packaging tests/tidy
 SERVER_TESTS := tests $(addprefix --ignore ,$(DURABLE_TESTS) $(SDK_TESTS) $(CLI_TESTS) $(WEB_TESTS) $(OTHER_TIERS))
 PYTHON_TESTS := tests $(addprefix --ignore ,$(OTHER_TIERS))
@@ -209,7 +210,7 @@ kill-soak: build $(STAMPS)/checker ## kill -9 under load many times, then check 
 	$(PY) -m tests.faults.soak $(SOAK_ARGS)
 
 limit-soak: build ## kill servers and workers, and count how many limited tasks run at a time (LIMIT_ARGS="--kills 100 --seed 1")
-	$(PY) -m tests.limits.soak $(LIMIT_ARGS)
+	$(PY) -m tests.server.limits.soak $(LIMIT_ARGS)
 
 worker-soak: build ## signal, block and pause workers and their server, and look for attempts that overlap or end twice (WORKER_ARGS="--faults 200 --seed 1")
 	$(PY) -m tests.sdk.worker.soak $(WORKER_ARGS)

@@ -20,7 +20,7 @@ from littlehorse.cli.display.output import to_json
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.client_interceptors import unavailable
 from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse, ReplicaCopy, ServerHealth
-from tests.admin.statuses import group, peers, view
+from tests.connection.admin.statuses import group, peers, view
 from tests.support.driver import DEADLINE_SECONDS
 
 

@@ -5,7 +5,7 @@ import asyncio
 from littlehorse.client import Client
 from littlehorse.durable import workflow
 from littlehorse.testing import Server
-from tests.source.conftest import server
+from tests.durable.source.conftest import server
 from tests.support.driver import DEADLINE_SECONDS
 
 __all__ = ["server"]

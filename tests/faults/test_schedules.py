@@ -30,7 +30,7 @@ from littlehorse.model import (
 from littlehorse.server.internal.record_pb2 import RunRecord
 from littlehorse.workflow import WorkflowThread
 from tests.cluster.servers import JOIN_SECONDS, cluster
-from tests.schedules.test_cron_library import Call, admin_calls
+from tests.server.schedules.test_cron_library import Call, admin_calls
 from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 MINUTE_S = 60

@@ -14,11 +14,11 @@ from littlehorse.model import PutUserTaskDefRequest
 from littlehorse.testing import Server
 from littlehorse.workflow import Workflow
 from tests.cli.conftest import Result
-from tests.dashboard.forms.conftest import open_task
 from tests.durable.background_workers import served
-from tests.http_api.conftest import serving
 from tests.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess
+from tests.web.api.conftest import serving
+from tests.web.dashboard.forms.conftest import open_task
 
 
 @dataclass

@@ -11,9 +11,9 @@ from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.durable import deploy
 from littlehorse.testing import Server, until
 from tests.durable.versions.releases import Shop
-from tests.http_api.conftest import ok, serving
 from tests.interfaces.test_other_releases import release, working
 from tests.support.driver import DEADLINE_SECONDS
+from tests.web.api.conftest import ok, serving
 
 PROGRAM = """
 from dataclasses import dataclass, field

@@ -13,10 +13,10 @@ from littlehorse.durable.values.prefill import prefilled_results
 from littlehorse.model import VariableValue
 from littlehorse.testing import Server
 from tests.cli.conftest import Result
-from tests.dashboard.forms.conftest import open_task
 from tests.durable.background_workers import served
-from tests.http_api.conftest import serving
 from tests.support.driver import DEADLINE_SECONDS
+from tests.web.api.conftest import serving
+from tests.web.dashboard.forms.conftest import open_task
 
 
 class Parcel(BaseModel):

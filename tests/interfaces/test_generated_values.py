@@ -28,13 +28,13 @@ from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.server_client import ServerClient, ServerTarget
 from littlehorse.web.dashboard.views.run import view
 from tests.cli.conftest import Result
-from tests.dashboard.forms.conftest import open_task
 from tests.durable.background_workers import served
 from tests.durable.values.modules import module_of
-from tests.http_api.conftest import serving
 from tests.interfaces.samples import ANYTHING, SEEDS_PER_PROGRAM, Sample, Value, program_of, sample_of
 from tests.mcp_server.test_tools import call
 from tests.support.driver import DEADLINE_SECONDS, eventually
+from tests.web.api.conftest import serving
+from tests.web.dashboard.forms.conftest import open_task
 
 YEARLY = "0 0 1 1 *"
 

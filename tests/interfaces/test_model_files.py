@@ -17,8 +17,8 @@ from littlehorse.values.schemas import record_schema_of, schema_of
 from littlehorse.values.schemas.comparison import differences
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
-from tests.http_api.conftest import ok, serving
 from tests.support.driver import DEADLINE_SECONDS, eventually
+from tests.web.api.conftest import ok, serving
 
 PDF = b"%PDF-\xff\xfe"
 # Its text is valid base64, so that decoding it once too often goes unnoticed by the decoder.

@@ -22,8 +22,8 @@ from littlehorse.outbox.writer import _job_message, written_tasks
 from littlehorse.testing import Server, until
 from tests.cli.conftest import Result
 from tests.durable.versions.releases import Shop
-from tests.http_api.conftest import ok, serving
 from tests.support.driver import DEADLINE_SECONDS
+from tests.web.api.conftest import ok, serving
 
 Lh = Callable[[str], Result]
 

@@ -24,7 +24,7 @@ from littlehorse.testing import Server
 from littlehorse.values.converter.type_hints import type_definition
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
-from tests.http_api.conftest import ok, serving
+from tests.web.api.conftest import ok, serving
 
 
 class Tier(enum.Enum):

@@ -22,8 +22,8 @@ from littlehorse.web.dashboard import writes
 from littlehorse.web.dashboard.server_client import ServerClient, ServerTarget
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
-from tests.http_api.conftest import ok, serving
 from tests.support.driver import DEADLINE_SECONDS, eventually
+from tests.web.api.conftest import ok, serving
 
 MARCH = "2027-03-01T00:30:00+01:00"
 

@@ -13,9 +13,9 @@ from pydantic.alias_generators import to_camel
 from littlehorse.client import AsyncClient
 from littlehorse.durable import DirectRun, ask, workflow
 from littlehorse.testing import Server, World
-from tests.dashboard.forms.conftest import open_task
 from tests.durable.background_workers import served
 from tests.support.driver import DEADLINE_SECONDS
+from tests.web.dashboard.forms.conftest import open_task
 
 
 class Claim(BaseModel):

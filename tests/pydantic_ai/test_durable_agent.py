@@ -32,8 +32,8 @@ from littlehorse.pydantic_ai import DurableAgent, StepOptions, worker_context
 from littlehorse.testing import Server, async_until
 from littlehorse.web.in_process import serve
 from littlehorse.worker import Workers
-from tests.dashboard.conftest import Browser
 from tests.pydantic_ai.scripted_model import ScriptedModel
+from tests.web.dashboard.conftest import Browser
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 AT_ONCE = ExponentialBackoffRetryPolicy(base_interval_ms=1, multiplier=1.0, max_delay_ms=1)

@@ -22,11 +22,11 @@ from littlehorse.durable import deploy
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.model import DeleteWfSpecRequest, SearchWfSpecRequest
 from littlehorse.worker import Workers
-from tests.http_api.conftest import config_of
 from tests.released import copies
 from tests.search import first_version, second_version
 from tests.search.model import VALUES, Inputs, ModelRun, random_filters, random_inputs, scan
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
+from tests.web.api.conftest import config_of
 
 WORKFLOW = "purchase"
 STORED_RUNS = TypeAdapter(list[ModelRun])

@@ -26,7 +26,7 @@ from littlehorse.testing import Server
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.cli.conftest import clocks as clocks
 from tests.durable.background_workers import served
-from tests.http_api.conftest import ok, serving
+from tests.web.api.conftest import ok, serving
 
 NOON = datetime(2026, 12, 20, 12, tzinfo=UTC)
 

@@ -15,12 +15,12 @@ from littlehorse.cli.main import main
 from littlehorse.client import Range, RunFilters
 from littlehorse.config import LHConfig
 from littlehorse.mcp_server.server import WorkflowServer
-from tests.dashboard.conftest import Browser
-from tests.http_api.conftest import ok, problem, serving
 from tests.mcp_server.test_tools import call
 from tests.released.operated import settings
 from tests.search.model import bounds_of, random_filters, scan
 from tests.search.shop import WORKFLOW, Shop, open_shop
+from tests.web.api.conftest import ok, problem, serving
+from tests.web.dashboard.conftest import Browser
 
 SYMBOLS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<="}
 PATH = f"/workflows/{WORKFLOW}/runs"

@@ -1,5 +1,5 @@
 """Fixtures of the dashboard's tests that these tests share."""
 
-from tests.dashboard.conftest import unused_address
+from tests.web.dashboard.conftest import unused_address
 
 __all__ = ["unused_address"]

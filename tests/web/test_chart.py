@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from tests.dashboard.conftest import Browser
 from tests.deploy.test_chart import Helm, helm, objects, workload
 from tests.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
 from tests.support.openid_provider import RealProvider
+from tests.web.dashboard.conftest import Browser
 from tests.web.published import account
 
 __all__ = ["helm"]

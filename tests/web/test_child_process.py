@@ -18,9 +18,9 @@ from google.protobuf.empty_pb2 import Empty
 from littlehorse.server import web_supervisor as supervisor
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web_settings.process import WebSettings
-from tests.dashboard.conftest import Browser
 from tests.security.callers import Callers
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
+from tests.web.dashboard.conftest import Browser
 
 
 @pytest.fixture

@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 
-from tests.dashboard.chromium import chromium
 from tests.support.driver import eventually
 from tests.web.company import Company, company
+from tests.web.dashboard.chromium import chromium
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 

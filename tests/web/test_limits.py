@@ -17,9 +17,9 @@ from littlehorse.web import guard, http_listener
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import Dashboard, serve_with
 from littlehorse.web_settings.process import WebSettings
-from tests.dashboard.conftest import Browser
 from tests.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, eventually
+from tests.web.dashboard.conftest import Browser
 
 Connect = Callable[[bytes], socket.socket]
 MIB = 1 << 20

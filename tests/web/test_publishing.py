@@ -16,9 +16,9 @@ from littlehorse.web import server_access
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve_with
 from littlehorse.web_settings.process import WebSettings
-from tests.dashboard.conftest import Browser
 from tests.security.openid import OpenIdProvider
 from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
+from tests.web.dashboard.conftest import Browser
 
 URL = "https://shop.example/team/flows/"
 OWN = {"origin": "https://shop.example", "content_type": "application/json", "x_littlehorse_dashboard": "1"}

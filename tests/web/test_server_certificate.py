@@ -10,8 +10,8 @@ from littlehorse.web.server_access import ServerAccess
 from littlehorse.web_settings.address import ServerTarget
 from littlehorse.web_settings.process import WebSettings
 from tests.security.certificates import Authority
+from tests.server.traces.collector import grpc_collector
 from tests.support.driver import DEADLINE_SECONDS
-from tests.traces.collector import grpc_collector
 
 
 async def statuses(access: ServerAccess) -> list[str]:

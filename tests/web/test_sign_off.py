@@ -24,11 +24,11 @@ from littlehorse.client import Client, NotAllowed
 from littlehorse.durable import deploy
 from littlehorse.model import CompleteUserTaskRunRequest, UserTaskRunId, VariableValue, WfRunId
 from littlehorse.worker import Workers
-from tests.dashboard.chromium import chromium
+from tests.durable.signed_forms.forms import open_form
 from tests.security.callers import Callers, acls
-from tests.signed_forms.forms import open_form
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 from tests.support.openid_provider import RealProvider
+from tests.web.dashboard.chromium import chromium
 from tests.web.published import account, start_server
 
 pytestmark = pytest.mark.timeout(300)

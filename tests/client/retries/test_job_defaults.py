@@ -18,7 +18,7 @@ from littlehorse.worker.task_definition import remember_task
 from littlehorse.worker.task_registration import register_task_def
 from tests.cli.conftest import restored_logging as restored_logging
 from tests.client.retries.test_retries import task_run
-from tests.http_api.conftest import ok, serving
+from tests.web.api.conftest import ok, serving
 
 
 async def first(days: int | None = 30) -> None: ...

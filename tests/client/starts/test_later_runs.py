@@ -10,7 +10,7 @@ from littlehorse.cli.main import main
 from littlehorse.client import Run
 from littlehorse.durable import current_run, on_request, receive, send_event, task, workflow
 from tests.durable.waiting_server import Site, site_with
-from tests.http_api.conftest import serving
+from tests.web.api.conftest import serving
 
 
 @task

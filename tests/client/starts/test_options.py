@@ -18,7 +18,7 @@ from littlehorse.durable import on, receive, send_event, task, workflow
 from littlehorse.model import WorkflowRetentionPolicy
 from littlehorse.testing import Server, async_until, until
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.http_api.conftest import ok, serving
+from tests.web.api.conftest import ok, serving
 
 
 def inbox(thread: WorkflowThread) -> None:

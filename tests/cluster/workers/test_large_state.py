@@ -11,8 +11,8 @@ from littlehorse.durable.activation.run_state import RunState
 from littlehorse.model import SearchTaskRunRequest
 from littlehorse.worker import Workers
 from tests.cluster.servers import JOIN_SECONDS, cluster
+from tests.durable.extensions.test_in_a_cluster import settings_of
 from tests.durable.stored.test_large_states import hoard, serve
-from tests.extensions.test_in_a_cluster import settings_of
 from tests.support.driver import eventually
 
 pytestmark = pytest.mark.anyio

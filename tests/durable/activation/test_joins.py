@@ -14,10 +14,10 @@ from littlehorse.durable.activation.plan import VersionPlan
 from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.model import TASK_FAILED, TASK_RUNNING, ListTaskRunsRequest, TaskRun
 from littlehorse.testing import until
-from tests.calls.conftest import tree_of
 from tests.durable.activation import joined_programs as programs
 from tests.durable.activation.joined_programs import BEGUN, DONE, DOWN, HELD, LANES
 from tests.durable.waiting_server import Site, site_at, site_with
+from tests.runs.calls.conftest import tree_of
 
 SECONDS = 90
 COUNT = 100

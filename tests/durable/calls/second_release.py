@@ -18,11 +18,11 @@ from littlehorse.cli.main import main
 from littlehorse.client import Client, ClientError
 from littlehorse.model import ListNodeRunsRequest, ListTaskRunsRequest, ListVariablesRequest, WfRunId
 from littlehorse.web.in_process import serve
-from tests.dashboard.conftest import Browser
 from tests.durable.calls.company import LH, Company, company_in
 from tests.durable.calls.comparison import ROLES, SECRET, Verdicts
 from tests.durable.calls.retained_settings import RetainedSettings
 from tests.support.driver import eventually
+from tests.web.dashboard.conftest import Browser
 
 _DECLINED = re.compile("(The run holds|This worker cannot|The worker's code has no|The state of the run).*")
 

@@ -8,8 +8,8 @@ import pytest
 from littlehorse.client import Conflict
 from littlehorse.testing import Server
 from tests.durable.changes.company import WORLD, Company, Edits, failure_of, result_of
-from tests.http_api.conftest import ok, problem, serving
 from tests.support.driver import DEADLINE_SECONDS
+from tests.web.api.conftest import ok, problem, serving
 
 pytestmark = pytest.mark.anyio
 

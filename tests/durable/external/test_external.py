@@ -20,14 +20,14 @@ from littlehorse.durable.compiler import shortcuts
 from littlehorse.model import ListNodeRunsRequest, WfRunId, WfSpec
 from littlehorse.testing import Server
 from littlehorse.web.in_process import serve
-from tests.dashboard.diagram.geometry import boxes
-from tests.dashboard.diagram.test_runs import diagram_of, statuses
 from tests.durable.background_workers import served
 from tests.durable.external import external_programs as programs
 from tests.durable.external.external_programs import CASES, IS_DOWN, MAY_END, NOTES
 from tests.durable.generated import comparison, external
 from tests.durable.test_shortcuts import nodes_of, outcome_of
 from tests.support.driver import eventually
+from tests.web.dashboard.diagram.geometry import boxes
+from tests.web.dashboard.diagram.test_runs import diagram_of, statuses
 
 LARGE = 2**40
 SERVED = [programs.supervising, programs.overflowing, programs.releasing]

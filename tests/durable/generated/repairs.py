@@ -37,7 +37,6 @@ from littlehorse.model import NodeRun, WfRunId
 from littlehorse.runs.story.rescue_target import plan_in
 from littlehorse.runs.story.run_data import fetch_program, list_node_runs
 from littlehorse.web.in_process import serve
-from tests.dashboard.conftest import Browser
 from tests.durable.generated import comparison
 from tests.durable.generated.comparison import Calls, Finding, Verdict
 from tests.durable.generated.forced import ForcedCalls, lengths_of_lanes, retries_own_failure
@@ -45,6 +44,7 @@ from tests.durable.generated.library import CALLS, OUTAGE
 from tests.durable.generated.on_server import RUN_SECONDS_MAX, deployment_of, observe
 from tests.durable.generated.programs import Program
 from tests.durable.generated.tree import NUMBER
+from tests.web.dashboard.conftest import Browser
 
 RERUN_SHARE = 0.15
 """Share of the failed runs that are rerun, after which no rescue may be accepted."""

@@ -18,6 +18,8 @@ from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest
 from littlehorse.durable import WorkflowDefinition, deploy
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.state.tracebacks import entries_of
+from tests.durable.signed_forms.forms import open_form
+from tests.durable.signed_forms.staff import Staff
 from tests.released.authenticated import program
 from tests.released.configured.scenes import functions_of
 from tests.released.noted.scenes import serving
@@ -25,8 +27,6 @@ from tests.released.saving import Archives, saved_server
 from tests.security.callers import Callers
 from tests.security.certificates import Authority
 from tests.security.provider import Provider
-from tests.signed_forms.forms import open_form
-from tests.signed_forms.staff import Staff
 from tests.support.driver import ServerProcess
 
 RELEASE = 7

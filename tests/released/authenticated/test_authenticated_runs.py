@@ -14,11 +14,11 @@ import pytest
 from littlehorse.client import Conflict, NotAllowed
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, SearchInboxRequest
 from littlehorse.values.notes.messages import data_of_message
+from tests.durable.signed_forms.forms import open_form
+from tests.durable.signed_forms.staff import ISSUER, Staff
 from tests.released import copies
 from tests.released.authenticated import make, program
 from tests.released.saving import running_server
-from tests.signed_forms.forms import open_form
-from tests.signed_forms.staff import ISSUER, Staff
 from tests.support.driver import DEADLINE_SECONDS
 
 pytestmark = pytest.mark.locked

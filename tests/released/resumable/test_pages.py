@@ -12,11 +12,11 @@ from littlehorse.runs.calls.build import call_tree, fetch_definition
 from littlehorse.runs.calls.reader import read_run
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.web.in_process import serve
-from tests.dashboard.conftest import Browser
 from tests.released import copies
 from tests.released.operated import settings
 from tests.released.resumable.archives import UNSIGNED
 from tests.support.driver import ServerProcess
+from tests.web.dashboard.conftest import Browser
 
 
 def check_tree(call: Call, run: str) -> None:

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from littlehorse.server.backup.bucket import Bucket
-from tests.archive.moments import archived_until
 from tests.faults.backups import lh, run_lh
 from tests.faults.data_dirs import server_on
 from tests.faults.script import Script
+from tests.server.archive.moments import archived_until
 from tests.support.driver import ServerProcess, eventually
 from tests.support.s3 import KEY_ID, SECRET, WAIT_SECONDS, FaultyProxy
 

@@ -1,4 +1,4 @@
-// The OpenTelemetry Collector with the components that tests/traces needs: it receives OTLP and forwards it.
+// The OpenTelemetry Collector with the components that tests/server/traces needs: it receives OTLP and forwards it.
 package main
 
 import (

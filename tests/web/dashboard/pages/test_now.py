@@ -1,0 +1,99 @@
+"""The start page counts every failure, by its cause."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from littlehorse.model import ERROR, EXCEPTION, DeleteWfRunRequest, RescueThreadRunRequest
+from littlehorse.workflow import WorkflowThread
+from tests.support.driver import Client, eventually
+from tests.web.dashboard.conftest import Browser
+
+
+def causes(browser: Browser, workflow: str, kind: str = "failures") -> dict[str, Any]:
+    """Returns the causes of a workflow's failures by their text."""
+    return {cause["cause"]: cause for cause in browser.view("now")[kind] if cause["workflow"] == workflow}
+
+
+def numbers(browser: Browser, workflow: str) -> dict[str, int]:
+    """Returns the number of runs by cause."""
+    return {name: cause["count"] for name, cause in causes(browser, workflow).items()}
+
+
+def test_every_cause_has_its_exact_number(browser: Browser, shop: Client) -> None:
+    """Also those that are older than many failures of another cause. Each class of exceptions is one."""
+    is_well = [False]
+    classes = {401: PermissionError, 429: BlockingIOError, 503: ConnectionError}
+
+    async def call_bank(code: int) -> None:
+        if not is_well[0]:
+            raise classes[code](f"HTTP {code} for payment {id(object())}")
+
+    task = shop.work("call-bank", call_bank)
+    name = shop.deploy("paying", lambda thread: thread.execute(task, thread.declare_int("code").required()) and None)
+    runs = [shop.start(name, code=code) for code in [401] * 3 + [429] * 2 + [503] * 40]
+    for run in runs:
+        shop.wait(run, ERROR)
+    expected = {"PermissionError": 3, "BlockingIOError": 2, "ConnectionError": 40}
+    eventually(lambda: numbers(browser, name) == expected, "all failures are counted")
+    found = causes(browser, name)["PermissionError"]
+    ends = [shop.stub.GetWfRun(run.id).end_time.ToMilliseconds() for run in runs[:3]]
+    assert (found["first"], found["last"]) == (min(ends), max(ends))
+    listed = browser.view("runs", workflow=name, status="ERROR", step=task, cause=found["cause"])["rows"]
+    assert {row["id"] for row in listed} == {run.id.id for run in runs[:3]}
+    is_well[0] = True
+    shop.stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=runs[0].id, thread_run_number=0))
+    shop.stub.DeleteWfRun(DeleteWfRunRequest(id=runs[1].id))
+    expected["PermissionError"] = 1
+    eventually(lambda: numbers(browser, name) == expected, "repaired and deleted runs are not counted")
+
+
+def test_exceptions_of_a_workflow_are_no_incident(browser: Browser, shop: Client) -> None:
+    """They are results that the workflow declares; the headline counts errors only."""
+    before = browser.view("now")["failed"]
+
+    def refuse(thread: WorkflowThread) -> None:
+        thread.fail("too-young", "The customer is 17")
+
+    name = shop.deploy("refusing", refuse)
+    shop.run(name, EXCEPTION)
+    eventually(lambda: causes(browser, name, "exceptions"), "the exception is listed")
+    now = browser.view("now")
+    assert now["failed"] == before
+    assert name not in {cause["workflow"] for cause in now["failures"]}
+
+
+@pytest.mark.slow
+def test_an_acknowledged_cause_is_no_news(browser: Browser, open_page: Callable[..., Any], shop: Client) -> None:
+    """For all users: it leaves the headline, but stays on the page. It can be withdrawn."""
+
+    async def fail() -> None:
+        raise ValueError("known since Monday")
+
+    task = shop.work("known", fail)
+    name = shop.deploy("known", lambda thread: thread.execute(task) and None)
+    shop.run(name, ERROR)
+    eventually(lambda: causes(browser, name), "the failure is listed")
+    failed = browser.view("now")["failed"]
+    page = open_page("now")
+    card = page.get_by_role("listitem").filter(has_text=f"{task} in {name}")
+    # The server is slow, and the pointer stays on the row, which otherwise keeps it in its place.
+    held: list[Any] = []
+    page.route("**/api/view/now*", lambda route: held.append(route))
+    with page.expect_response("**/api/rpc/AcknowledgeCause*"):
+        card.get_by_role("button", name="Acknowledge").click()
+    card.locator("button:enabled", has_text="Acknowledge").wait_for()
+    eventually(lambda: card.count() and held, "the page requests the list")
+    page.evaluate("() => { const now = Date.now; Date.now = () => now() + 4000; }")
+    for route in held:
+        route.continue_()
+    page.unroute("**/api/view/now*")
+    card.get_by_text("acknowledged by anonymous").wait_for()
+    assert causes(browser, name, "known")
+    assert browser.view("now")["failed"] == failed - 1
+    card.get_by_role("button", name="Undo").click()
+    card.get_by_role("button", name="Acknowledge").wait_for()
+    assert browser.view("now")["failed"] == failed
