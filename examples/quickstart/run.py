@@ -82,7 +82,7 @@ Open http://127.0.0.1:8080/ in a browser: the dashboard shows both orders.
 In another terminal:
    .venv/bin/lh runs list
    .venv/bin/lh runs start order --var order_id=3 --var item=coffee --var amount=7.5 --follow
-The tutorial in docs/guide.md shows how to write your own workflow.""")
+The tutorial in docs/start/tutorial.md shows how to write your own workflow.""")
     return 0
 
 

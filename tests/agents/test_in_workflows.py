@@ -38,8 +38,8 @@ def example(
     provider: Provider,
     monkeypatch: pytest.MonkeyPatch,
 ) -> ModuleType:
-    """The program in a section of docs/agents.md, with a workflow that awaits its agent."""
-    section = (repository / "docs/agents.md").read_text(encoding="utf-8").partition(f"## {request.param}\n")[2]
+    """The program in a section of docs/write/agents.md, with a workflow that awaits its agent."""
+    section = (repository / "docs/write/agents.md").read_text(encoding="utf-8").partition(f"## {request.param}\n")[2]
     path = tmp_path / "manual_agent.py"
     path.write_text(re.search(r"(?s)```python\n(.*?)```", section)[1] + PARENT)
     spec = importlib.util.spec_from_file_location(path.stem, path)

@@ -1,4 +1,4 @@
-"""The application and the test of docs/fastapi.md work as they are printed."""
+"""The application and the test of docs/connect/fastapi.md work as they are printed."""
 
 import os
 import subprocess
@@ -13,7 +13,7 @@ from tests.docs.pages import all_blocks
 @pytest.mark.locked
 def test_the_page_can_be_followed(repository: Path, tmp_path: Path) -> None:
     application, test, _flask = (
-        block.text for block in all_blocks(repository / "docs/fastapi.md") if block.language == "python"
+        block.text for block in all_blocks(repository / "docs/connect/fastapi.md") if block.language == "python"
     )
     (tmp_path / "app.py").write_text(application)
     (tmp_path / "test_app.py").write_text(test)

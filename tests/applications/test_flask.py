@@ -10,7 +10,7 @@ from littlehorse.client import Client
 from littlehorse.testing import Server, until
 from tests.support.driver import LH
 
-PAGE = Path(__file__).parents[2] / "docs" / "fastapi.md"
+PAGE = Path(__file__).parents[2] / "docs/connect/fastapi.md"
 
 BEFORE = """
 from flask import Flask, request

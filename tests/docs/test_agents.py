@@ -1,4 +1,4 @@
-"""docs/agents.md is correct: its programs and commands work as described, from an empty directory."""
+"""docs/write/agents.md is correct: its programs and commands work as described, from an empty directory."""
 
 from pathlib import Path
 
@@ -11,7 +11,7 @@ from tests.support.driver import eventually
 @pytest.mark.slow
 def test_the_example_can_be_followed(repository: Path, tmp_path: Path) -> None:
     """The refund happens after its approval."""
-    page = (repository / "docs/agents.md").read_text(encoding="utf-8")
+    page = (repository / "docs/write/agents.md").read_text(encoding="utf-8")
     example = page.partition("## Pydantic AI")[2].partition("A program starts the agent")[0]
     reader = Reader(tmp_path)
     try:

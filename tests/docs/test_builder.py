@@ -1,4 +1,4 @@
-"""docs/builder.md is correct: its programs and commands work as described, from an empty directory."""
+"""docs/compatibility/builder.md is correct: its programs and commands work as described, from an empty directory."""
 
 from pathlib import Path
 
@@ -14,7 +14,7 @@ def test_the_page_can_be_followed(repository: Path, tmp_path: Path) -> None:
     """Every block, in order."""
     reader = Reader(tmp_path)
     try:
-        for block in blocks((repository / "docs/builder.md").read_text(encoding="utf-8")):
+        for block in blocks((repository / "docs/compatibility/builder.md").read_text(encoding="utf-8")):
             reader.follow(block)
     finally:
         reader.leave()

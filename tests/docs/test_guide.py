@@ -13,7 +13,7 @@ def test_the_tutorial_can_be_followed(repository: Path, tmp_path: Path) -> None:
     """Every block, in order, from an empty directory. The run survives `kill -9` and a bug, and repeats no step."""
     reader = Reader(tmp_path)
     try:
-        for block in all_blocks(repository / "docs/guide.md"):
+        for block in all_blocks(repository / "docs/start/tutorial.md"):
             reader.follow(block)
         assert reader.server.log().count(" is starting; ") == 2
         reader.type("lh runs describe second")

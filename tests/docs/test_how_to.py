@@ -1,4 +1,4 @@
-"""The pages in docs/how-to and docs/testing.md are correct: their programs and commands work as described."""
+"""The short guides and docs/write/testing.md are correct: their programs and commands work as described."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -7,16 +7,25 @@ import pytest
 
 from tests.docs.pages import Block, Reader, all_blocks
 
+# The guides that need nothing but a server. They are followed in one directory, in the order of their names.
+GUIDES = {
+    "write": "events exceptions large-values long-runs parallel progress retries sagas secrets sign-off user-tasks",
+    "run": "checkpoints client keys schedules",
+    "versions": "new-versions",
+    "repair": "find-a-run fix-a-bug stuck-runs",
+}
+
 
 # The pages have dozens of commands, and each starts a Python process.
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_the_task_pages_can_be_followed(repository: Path, tmp_path: Path) -> None:
     """They share a server, so `lh work --deploy` stands for their `lh dev`."""
+    pages = [repository / "docs" / folder / f"{name}.md" for folder, names in GUIDES.items() for name in names.split()]
     reader = Reader(tmp_path)
     try:
         reader.follow(Block("", "sh", "lh server start"))
-        for page in sorted((repository / "docs/how-to").glob("*.md")):
+        for page in sorted(pages, key=lambda page: page.name):
             for block in all_blocks(page):
                 reader.follow(replace(block, text=block.text.replace("lh dev", "lh work --deploy")))
         with reader.client() as client:
@@ -29,9 +38,9 @@ def test_the_task_pages_can_be_followed(repository: Path, tmp_path: Path) -> Non
 
 @pytest.mark.slow
 def test_the_example_of_a_test_passes(repository: Path, tmp_path: Path) -> None:
-    """The files of docs/testing.md. Its first command is repeated for the test on a server."""
+    """The files of docs/write/testing.md. Its first command is repeated for the test on a server."""
     reader = Reader(tmp_path)
-    page = all_blocks(repository / "docs/testing.md")
+    page = all_blocks(repository / "docs/write/testing.md")
     for block in (*page, page[1]):
         reader.follow(block)
     assert "2 passed" in reader.printed

@@ -44,7 +44,7 @@ def test_every_difference_from_littlehorse_is_listed(repository: Path) -> None:
             rule = found[1] or rule
             if rule and not found[1]:
                 marked.add(f"{chapter.name[:2]}/{rule}")
-    lists = text(repository / "docs/coming-from/littlehorse.md") + text(repository / "docs/spec/differences.md")
+    lists = text(repository / "docs/compatibility/from-littlehorse.md") + text(repository / "docs/spec/differences.md")
     cited = citations(" ".join(lists.split()))
     assert len(marked) > 100
     assert marked - cited == set()

@@ -24,7 +24,7 @@ def follow(reader: Reader, page: Path) -> None:
 
 def test_versions_and_settings(reader: Reader, repository: Path) -> None:
     """The refusal names the dict, and the edit that the page advises instead is accepted."""
-    follow(reader, repository / "docs/versions.md")
+    follow(reader, repository / "docs/versions/open-runs.md")
     assert "payouts.EXPRESS" in reader.printed
 
     program = reader.folder / "payouts.py"
@@ -36,7 +36,7 @@ def test_versions_and_settings(reader: Reader, repository: Path) -> None:
 @pytest.mark.slow
 def test_a_variable_keeps_a_setting_for_the_whole_run(reader: Reader, repository: Path) -> None:
     """The page on versions advises `bank = BANK`."""
-    server, source = all_blocks(repository / "docs/versions.md")[:2]
+    server, source = all_blocks(repository / "docs/versions/open-runs.md")[:2]
     reader.follow(server)
     program = source.text.replace("    speed =", "    bank = BANK\n    speed =").replace("FEE, BANK", "FEE, bank")
     (reader.folder / "payouts.py").write_text(program)
@@ -59,7 +59,7 @@ def test_sizing(reader: Reader, repository: Path) -> None:
 @pytest.mark.slow
 def test_the_saga_and_its_mistakes(reader: Reader, repository: Path) -> None:
     """The page's test finds both mistakes that the page names."""
-    follow(reader, repository / "docs/how-to/sagas.md")
+    follow(reader, repository / "docs/write/sagas.md")
     reader.leave()
 
     program = reader.folder / "saga.py"
@@ -73,17 +73,17 @@ def test_the_saga_and_its_mistakes(reader: Reader, repository: Path) -> None:
 
 def test_the_ported_workflow(reader: Reader, repository: Path) -> None:
     """The event is sent before the run exists, and still reaches it."""
-    follow(reader, repository / "docs/coming-from/other-engines.md")
+    follow(reader, repository / "docs/start/from-other-engines.md")
     assert "welcome" in reader.printed
 
 
 def test_teams(reader: Reader, repository: Path) -> None:
     """The page ends with the roles that it grants."""
-    follow(reader, repository / "docs/teams.md")
+    follow(reader, repository / "docs/run/teams.md")
     assert "rescue the runs of the application shipping" in reader.printed
 
 
 def test_the_sign_off(reader: Reader, repository: Path) -> None:
     """The last command of the page writes a table."""
-    follow(reader, repository / "docs/how-to/sign-off.md")
+    follow(reader, repository / "docs/write/sign-off.md")
     assert (reader.folder / "first-quarter.csv").read_text("utf-8-sig").startswith("run,workflow,")

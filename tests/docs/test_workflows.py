@@ -1,4 +1,4 @@
-"""docs/workflows.md is correct: its programs and commands work as described, from an empty directory."""
+"""docs/reference/workflows.md is correct: its programs and commands work as described, from an empty directory."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ def test_the_page_can_be_followed(repository: Path, tmp_path: Path) -> None:
     """Every block, in order."""
     reader = Reader(tmp_path)
     try:
-        for block in blocks((repository / "docs/workflows.md").read_text(encoding="utf-8")):
+        for block in blocks((repository / "docs/reference/workflows.md").read_text(encoding="utf-8")):
             reader.follow(block)
     finally:
         reader.leave()

@@ -15,7 +15,7 @@ from tests.wire.conftest import no_client_settings
 __all__ = ["no_client_settings", "packages"]
 
 EXAMPLE = ROOT / "examples" / "java_worker"
-GUIDE = ROOT / "docs" / "other-languages.md"
+GUIDE = ROOT / "docs/connect/other-languages.md"
 VALUES = {
     "str": "'Grüße'",
     "int": "2**53 + 1",

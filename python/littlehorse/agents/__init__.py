@@ -1,4 +1,4 @@
-"""Durable agents: runs the loop of any agent library as a workflow. See docs/agents.md.
+"""Durable agents: runs the loop of any agent library as a workflow. See docs/write/agents.md.
 
 One task runs the loop and records each step in a checkpoint. After a crash, an approval or the delay of a retry, the
 loop runs again, and recorded steps return their results without being executed.

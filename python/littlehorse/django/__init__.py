@@ -1,4 +1,4 @@
-"""The app for Django projects: add "littlehorse.django" to INSTALLED_APPS. See docs/django.md.
+"""The app for Django projects: add "littlehorse.django" to INSTALLED_APPS. See docs/connect/django.md.
 
     from littlehorse.django import outbox
 

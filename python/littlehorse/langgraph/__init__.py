@@ -1,4 +1,4 @@
-"""Runs a graph of LangGraph as a workflow. See docs/agents.md.
+"""Runs a graph of LangGraph as a workflow. See docs/write/agents.md.
 
 `durable_graph` has the public class, and `interrupts` opens the forms. `checkpointer` stores the finished nodes, in the
 encoding of `stored_values`. `recorded_calls` records the models and tools within a node.

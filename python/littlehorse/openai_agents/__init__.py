@@ -1,4 +1,4 @@
-"""Runs an agent of the OpenAI Agents SDK as a workflow. See docs/agents.md.
+"""Runs an agent of the OpenAI Agents SDK as a workflow. See docs/write/agents.md.
 
 `durable_agent` has the public class and the loop, and `recorded_agents` turns models, tools and handoffs into steps.
 

@@ -1,4 +1,4 @@
-"""The outbox for SQLAlchemy's sessions, with or without asyncio. See docs/fastapi.md."""
+"""The outbox for SQLAlchemy's sessions, with or without asyncio. See docs/connect/fastapi.md."""
 
 from __future__ import annotations
 

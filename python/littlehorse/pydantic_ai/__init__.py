@@ -1,4 +1,4 @@
-"""Durable agents: runs an agent of Pydantic AI as a workflow. See docs/agents.md.
+"""Durable agents: runs an agent of Pydantic AI as a workflow. See docs/write/agents.md.
 
 This adapter uses the workflow, tasks and journal of `littlehorse.agents`. It numbers its steps by turns, as the records
 of open runs do.

@@ -88,7 +88,7 @@ def test_pages_name_current_commands() -> None:
         for command in mistakes(path.read_text("utf-8").partition("\n## Other spellings")[0])
     }
     assert len(pages) > 100
-    assert found <= {("lh get wf-run", "docs/coming-from/littlehorse.md")}
+    assert found <= {("lh get wf-run", "docs/compatibility/from-littlehorse.md")}
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from littlehorse.worker.step_workers import TaskFunctions
 from tests.durable.versions.releases import RESULT, Shop
 from tests.support.driver import DEADLINE_SECONDS
 
-PAGE = Path(__file__).parents[3] / "docs" / "reference" / "edits.md"
+PAGE = Path(__file__).parents[3] / "docs/versions/edits.md"
 DECLINED = "class Declined(Exception):\n    pass\n"
 CURRENCY = {"    cents: int\n": '    cents: int\n    currency: str = "EUR"\n'}
 FLAGGED = "flagged: bool = False"

@@ -1,4 +1,4 @@
-"""Workers and clients together with Sentry, gevent and uWSGI. The recipes are those of docs/workers.md."""
+"""Workers and clients together with Sentry, gevent and uWSGI. The recipes are those of docs/run/workers.md."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.usefixtures("lh_server"), pytest.mark.slow]
 
 
 def recipe(word: str) -> str:
-    [text] = [block.text for block in blocks((ROOT / "docs/workers.md").read_text()) if word in block.text]
+    [text] = [block.text for block in blocks((ROOT / "docs/run/workers.md").read_text()) if word in block.text]
     return text
 
 

@@ -1,4 +1,4 @@
-"""The commands of docs/sign-in.md: rights for groups, and a login that sends ID tokens."""
+"""The commands of docs/security/sign-in.md: rights for groups, and a login that sends ID tokens."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tokens in the shapes that providers document, with the settings of docs/sign-in.md (08/N-10, N-12)."""
+"""Tokens in the shapes that providers document, with the settings of docs/security/sign-in.md (08/N-10, N-12)."""
 
 from __future__ import annotations
 

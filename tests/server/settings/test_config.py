@@ -139,5 +139,5 @@ def test_paths_of_the_stores() -> None:
 
 
 def test_the_documentation_is_up_to_date(repository: Path) -> None:
-    """docs/operating/settings.md must contain the list as it is printed."""
-    assert config.markdown() in (repository / "docs" / "operating" / "settings.md").read_text("utf-8")
+    """docs/reference/server-settings.md must contain the list as it is printed."""
+    assert config.markdown() in (repository / "docs/reference/server-settings.md").read_text("utf-8")

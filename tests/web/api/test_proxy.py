@@ -103,7 +103,7 @@ def test_only_webhooks_pass_the_nginx_of_the_manual(
     api: httpx.Client, repository: Path, tmp_path: Path, forwards: str
 ) -> None:
     """Without a path in `proxy_pass`, a common variant, the web process is the only protection."""
-    manual = blocks((repository / "docs/http-api.md").read_text("utf-8"))
+    manual = blocks((repository / "docs/connect/http-api.md").read_text("utf-8"))
     (config,) = (each.text for each in manual if each.language == "nginx")
     if forwards == "the received path":
         assert "8080/v1/webhooks/;" in config

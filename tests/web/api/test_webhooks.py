@@ -250,7 +250,7 @@ def test_a_server_does_not_start_with_a_wrong_file(tmp_path: Path) -> None:
 def test_the_example_of_the_manual_is_valid(repository: Path, tmp_path: Path) -> None:
     """Both of its rules are read."""
     (example,) = (
-        each for each in blocks((repository / "docs/http-api.md").read_text("utf-8")) if each.language == "toml"
+        each for each in blocks((repository / "docs/connect/http-api.md").read_text("utf-8")) if each.language == "toml"
     )
     (tmp_path / "webhooks.toml").write_text(example.text)
     (tmp_path / "stripe-secret.txt").write_text(STRIPE_SECRET)

@@ -27,7 +27,7 @@ def pages() -> list[Page]:
             heading,
             ", ".join(f"`lh {first.name}`" for first in group),
             [
-                "[The command line](../../../command-line.md) explains the grammar, inputs and exit codes.",
+                "[The command line](../../../repair/command-line.md) explains the grammar, inputs and exit codes.",
                 *(block for first in group for block in _first_word(root, first)),
                 *ending,
             ],
@@ -50,7 +50,7 @@ def _first_word(root: Parser, first: Noun | Verb) -> Iterator[str]:
 def _command(root: Parser, words: str, verb: Verb) -> Iterator[str]:
     example = f"```sh\n{f'lh {words} {verb.example}'.rstrip()}\n```"
     if words == "server":
-        yield from (_sentence(verb.summary), example, "Its options are [the settings](../../../operating/settings.md).")
+        yield from (_sentence(verb.summary), example, "Its options are [the settings](../../server-settings.md).")
         return
     parser = doctor_command.build_parser() if words == "doctor" else _find(root, words)
     yield from (escape(parser.description or "") or _sentence(verb.summary), example)

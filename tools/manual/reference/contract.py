@@ -13,7 +13,7 @@ _INTRODUCTION = """\
 `littlehorse.model` exports every message, enum and enum value of the LittleHorse 1.3 contract. `LHConfig().stub()`
 returns a `LittleHorseStub`, which has a method for each RPC. `LittleHorseServicer` and
 `add_LittleHorseServicer_to_server` are there for mock servers. The [specification](../../spec/) describes the
-behaviour, and [Coming from LittleHorse](../../coming-from/littlehorse.md) the differences."""
+behaviour, and [Coming from LittleHorse](../../compatibility/from-littlehorse.md) the differences."""
 # By the numbers of `FieldDescriptorProto.Type`.
 _SCALARS = {1: "double", 2: "float", 3: "int64", 4: "uint64", 5: "int32", 8: "bool", 9: "string", 12: "bytes"}
 

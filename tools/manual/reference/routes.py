@@ -12,8 +12,8 @@ from littlehorse.web.api.response_schemas import COMPONENTS
 from tools.manual.reference.page import FOLDER, Page, escape, table
 
 _INTRODUCTION = """\
-[The HTTP API](../../http-api.md) explains authentication, keys and webhooks. `/v1/openapi.json` of a running server
-describes the same routes, with the inputs, events and results of your own workflows."""
+[The HTTP API](../../connect/http-api.md) explains authentication, keys and webhooks. `/v1/openapi.json` of a
+running server describes the same routes, with the inputs, events and results of your own workflows."""
 
 
 def page() -> Page:

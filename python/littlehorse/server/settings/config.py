@@ -4,7 +4,7 @@ The command line, `--help`, environment variables, settings files and the docume
 `python -m littlehorse.server.settings.config` prints it as Markdown. To add a setting:
 
 1. add a row to `SETTINGS` and a field of the same name, at the same position, to `ServerConfig`;
-2. put what the command above prints into docs/operating/settings.md.
+2. put what the command above prints into docs/reference/server-settings.md.
 """
 
 from __future__ import annotations

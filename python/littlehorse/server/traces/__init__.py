@@ -1,4 +1,4 @@
-"""Sends the spans of traced runs to an OpenTelemetry collector (docs/traces.md).
+"""Sends the spans of traced runs to an OpenTelemetry collector (docs/connect/traces.md).
 
 ```text
 exporter.py     the thread that takes encoded batches from the engine, repeats requests, and counts lost spans

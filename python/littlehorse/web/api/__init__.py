@@ -1,4 +1,6 @@
-"""Serves the HTTP API under `/v1` of the web process (docs/http-api.md). It calls the server with the caller's token.
+"""Serves the HTTP API under `/v1` of the web process and calls the server with the caller's token.
+
+See docs/connect/http-api.md.
 
 | File | Job |
 |---|---|

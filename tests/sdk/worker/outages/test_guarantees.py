@@ -19,7 +19,7 @@ def rows(page: str) -> dict[str, str]:
 
 def test_each_guarantee_has_a_test() -> None:
     tests = rows("contributing/reliability.md")
-    assert list(tests) == list(rows("concepts/guarantees.md")) != []
+    assert list(tests) == list(rows("start/guarantees.md")) != []
     source = "".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
     names = [name.strip("`") for cell in tests.values() for name in cell.split(", ")]
     assert [name for name in names if f"def {name}(" not in source] == []

@@ -46,7 +46,7 @@ def test_the_first_page_leads_to_the_first_run(open_page: Callable[..., Any], sh
     shop.stub.PutTenant(PutTenantRequest(id="newcomers"))
     page = open_page("now?tenant=newcomers")
     program = page.get_by_label("cafe.py", exact=True).text_content()
-    guide = (repository / "docs/guide.md").read_text()
+    guide = (repository / "docs/start/tutorial.md").read_text()
     assert guide.partition("```python\n")[2].partition("```")[0] == program
     for command in page.get_by_label("Commands that deploy").text_content().splitlines():
         assert f"\n{command}\n" in guide
