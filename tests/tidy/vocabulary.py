@@ -61,7 +61,8 @@ OTHER_NAMES = {
 _OTHER_NAME = re.compile(rf"(?<!\w)(?:{'|'.join(f'(?P<{name}>{it})' for name, it in OTHER_NAMES.items())})")
 # Where the texts are that users read. The glossary lists the other names, and the specification has the contract's.
 USER_TEXTS = (
-    "README.md", "docs/", "examples/", "rust/lh_machine/src/command/correction/",
+    "README.md", "docs/", "examples/",
+    *(f"rust/lh_machine/src/operations/{it}" for it in ("cancel/mod.rs", "correct/mod.rs", "gate/", "rerun/mod.rs")),
     *(f"python/littlehorse/{it}/" for it in ("cli", "client", "mcp_server", "runs", "server/rpc", "web")),
 )  # fmt: skip
 NOT_USER_TEXTS = ("docs/contributing/glossary.md", "docs/decisions/", "docs/spec/")

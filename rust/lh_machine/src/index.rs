@@ -19,10 +19,10 @@ use crate::{
     MachineVersion, admin, claims, internal,
     key::{self, IndexKind},
     limits::run_start,
+    operations::rescue::failed_handlers,
     pb::{self, variable_value::Value},
     run::{
         Run, TreeRecord,
-        activation::failed_handlers,
         encoding::{archived_parts, record},
         events::names,
         history::title,

@@ -4,6 +4,7 @@
 //!   command ──► apply ──► one file per command (command/) ──► run/ advances runs in passes ──► node/ one file per kind
 //!                                                                 │                                  │
 //!                                                                 └── value/ (resolve, mutate, compare) ◄┘
+//!   operations/ has the commands with which people rescue, rerun, migrate, correct, cancel and stop a run
 //!   effects ◄── consequences that the leader executes after the commit, in field order
 //!   state.take_flush_set() ◄── writes to the store (records are encoded once per flush, not once per command)
 //! ```
@@ -31,6 +32,7 @@ pub mod mutants;
 pub mod nesting;
 pub mod next_tasks;
 pub mod node;
+pub mod operations;
 pub mod outbox;
 pub mod placement;
 pub mod read;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use lh_machine::{
     extensions::title_of,
     internal::SpanLink,
-    run::control::cancellation::{CANCELLED, REPLACED},
+    operations::cancel::cancellation::{CANCELLED, REPLACED},
     trace::{Span, SpanSubject},
 };
 use prost::{Message, Oneof};

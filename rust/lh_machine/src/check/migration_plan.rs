@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pb::node::Node as Kind;
 
 use super::{DefinitionLookup, shape, timestamp, view::declarations};
-use crate::{Rejection, RejectionCode, extensions, pb, run::migration::whole};
+use crate::{Rejection, RejectionCode, extensions, operations::migrate::whole, pb};
 
 type Threads = BTreeMap<String, pb::ThreadSpec>;
 

@@ -273,7 +273,7 @@ fn claim(
     let mut task = crate::node::task::scheduled_task(task_run);
     // Only our own workers, whose polls have an origin, read this field (04/E-4610).
     task.has_retry_left = command.origin.is_some() && (task_run.attempts.len() as i32) < task_run.total_attempts;
-    crate::node::task_rescue::add_replaced(&mut task, state);
+    crate::operations::rescue::task_rescue::add_replaced(&mut task, state);
     let due_ms = now_ms.saturating_add(i64::from(task_run.timeout_seconds) * 1000);
     let checkpoints = task_run.total_checkpoints;
     // `absence_timeout_ms` is stored with the deadline of the heartbeat check, so the claim needs no copy of it.

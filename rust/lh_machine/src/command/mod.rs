@@ -1,16 +1,15 @@
 //! Lists the kinds of commands, and defines what each kind must implement.
 //!
 //! Each kind has one file, which implements [`CommandBehavior`]; [`behavior`] is the only list of all kinds. A check
-//! that fails returns before the first change.
+//! that fails returns before the first change. The commands with which people change runs are in `operations/`.
 
 pub mod apply_definitions;
-pub mod apply_migration_plan;
 pub(crate) mod auxiliary_record;
 pub mod claim_task;
 pub mod conditional;
-pub mod correction;
 pub mod correlated_event;
 pub mod delete_wf_run;
+mod end_backoff;
 pub mod fire_timer;
 mod message_group;
 pub mod meta_write;
@@ -22,12 +21,9 @@ pub mod receive_message;
 pub mod register_task_worker;
 pub mod report_quota_usage;
 pub mod report_task;
-pub mod rescue_thread_run;
-pub mod resume_wf_run;
 pub mod run_wf;
 pub mod scheduled_wf_run;
 mod slot_move;
-pub mod stop_wf_run;
 pub mod unclaim_task;
 pub mod user_task;
 

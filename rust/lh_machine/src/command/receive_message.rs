@@ -2,19 +2,21 @@
 //!
 //! Messages are never rejected, and take effect once (05/E-85).
 
-use super::{correlated_event, rescue_thread_run, run_wf, scheduled_wf_run};
+use super::{correlated_event, run_wf, scheduled_wf_run};
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{self, PermitDecision, node_request::Target, permit_decision, receive_message::Message},
     key,
-    limits::{Requester, attempt, delayed_rescue, permit_pools, run_start},
+    limits::{Requester, attempt, permit_pools, run_start},
     missing_records::{ancestor_records, family_records},
     mutants::{self, Mutant},
-    outbox, pb,
-    run::{
-        NodeRunRef, Run, activation::node_request, advance, control::repeated_cancellation, correlation, edge, events,
+    operations::{
+        cancel::repeated_cancellation,
+        rescue::{self, delayed_rescue},
     },
+    outbox, pb,
+    run::{NodeRunRef, Run, activation::node_request, advance, correlation, edge, events},
 };
 
 /// The record that a message concerns.
@@ -167,10 +169,8 @@ impl CommandBehavior for internal::ReceiveMessage {
                 let Some(id) = &message.wf_run_id else { return Ok(Reply::Done) };
                 delayed_rescue::on_parent_decided(state, stamp, tenant, id, effects);
             }
-            Some(Message::ReplayEnded(it)) => rescue_thread_run::replayed::conclude(state, stamp, tenant, it, effects),
-            Some(Message::ContinueCancelled(it)) => {
-                rescue_thread_run::continue_child(state, stamp, tenant, it, effects)
-            }
+            Some(Message::ReplayEnded(it)) => rescue::replayed::conclude(state, stamp, tenant, it, effects),
+            Some(Message::ContinueCancelled(it)) => rescue::continue_child(state, stamp, tenant, it, effects),
             Some(Message::PermitDecision(message)) => match message.holder.as_ref().map(Requester::of_holder) {
                 Some(Requester::Attempt { .. }) => attempt::on_granted(state, stamp, tenant, message, effects),
                 _ => {

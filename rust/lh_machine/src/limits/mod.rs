@@ -8,7 +8,7 @@
 //!
 //! An attempt without a limit goes to its queue at once, and a run without one starts at once. `permits.rs` requests
 //! the permits of both, `limit_key.rs` names their pools, and `work_order.rs` orders both queues and pools. A rescue
-//! waits for permits in `delayed_rescue.rs`.
+//! waits for permits in `rescue/delayed_rescue.rs`.
 //!
 //! # Work that began before its limit
 //!
@@ -28,7 +28,6 @@
 pub mod attempt;
 mod count_work;
 pub mod counting;
-pub mod delayed_rescue;
 mod limit_index;
 pub mod limit_key;
 mod permit_pool;

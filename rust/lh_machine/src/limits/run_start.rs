@@ -8,7 +8,7 @@
 //! `schedule` sends the first request for a permit, and each answer of a pool arrives at `on_decision`:
 //!
 //! * Granted: `request_or_start` requests what is still missing. Once the run has all permits, it becomes RUNNING, or
-//!   executes the rescues that have waited for them (`delayed_rescue.rs`).
+//!   executes the rescues that have waited for them (`rescue/delayed_rescue.rs`).
 //! * Refused: the run is deleted, or fails if a node has started it. If it can no longer be refused, it asks again.
 //! * Replaced: the run is cancelled.
 //!
@@ -16,7 +16,7 @@
 //! new run: `may_be_refused`, and `is_undecided` if the refusal would delete it. Both are cleared once the run no
 //! longer waits for a limit that refuses, or when `admit` makes it visible.
 
-use super::{Requester, delayed_rescue, permits, requester::MAIN_THREAD};
+use super::{Requester, permits, requester::MAIN_THREAD};
 use crate::{
     Effects, MachineVersion, Stamp, State,
     admin::limit::WhenFull,
@@ -27,12 +27,12 @@ use crate::{
         receive_message::Message,
     },
     key,
-    pb::{Failure, LhStatus, ThreadRun},
-    run::{
-        Run, advance,
-        control::cancellation::{self, REPLACED},
-        deadline, failure, halt,
+    operations::{
+        cancel::cancellation::{self, REPLACED},
+        rescue::delayed_rescue,
     },
+    pb::{Failure, LhStatus, ThreadRun},
+    run::{Run, advance, deadline, failure, halt},
     spec::CompiledWfSpec,
     state::Context,
     version::{ANCESTOR_PERMITS, EARLY_REFUSALS, REPLACED_RUN_CANCELLATION, START_OPTIONS},
@@ -99,7 +99,7 @@ fn limits(run: &Run) -> Option<&RunLimits> {
 }
 
 /// Returns what limits mean for the run, mutably; `None` = it has never been limited.
-pub(super) fn limits_mut(run: &mut Run) -> Option<&mut RunLimits> {
+pub(crate) fn limits_mut(run: &mut Run) -> Option<&mut RunLimits> {
     run.threads.get_mut(&MAIN_THREAD)?.limits.as_deref_mut()
 }
 
@@ -257,7 +257,7 @@ fn continue_start(state: &mut State, stamp: &Stamp, run: Box<Run>, only_waits: b
 }
 
 /// Lets a STARTING run request the permit that it needs now, or start if it has all. The caller advances it.
-pub(super) fn proceed(run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
+pub(crate) fn proceed(run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
     let only_waits = only_waits(&run);
     request_or_start(run, only_waits, context)
 }

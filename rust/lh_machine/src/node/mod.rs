@@ -14,7 +14,6 @@ pub mod task;
 pub mod task_backoff;
 pub(crate) mod task_expiry;
 pub(crate) mod task_heartbeats;
-pub(crate) mod task_rescue;
 pub mod thread_waits;
 mod throw_event;
 pub mod user_task;

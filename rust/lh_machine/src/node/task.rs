@@ -23,11 +23,17 @@ use crate::{
     command::unclaim_task,
     extensions::COMPUTING_TASK,
     internal::{self, deadline},
-    limits, pb,
-    pb::{TaskStatus, node_run::NodeType, task_attempt, task_node::TaskToExecute, task_run_source::TaskRunSource},
+    limits,
+    operations::{
+        correct::corrected_inputs,
+        rescue::{supplied_result, task_rescue},
+    },
+    pb::{
+        self, TaskStatus, node_run::NodeType, task_attempt, task_node::TaskToExecute, task_run_source::TaskRunSource,
+    },
     run::{
         self, NodeRunRef, Run, TaskRunRef,
-        control::{corrected_inputs, withdrawal},
+        control::withdrawal,
         failure, metric_events,
         scope::{RunScope, masking},
         size_limit, timestamp,
@@ -39,7 +45,7 @@ use crate::{
 };
 
 /// Timeout of a TaskNode whose `timeout_seconds` is 0 (04/TW-53).
-pub(super) const TIMEOUT_SECONDS_DEFAULT: i32 = 60;
+pub(crate) const TIMEOUT_SECONDS_DEFAULT: i32 = 60;
 
 /// Resolves the TaskDef, evaluates the inputs, creates the TaskRun and queues attempt 0 (04/TW-7..10).
 pub(super) fn arrive(
@@ -60,9 +66,9 @@ pub(super) fn arrive(
     }
     record.task_run = Some(task_run);
     record.task_state = Some(task_state);
-    super::task_rescue::take_replayed_key(run, node_ref);
+    task_rescue::take_replayed_key(run, node_ref);
     let name = task_def.id.as_ref().map_or("", |id| &id.name);
-    if let Some(result) = run::activation::supplied_result::take(run, node_ref, name, context) {
+    if let Some(result) = supplied_result::take(run, node_ref, name, context) {
         succeed_with(run, at, result, context);
         return Ok(());
     }

@@ -3,7 +3,7 @@
 use prost::Message;
 
 use super::{
-    FetchedRecords, ReadInterrupt, rescue_plan,
+    FetchedRecords, ReadInterrupt,
     view::{decode_run, latest_value, not_found},
 };
 use crate::{
@@ -11,7 +11,9 @@ use crate::{
     command::run_wf::key_runs,
     extensions::WORKFLOW_FRAMES,
     internal::{CorrectedTask, FailureCause, RunHistory, ThreadState, VariableChange},
-    key, pb,
+    key,
+    operations::rescue,
+    pb,
     run::{Run, activation::unfinished_events, history::taken_over_by, timestamp},
     trace,
     value::{self, mask},
@@ -30,7 +32,7 @@ pub(super) fn history(
     if !matches!(status, pb::LhStatus::Error | pb::LhStatus::Exception) {
         found.taken_over_by = None;
     } else if has_plan {
-        (found.rescue, found.forced_rescue) = rescue_plan::plans(state, tenant, id, fetched)?;
+        (found.rescue, found.forced_rescue) = rescue::plan::plans(state, tenant, id, fetched)?;
     }
     let version = MachineVersion::from_number(state.applied().machine_version);
     found.has_replays = version.is_at_least(REPLAYED_FIXES);
@@ -136,7 +138,7 @@ fn public_history<'a>(
         forced_changes: history.signed_values.iter().flat_map(|signed| signed.forced_changes.clone()).collect(),
         deleted_signatures: history.signed_values.as_ref().and_then(|signed| signed.deleted_signatures.clone()),
         unfinished_events: unfinished_events::all(history).cloned().collect(),
-        failed_handlers: crate::run::activation::failed_handlers::public(history, status).collect(),
+        failed_handlers: crate::operations::rescue::failed_handlers::public(history, status).collect(),
         runs_of_key: Vec::new(),
         starts_at: (history.delayed_until_ms != 0).then(|| timestamp(history.delayed_until_ms)),
     }

@@ -13,11 +13,10 @@ mod node_run;
 pub mod permits;
 mod recorded_steps;
 mod removed_step;
-mod rescue_plan;
 pub(crate) mod response_size;
 pub mod row;
 mod task_attempt;
-mod view;
+pub(crate) mod view;
 
 use std::collections::BTreeMap;
 
@@ -146,7 +145,7 @@ pub enum ReadOutcome {
 pub type FetchedRecords = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 /// Reason why a read is incomplete: it was rejected, or records must be fetched.
-enum ReadInterrupt {
+pub(crate) enum ReadInterrupt {
     Rejected(Rejection),
     Fetch(Vec<Vec<u8>>),
 }

@@ -12,15 +12,10 @@ use super::{
 use crate::{
     Rejection, RejectionCode, State, admin,
     internal::NodeRecord,
-    key, pb,
-    run::{
-        NodeRunRef, Run,
-        encoding::record,
-        history::{
-            inputs,
-            moment::{NODE_RUNS_MAX, observe},
-        },
-    },
+    key,
+    operations::rerun::moment::{NODE_RUNS_MAX, observe},
+    pb,
+    run::{NodeRunRef, Run, encoding::record, history::inputs},
 };
 
 /// Returns the state of a run at a step, as an `admin.WfRunMoment`.

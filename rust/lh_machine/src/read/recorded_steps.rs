@@ -10,10 +10,8 @@ use super::{
 use crate::{
     State,
     admin::{ReadRowsResponse, StateCursor},
-    run::{
-        NodeRunRef, Run,
-        activation::{replay, staging},
-    },
+    operations::rescue::replay,
+    run::{NodeRunRef, Run, activation::staging},
 };
 
 /// Size of the steps at which a page takes no further step, in bytes.

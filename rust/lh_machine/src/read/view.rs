@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// The public parts of a run.
-pub(super) struct ReadView<'a> {
+pub(crate) struct ReadView<'a> {
     state: &'a State,
     pub(super) wf_run: &'a pb::WfRun,
     pub(super) nodes: BTreeMap<NodeRunRef, &'a internal::NodeRecord>,
@@ -54,7 +54,7 @@ pub(super) struct ReadView<'a> {
 
 impl<'a> ReadView<'a> {
     /// Creates the view of a stored record; `None` if it is not that of a run.
-    pub(super) fn of_record(state: &'a State, record: &'a internal::RunRecord) -> Option<Self> {
+    pub(crate) fn of_record(state: &'a State, record: &'a internal::RunRecord) -> Option<Self> {
         let wf_run = record.wf_run.as_ref().filter(|_| record.spec_uid != 0)?;
         let nodes = record.nodes.iter().filter_map(|node| Some((node_run_ref(node)?, node))).collect();
         let children = record.children.iter().map(|child| (child.id.as_str(), child)).collect();
@@ -85,12 +85,12 @@ impl<'a> ReadView<'a> {
     }
 
     /// Returns whether activations decide what the run does.
-    pub(super) fn has_activations(&self) -> bool {
+    pub(crate) fn has_activations(&self) -> bool {
         self.history.is_some_and(|history| history.activations.is_some())
     }
 
     /// Returns the ThreadRun with this number: active, archived or queued.
-    pub(super) fn thread(&self, number: i32) -> Option<&pb::ThreadRun> {
+    pub(crate) fn thread(&self, number: i32) -> Option<&pb::ThreadRun> {
         let threads = self.threads.get_or_init(|| {
             let queued = self.queued.iter().filter_map(|queued| queued.thread.as_ref());
             let all = self.wf_run.thread_runs.iter().chain(self.archived.iter().copied()).chain(queued);
@@ -100,12 +100,12 @@ impl<'a> ReadView<'a> {
     }
 
     /// Masks the values of masked variables that an error message quotes.
-    pub(super) fn mask_error(&self, error: &mut String) {
+    pub(crate) fn mask_error(&self, error: &mut String) {
         mask_error(self.variables.iter().copied(), error);
     }
 
     /// Returns the public form of the WfRun.
-    pub(super) fn public_wf_run(&self) -> pb::WfRun {
+    pub(crate) fn public_wf_run(&self) -> pb::WfRun {
         let mut wf_run = self.wf_run.clone();
         wf_run.thread_runs.iter_mut().for_each(|thread| self.mask_thread(thread));
         add_outcome(&mut wf_run, self.outcome, self.history, self.variables.iter().copied());
@@ -114,7 +114,7 @@ impl<'a> ReadView<'a> {
     }
 
     /// Returns the public form of a TaskRun, with the time of its next attempt (04/E-1634).
-    pub(super) fn public_task_run(&self, task_run: &pb::TaskRun) -> pb::TaskRun {
+    pub(crate) fn public_task_run(&self, task_run: &pb::TaskRun) -> pb::TaskRun {
         let id = task_run.id.as_ref().filter(|_| task_run.status() == pb::TaskStatus::TaskPending);
         let at = id.and_then(|id| TaskRunRef::parse(&id.task_guid));
         let retry = at.and_then(|at| self.deadlines.iter().find(|deadline| task::is_retry_of(deadline, at)));
@@ -126,7 +126,7 @@ impl<'a> ReadView<'a> {
     }
 
     /// Converts a ThreadRun to its public form.
-    pub(super) fn mask_thread(&self, thread: &mut pb::ThreadRun) {
+    pub(crate) fn mask_thread(&self, thread: &mut pb::ThreadRun) {
         thread.error_message.iter_mut().for_each(|error| self.mask_error(error));
         let is_masked = self.masked_outputs.binary_search(&thread.number).is_ok();
         thread.output.iter_mut().for_each(|output| mask::apply(output, is_masked));
@@ -186,7 +186,7 @@ pub(crate) fn public_wf_run(run: &Run, machine_version: MachineVersion) -> pb::W
 
 /// Calls `see` with the view of a run. Interrupts with `Fetch` if its record must be fetched first, and with
 /// `NOT_FOUND` if there is none, or if a limit may still refuse it (04/L-11).
-pub(super) fn with_run<T>(
+pub(crate) fn with_run<T>(
     state: &State,
     tenant: &str,
     id: &pb::WfRunId,
@@ -197,7 +197,7 @@ pub(super) fn with_run<T>(
 }
 
 /// Returns the public form of a WfRun, with the interrupts of [`with_run`]. Every client that awaits a result reads it.
-pub(super) fn read_wf_run(
+pub(crate) fn read_wf_run(
     state: &State,
     tenant: &str,
     id: &pb::WfRunId,
@@ -215,7 +215,7 @@ fn if_decided<'a>(view: ReadView<'a>, id: &pb::WfRunId) -> Result<ReadView<'a>, 
 }
 
 /// Does the same as [`with_run`], also for a run that a limit may still refuse.
-pub(super) fn with_any_run<T>(
+pub(crate) fn with_any_run<T>(
     state: &State,
     tenant: &str,
     id: &pb::WfRunId,
@@ -285,7 +285,7 @@ thread_local! {
 /// Decodes the record of a run. A run with many threads has a large record and many pages of steps, each of which needs
 /// that record several times. Without [`KEPT_RECORD`], listing its steps would take quadratic time on the shard's
 /// thread.
-pub(super) fn decode_run(value: &[u8]) -> Result<Rc<internal::RunRecord>, ReadInterrupt> {
+pub(crate) fn decode_run(value: &[u8]) -> Result<Rc<internal::RunRecord>, ReadInterrupt> {
     KEPT_RECORD.with_borrow_mut(|kept| {
         if let Some((_, record)) = kept.as_ref().filter(|(stored, _)| stored == value) {
             return Ok(Rc::clone(record));
@@ -300,7 +300,7 @@ pub(super) fn decode_run(value: &[u8]) -> Result<Rc<internal::RunRecord>, ReadIn
 
 /// Returns the contents of a record that is no run, e.g. that of a schedule; `None` = there is none. Interrupts with
 /// `Fetch` if it must be fetched first.
-pub(super) fn auxiliary_record<T>(
+pub(crate) fn auxiliary_record<T>(
     state: &State,
     record_key: Vec<u8>,
     fetched: &FetchedRecords,
@@ -322,7 +322,7 @@ pub(super) fn auxiliary_record<T>(
 
 /// Returns the latest value of a key whose object is not in memory: the value that waits to be flushed, or else the
 /// fetched value. Returns `None` if it must be fetched, and `Some(None)` if there is no such record.
-pub(super) fn latest_value<'a>(
+pub(crate) fn latest_value<'a>(
     state: &'a State,
     key: &[u8],
     fetched: &'a FetchedRecords,
@@ -343,7 +343,7 @@ fn node_run_ref(node: &internal::NodeRecord) -> Option<NodeRunRef> {
 
 /// Returns records of NodeRuns: from the view, from a flush set that is being written, or from the fetched records.
 /// Interrupts with `Fetch` if any is missing.
-pub(super) fn nodes_at(
+pub(crate) fn nodes_at(
     view: &ReadView<'_>,
     tenant: &str,
     node_refs: &[NodeRunRef],
@@ -372,7 +372,7 @@ pub(super) fn nodes_at(
 }
 
 /// Returns all NodeRuns that the ThreadRuns of the run have had, by thread and position, beginning at `from`.
-pub(super) fn visited_node_runs<'a>(
+pub(crate) fn visited_node_runs<'a>(
     view: &ReadView<'a>,
     thread: Option<i32>,
     from: NodeRunRef,
@@ -392,10 +392,10 @@ pub(super) fn visited_node_runs<'a>(
     })
 }
 
-pub(super) fn not_found(what: &str, id: &str) -> ReadInterrupt {
+pub(crate) fn not_found(what: &str, id: &str) -> ReadInterrupt {
     ReadInterrupt::Rejected(Rejection::missing(what, id))
 }
 
-pub(super) fn corrupt(corrupt: CorruptRecord) -> ReadInterrupt {
+pub(crate) fn corrupt(corrupt: CorruptRecord) -> ReadInterrupt {
     ReadInterrupt::Rejected(Rejection::new(RejectionCode::Internal, corrupt.0))
 }

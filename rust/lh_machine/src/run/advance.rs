@@ -11,7 +11,7 @@ use super::{
     control::{abandonment, withdrawal},
     correlation, failure, finish, halt, handler, history, inherited_variables, interrupt,
     loop_guard::{self, LoopGuard},
-    metric_events, migration, related_runs, thread_limit, timestamp,
+    metric_events, related_runs, thread_limit, timestamp,
 };
 use crate::{
     claims::late_reports::adoption,
@@ -19,6 +19,7 @@ use crate::{
     extensions,
     limits::run_start,
     node::{self, NodeProgress},
+    operations::{migrate, rerun::rerun_start, rescue::cancelled_children},
     pb,
     state::Context,
     trace,
@@ -93,7 +94,7 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
     withdrawal::update_reminders(run, context);
     halt::update_status(run);
     metric_events::record_status(run, context);
-    migration::finish_migration(run);
+    migrate::finish_migration(run);
     correlation::update_registrations(run, context);
     if run.is_terminal() {
         run_start::return_permits(run, context);
@@ -103,7 +104,7 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
     inherited_variables::notify_children(run, context);
     activation::blocked_tasks::notify_relatives(run, context);
     activation::abandoned_children::on_advanced(run, context);
-    activation::cancelled_children::report(run, &mut context.related_runs);
+    cancelled_children::report(run, &mut context.related_runs);
     related_runs::notify_parent(run, &mut context.related_runs, context.machine_version);
 }
 
@@ -127,7 +128,7 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
     }
     // `start` marks a rerun that has not entered its first step yet.
     if run.history.start.is_some() {
-        return history::rerun_start::start(run, context);
+        return rerun_start::start(run, context);
     }
     thread_limit::archive_if_crowded(run);
     let mut changed = withdrawal::halt_below_failed_threads(run, context.machine_version);
@@ -193,7 +194,7 @@ pub(super) fn step(run: &mut Run, thread_index: usize, context: &mut Context<'_>
         pb::LhStatus::Halted => return halt::release(run, node_ref.thread, context),
         _ => return false,
     }
-    if migration::migrate_at_current_node(run, node_ref, context) {
+    if migrate::migrate_at_current_node(run, node_ref, context) {
         return true;
     }
     if let Some(changed) = activation::step(run, node_ref, context) {
@@ -236,7 +237,7 @@ pub fn activate(run: &mut Run, thread: i32, node_name: &str, context: &mut Conte
 pub fn enter(run: &mut Run, thread: i32, node_name: &str, context: &mut Context<'_>) -> Result<(), pb::Failure> {
     let id = run.id();
     let number = thread;
-    let replacement = migration::migrate_before(run, number, node_name, context);
+    let replacement = migrate::migrate_before(run, number, node_name, context);
     run.thread_waits.remove(number);
     let Some(thread) = run.thread_mut(number) else { return Ok(()) };
     thread.current_node_position += 1;
@@ -262,9 +263,9 @@ pub fn enter(run: &mut Run, thread: i32, node_name: &str, context: &mut Context<
     if run.history.trace.is_some() {
         trace::begin_step(run, node_ref, context.now_ms);
     }
-    migration::record_visit(run, node_ref, context.machine_version);
+    migrate::record_visit(run, node_ref, context.machine_version);
     if replacement.is_some() {
-        migration::set_variables(run, number, context)?;
+        migrate::set_variables(run, number, context)?;
     }
     node::arrive(run, node_ref, context)
 }

@@ -10,7 +10,6 @@ use serde_json::{Map, Value as Json, json};
 use super::{
     NodeRunRef, Run,
     activation::shortcuts::TIMED_OUT,
-    control::cancellation::CANCELLED,
     failure, history,
     scope::{ComputedValue, RunScope},
 };
@@ -18,6 +17,7 @@ use crate::{
     MachineVersion, extensions,
     internal::{FailureCause, FailureOrigin},
     node::{task::truncate_message, wait_for_threads},
+    operations::cancel::cancellation::CANCELLED,
     pb::{self, LhStatus, TaskStatus, node_run::NodeType},
     value::{self, VarSubError, mask},
     version::{EXCEPTIONS_OF_ALL_RUNS, EXTENSIONS},

@@ -13,12 +13,12 @@ use super::{
     encoding::archived_parts,
     failure,
     history::{self, VariableWriter},
-    migration,
     scope::{ComputedValue, RunScope, VariableLocation, masking},
 };
 use crate::{
     key,
     node::external_event,
+    operations::migrate,
     pb,
     state::{Context, RECORD_BYTES_MAX},
     value::{self, Scope, VarSubError},
@@ -39,7 +39,7 @@ pub fn take_edge(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>)
 }
 
 /// Takes a shortcut after an awaited node that has not failed (03/E-1105). Returns whether the thread has moved.
-pub(super) fn take_shortcut(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> bool {
+pub(crate) fn take_shortcut(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> bool {
     shortcuts::take(run, node_ref, None, context) == shortcuts::Shortcut::Taken
 }
 
@@ -87,7 +87,7 @@ fn pass_nop_nodes(run: &mut Run, left: NodeRunRef, mut name: String, context: &m
     };
     let limit = context.work.limit();
     while let Some(node) = thread.nodes.get(&name).filter(|node| matches!(node.node, Some(pb::node::Node::Nop(_)))) {
-        if migration::is_planned_at(run, left.thread, &name) || !context.work.record_node(limit) {
+        if migrate::is_planned_at(run, left.thread, &name) || !context.work.record_node(limit) {
             break;
         }
         let given = VariableWrites::new();
@@ -134,12 +134,11 @@ struct EdgeSource<'a> {
     given: VariableWrites,
 }
 
-/// Sets a variable of this run or, if it is inherited, of an ancestor, which is then advanced (03/E-805). `depth` says
-/// how many levels above this run the owner of the variable is, and is 0 for the run itself.
+/// Sets a variable of this run or, if it is inherited, of an ancestor, which is then advanced (03/E-805).
 pub(crate) fn write(
     run: &mut Run,
     mut writer: VariableWriter,
-    (depth, thread, name): VariableLocation,
+    VariableLocation { depth, thread, name }: VariableLocation,
     value: impl Into<ComputedValue>,
     context: &mut Context<'_>,
 ) {
@@ -231,17 +230,16 @@ fn mutate(
         };
         let owner =
             scope.owner(name).ok_or_else(|| named(VarSubError::new(format!("Variable {name} is not in scope."))))?;
-        // `owner.0` is the number of levels up to the run that has the variable, and `owner.1` is its thread there.
-        let owning_run = scope.run_above(owner.0).unwrap_or(run);
+        let owning_run = scope.run_above(owner.depth).unwrap_or(run);
         let owner_thread =
-            owning_run.thread(owner.1).map(|thread| thread.thread_spec_name.as_str()).unwrap_or_default();
+            owning_run.thread(owner.thread).map(|thread| thread.thread_spec_name.as_str()).unwrap_or_default();
         let declared = owning_run
-            .spec_of(owner.1)
+            .spec_of(owner.thread)
             .declared(owner_thread, name)
             .or_else(|| {
                 // The owner may have migrated to a version that no longer declares the variable.
                 let own = run.spec_of(source.thread).declared(owner_thread, name);
-                own.filter(|_| owner.0 == 0 && context.machine_version.is_at_least(SAFE_MIGRATIONS))
+                own.filter(|_| owner.depth == 0 && context.machine_version.is_at_least(SAFE_MIGRATIONS))
             })
             .ok_or_else(|| named(VarSubError::new(format!("Variable {name} is not declared."))))?;
         let new = scope.track(|| {

@@ -2,11 +2,8 @@
 //!
 //! The failure starts a handler, or else ends the ThreadRun. If that is thread 0, the WfRun ends with it.
 
-use super::{
-    NodeRunRef, Run, activation, cause, control::cancellation, finish, halt, handler, history, interrupt, is_terminal,
-    timestamp,
-};
-use crate::{extensions, pb, state::Context, value::VarSubError};
+use super::{NodeRunRef, Run, activation, cause, finish, halt, handler, history, interrupt, is_terminal, timestamp};
+use crate::{extensions, operations::cancel::cancellation, pb, state::Context, value::VarSubError};
 
 /// Creates a technical failure from an evaluation error.
 pub fn value_failure(name: &str, error: VarSubError) -> pb::Failure {

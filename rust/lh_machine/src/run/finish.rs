@@ -1,12 +1,10 @@
 //! Finishes NodeRuns, completes ThreadRuns and ends WfRuns (03/E-302, E-221).
 
-use super::{
-    NodeRunRef, Run, activation, control::cancellation, edge, events, handler, is_terminal, migration, scope::masking,
-    thread_limit, timestamp,
-};
+use super::{NodeRunRef, Run, activation, edge, events, handler, is_terminal, scope::masking, thread_limit, timestamp};
 use crate::{
     internal::deadline::{Kind, Retention},
     mutants::{self, Mutant},
+    operations::{cancel::cancellation, migrate},
     pb,
     state::Context,
     version::{DERIVED_MASKS, POSTPONED_CANCELLATION, UNREAD_EVENT_RELEASE},
@@ -67,7 +65,7 @@ pub fn pass_handled_failure(run: &mut Run, node_ref: NodeRunRef, context: &mut C
 
 /// Stores the output of a node for later references. A node without output removes that of an earlier iteration,
 /// because the most recent run counts (03/E-323).
-pub(super) fn store_output(
+pub(crate) fn store_output(
     run: &mut Run,
     thread: i32,
     node_name: &str,
@@ -80,7 +78,7 @@ pub(super) fn store_output(
         .threads
         .get(thread_name)
         .is_some_and(|compiled| compiled.referenced_outputs.contains(node_name));
-    if !referenced && !migration::needs_output(run, thread, node_name, context.machine_version) {
+    if !referenced && !migrate::needs_output(run, thread, node_name, context.machine_version) {
         return;
     }
     if let Some(state) = run.threads.get_mut(&thread) {

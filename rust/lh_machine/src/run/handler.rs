@@ -12,9 +12,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    NodeRunRef, Run, cause,
-    control::cancellation::CANCELLED,
-    edge, failure, halt,
+    NodeRunRef, Run, cause, edge, failure, halt,
     history::VariableWriter,
     scope::{ComputedValue, RunScope, masking},
     start,
@@ -22,6 +20,7 @@ use super::{
 use crate::{
     extensions,
     mutants::{self, Mutant},
+    operations::cancel::cancellation::CANCELLED,
     pb::{self, failure_handler_def::FailureToCatch, node_run::NodeType, thread_halt_reason::Reason},
     spec::{CompiledWfSpec, INPUT},
     state::Context,

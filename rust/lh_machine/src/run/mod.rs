@@ -9,7 +9,7 @@
 //! * Parent and child runs: `related_runs`, `inherited_variables`.
 //! * Maxima: `loop_guard`, `endless_loop`, `thread_limit`, `size_limit`.
 //! * Python workflows, whose next nodes a worker chooses: `activation`.
-//! * Operations on runs: `control`, `migration`, and `history` for reruns.
+//! * What `operations/` builds on: `control` and `history`.
 //! * The stored record: `encoding`.
 
 pub mod activation;
@@ -33,7 +33,6 @@ pub mod inherited_variables;
 pub mod interrupt;
 pub mod loop_guard;
 pub mod metric_events;
-pub mod migration;
 pub mod refs;
 pub mod related_runs;
 pub mod scope;
@@ -46,18 +45,22 @@ pub mod tracked_map;
 use std::{collections::BTreeMap, sync::Arc};
 
 pub use crate::run::encoding::tree_record::TreeRecord;
-use crate::run::encoding::{
-    archived_parts::ArchivedParts,
-    large_values::{LARGE_VALUE_BYTES, LargeValues},
+use crate::{
+    MachineVersion, internal, key,
+    node::thread_waits::ThreadWaits,
+    operations::migrate,
+    pb,
+    run::encoding::{
+        archived_parts::ArchivedParts,
+        large_values::{LARGE_VALUE_BYTES, LargeValues},
+    },
+    spec::CompiledWfSpec,
+    state::counts::RunContribution,
+    version::EXTENSIONS,
 };
 pub use refs::{NodeRunRef, VariableRef};
 pub use task_run_ref::TaskRunRef;
 pub use tracked_map::TrackedMap;
-
-use crate::{
-    MachineVersion, internal, key, node::thread_waits::ThreadWaits, pb, spec::CompiledWfSpec,
-    state::counts::RunContribution, version::EXTENSIONS,
-};
 
 /// Estimated bytes of the maps and lists of a run without their values, including its entry in the cache.
 const FIXED_BYTES: usize = 3_584;
@@ -116,7 +119,7 @@ pub struct Run {
     /// Earlier values of its variables, and the number of its NodeRuns.
     pub history: internal::RunHistory,
     /// State of migrations; `None` = the whole run is bound to one version of its WfSpec.
-    pub migration: Option<Box<migration::MigrationState>>,
+    pub migration: Option<Box<migrate::MigrationState>>,
     /// The status that was last recorded in metrics; `None` = none yet.
     pub reported_status: Option<pb::LhStatus>,
     /// State of the run relative to the store.

@@ -14,12 +14,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{
-    NodeRunRef, Run, activation::abandoned_children, control::cancellation::CANCELLED, inherited_variables, is_terminal,
-};
+use super::{NodeRunRef, Run, activation::abandoned_children, inherited_variables, is_terminal};
 use crate::{
     MachineVersion, internal, key,
     mutants::{self, Mutant},
+    operations::cancel::cancellation::CANCELLED,
     pb,
     version::{BLOCKED_TASKS, RENAMED_CHILD_RESULTS, VOID_CHILD_FAILURES},
 };

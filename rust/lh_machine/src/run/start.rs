@@ -204,7 +204,7 @@ pub(super) fn activate_thread(
 }
 
 /// Creates one Variable per value (03/E-801).
-pub(super) fn create_variables(
+pub(crate) fn create_variables(
     run: &mut Run,
     number: i32,
     thread_name: &str,

@@ -32,11 +32,11 @@ use crate::{
     change_feed::ChangeTracker,
     internal, key,
     mutants::{self, Mutant},
+    operations::migrate::MigrationState,
     pb,
     run::{
         Run,
         encoding::{large_values, record},
-        migration::MigrationState,
         related_runs::{self, Children},
     },
     spec::CompiledWfSpec,

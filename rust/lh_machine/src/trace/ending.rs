@@ -19,8 +19,9 @@ use crate::{
     key,
     limits::run_start,
     node::task::task_def_name,
+    operations::cancel::cancellation,
     pb::{self, LhStatus, TaskStatus, node_run::NodeType, task_attempt},
-    run::{NodeRunRef, Run, control::cancellation, halt, is_terminal, milliseconds},
+    run::{NodeRunRef, Run, halt, is_terminal, milliseconds},
 };
 
 /// Maximum length of a text in a span that a worker has chosen, in bytes.

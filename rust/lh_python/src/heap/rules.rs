@@ -1,4 +1,7 @@
 //! Holds what Python tells a heap: the limits and functions that all heaps share, and the table of a version.
+//!
+//! The *heap* of a run is the set of its Python objects, each stored as a *row*. An object's *parts* are the values that
+//! it refers to, and its *shape* says how to read these parts and how to rebuild the object from them.
 
 use pyo3::{
     PyTraverseError, PyVisit, intern,
@@ -11,19 +14,31 @@ use super::{Object, layouts::Layouts, shapes::Shape};
 /// The constants and functions of `littlehorse/durable/state/parts.py`, and the classes that a heap recognises.
 #[pyclass(frozen, module = "littlehorse._core")]
 pub struct HeapRules {
+    /// Length up to which a text is written inside the row of its owner, instead of in a row of its own.
     pub(super) inline_text_max: usize,
+    /// The same limit for the number of items of a tuple.
     pub(super) inline_items_max: usize,
+    /// The same limit for the nesting of such tuples.
     pub(super) inline_depth_max: usize,
+    /// Tags of the rows whose objects cannot change, and are therefore never compared.
     pub(super) unchanging_tags: Py<PyFrozenSet>,
+    /// Tags of the rows of iterators, whose first part must be complete before they are built.
     pub(super) iterator_tags: Py<PyFrozenSet>,
+    /// Classes of calls and operations. Their objects are compared last, when finished ones have become garbage.
     pub(super) short_lived: Vec<Py<PyType>>,
     pub(super) shapes: NativeShapes,
     pub(super) classes: Classes,
+    /// Encodes a part that is written inside its owner's row, such as a number.
     pub(super) part_without_row: Py<PyAny>,
+    /// Returns the shape and the parts of an object that gets a row, unless this extension knows its class.
     pub(super) describe_row: Py<PyAny>,
+    /// Returns whether a part still has its stored value.
     pub(super) is_same: Py<PyAny>,
+    /// Where the instances of each class keep their attributes.
     pub(super) layouts: Layouts,
+    /// Returns whether a method reports the use of its `self`, so that no search for changes must follow it.
     pub(super) reports_receiver: Py<PyAny>,
+    /// Writes the JSON values that `json.rs` leaves to Python.
     pub(super) encode_json: Py<PyAny>,
     /// `sys.intern`.
     pub(super) intern: Py<PyAny>,

@@ -13,17 +13,14 @@ use super::{has_late_report, number_of, task_of};
 use crate::{
     Effects, Stamp, State,
     admin::{OperationOutcome, operation_outcome::Kind},
-    command::rescue_thread_run,
     internal::{Activations, RescuedThread, TimedOutAttempt, timed_out_attempt::Word},
     node::task,
-    pb::{self, LhStatus, TaskStatus, node::Node},
-    run::{
-        NodeRunRef, Run,
-        activation::{failed_handlers, rescue},
-        control::abandonment::is_abandoned,
-        is_terminal,
-        migration::whole,
+    operations::{
+        migrate::whole,
+        rescue::{self, failed_handlers, resumable_rescue},
     },
+    pb::{self, LhStatus, TaskStatus, node::Node},
+    run::{NodeRunRef, Run, control::abandonment::is_abandoned, is_terminal},
     state::Context,
 };
 
@@ -100,7 +97,7 @@ pub(crate) fn continue_failed_run(state: &mut State, stamp: &Stamp, run_key: &[u
     state.return_run(run);
     related_runs.into_runs().for_each(|(ancestor, _)| state.return_run(ancestor));
     for rescued in threads.into_iter().map(automatic_rescue) {
-        drop(rescue_thread_run::execute(state, stamp, (&tenant, &id), &rescued, effects));
+        drop(rescue::execute(state, stamp, (&tenant, &id), &rescued, effects));
     }
 }
 
@@ -113,7 +110,7 @@ fn threads_to_rescue(run: &Run, context: &Context<'_>) -> Vec<i32> {
     if std::iter::successors(Some(run), parent_of).any(is_cancelled) || has_reacted(run) {
         return Vec::new();
     }
-    let mut threads: Vec<i32> = if rescue::applies(run) {
+    let mut threads: Vec<i32> = if resumable_rescue::applies(run) {
         causes(run).find(|outcome| is_overruled(run, outcome)).map(|_| 0).into_iter().collect()
     } else {
         let failed = run.wf_run.thread_runs.iter().filter(|thread| thread.status() == LhStatus::Error);
@@ -121,8 +118,8 @@ fn threads_to_rescue(run: &Run, context: &Context<'_>) -> Vec<i32> {
         overruled.filter(|node_ref| makes_same_call(run, *node_ref, context)).map(|it| it.thread).collect()
     };
     threads.retain(|thread| {
-        let ancestors = rescue_thread_run::ancestors_of_rescue(run, &automatic_rescue(*thread), &context.related_runs);
-        rescue_thread_run::failed_threads(run, *thread).contains(&0)
+        let ancestors = rescue::ancestors_of_rescue(run, &automatic_rescue(*thread), &context.related_runs);
+        rescue::failed_threads(run, *thread).contains(&0)
             && ancestors.is_ok_and(|ancestors| !ancestors.iter().any(|(ancestor, _)| has_reacted(ancestor)))
     });
     threads
@@ -143,11 +140,10 @@ fn makes_same_call(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> bo
 /// has executed a failure handler, or cancelled work that would begin again. The savepoint, the state to which a rescue
 /// returns, lists that work.
 fn has_reacted(run: &Run) -> bool {
-    if !rescue::applies(run) {
+    if !resumable_rescue::applies(run) {
         return run.wf_run.thread_runs.iter().any(|thread| {
             let is_handler = thread.r#type() == pb::ThreadType::FailureHandler;
-            is_handler && thread.status() != LhStatus::Completed
-                || rescue_thread_run::origin(run, thread.number).is_some()
+            is_handler && thread.status() != LhStatus::Completed || rescue::origin(run, thread.number).is_some()
         });
     }
     let Some(savepoint) = activations(run).and_then(|it| it.savepoint.as_ref()) else { return false };
@@ -168,7 +164,7 @@ pub(crate) fn rescue_overruled(run: &mut Run, context: &mut Context<'_>) {
         failure.operations = retried;
         failure.further_operations.clear();
     }
-    rescue::rescue(run, false, context);
+    resumable_rescue::rescue(run, false, context);
     if let Some(activations) = run.history.activations.as_deref_mut() {
         activations.earlier_failures.clear();
     }

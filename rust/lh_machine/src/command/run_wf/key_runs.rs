@@ -15,9 +15,10 @@ use crate::{
     State,
     internal::{ChildRun, KeyRequest},
     key,
+    operations::cancel::cancellation,
     pb::WfRunId,
     placement,
-    run::{Run, activation::unfinished_events, control::cancellation, early_events, related_runs::Children},
+    run::{Run, activation::unfinished_events, early_events, related_runs::Children},
 };
 
 /// Id of the pseudo child. No run has an id with a slash.

@@ -25,20 +25,19 @@ use crate::{
         StartWfRunRequest, StartWfRunResponse,
         start_wf_run_request::{IfEnded, IfOpen},
     },
-    command::{AdmissionClass, AdvancedRun, CommandBehavior, CommandProperties, put_external_event, rescue_thread_run},
+    command::{AdmissionClass, AdvancedRun, CommandBehavior, CommandProperties, put_external_event},
     internal::{KeyRequest, RunWf, StartWfRun},
     key,
     limits::run_start,
     missing_records::{descendants, family_records},
     node::task::truncate_message,
+    operations::{
+        cancel::cancellation::{self, REPLACED},
+        rescue,
+    },
     pb::{self, LhStatus, WfRunId},
     placement,
-    run::{
-        Run,
-        activation::unfinished_events,
-        control::cancellation::{self, REPLACED},
-        failure, history,
-    },
+    run::{Run, activation::unfinished_events, failure, history},
     value::compare,
     version::{DROPPED_EVENT_RECORDS, START_EVENT_CHECK, START_OPTIONS},
 };
@@ -366,7 +365,7 @@ fn retire(
     }
     if state.run(&run_key).is_some_and(has_failed) {
         let family = [vec![id.clone()], descendants(state, tenant, id)].concat();
-        rescue_thread_run::set_taken_over(state, tenant, &family, successor);
+        rescue::set_taken_over(state, tenant, &family, successor);
     }
 }
 

@@ -16,12 +16,14 @@ use prost::Message;
 use std::borrow::Cow;
 
 use super::NodeProgress;
-use crate::run::activation::{arguments, rescue};
 use crate::{
     internal::UserTaskState,
+    operations::rescue::resumable_rescue,
     pb::{self, LhStatus, UserTaskRunStatus, node::Node, node_run::NodeType, user_task_event::Event},
     run::{
-        NodeRunRef, Run, failure, halt, is_terminal, milliseconds,
+        NodeRunRef, Run,
+        activation::arguments,
+        failure, halt, is_terminal, milliseconds,
         scope::{RunScope, masking},
         timestamp,
     },
@@ -218,7 +220,7 @@ pub fn cancel_orphaned(run: &mut Run, context: &Context<'_>) {
         return;
     }
     // The branches of such a run only pause (03/E-1150).
-    if rescue::applies(run) && rescue::check(run).is_ok() {
+    if resumable_rescue::applies(run) && resumable_rescue::check(run).is_ok() {
         return;
     }
     let is_halted_for_good = |thread: &pb::ThreadRun| {

@@ -4,18 +4,19 @@
 //! `finally` blocks are *pending*. If the run is a child whose parent catches the error and goes on, no rescue will
 //! come. The parent therefore cancels the child, which executes the pending blocks.
 
-use super::{
-    forced::passed_savepoints,
-    node_ref_of,
-    rescue::{self, ChildRescue},
-};
+use super::node_ref_of;
 use crate::{
     internal::{CancelWfRun, ChildRun},
-    pb::{self, LhStatus},
-    run::{
-        Run,
-        control::{abandonment, cancellation},
+    operations::{
+        cancel::cancellation,
+        rescue::{
+            cancelled_children,
+            forced::passed_savepoints,
+            resumable_rescue::{self, ChildRescue},
+        },
     },
+    pb::{self, LhStatus},
+    run::{Run, control::abandonment},
     state::Context,
 };
 
@@ -35,9 +36,9 @@ pub(in crate::run) fn has_pending_cleanup(run: &Run) -> bool {
 /// ordinary rescue can no longer return to those errors.
 pub(super) fn caught(run: &Run) -> Vec<pb::WfRunId> {
     let is_caught = |child: &&ChildRun| {
-        child
-            .waiting
-            .is_some_and(|wait| matches!(rescue::of_child(run, &child.id, node_ref_of(wait)), ChildRescue::TooLate))
+        child.waiting.is_some_and(|wait| {
+            matches!(resumable_rescue::of_child(run, &child.id, node_ref_of(wait)), ChildRescue::TooLate)
+        })
     };
     let failed = run.children.values().filter(|child| child.has_pending_cleanup);
     failed.filter(is_caught).map(|child| id_of(run, child)).collect()
@@ -59,14 +60,14 @@ pub(super) fn clean_up_caught(run: &mut Run, context: &mut Context<'_>) {
 /// A cancelled run is left alone while the rescue of its own parent could still continue it.
 pub(in crate::run) fn on_advanced(run: &mut Run, context: &mut Context<'_>) {
     let has_ended = cancellation::has_ended_for_good(run) || run.history.renewal.is_some();
-    if has_ended && run.spec.is_resumable && !super::cancelled_children::is_prepared(run) {
+    if has_ended && run.spec.is_resumable && !cancelled_children::is_prepared(run) {
         clean_up_caught(run, context);
     }
 }
 
 /// Cancels the children that are still running or in ERROR when the cleanup of a run ends. The cleanup may have failed
 /// before it reached them. Children with pending cleanup are left to `clean_up_caught`.
-pub(in crate::run) fn cancel_remaining(run: &Run, context: &mut Context<'_>) {
+pub(crate) fn cancel_remaining(run: &Run, context: &mut Context<'_>) {
     if !super::control::cancels_by_steps(run, context.machine_version) {
         return;
     }

@@ -45,7 +45,7 @@ pub(super) fn drop_inputs(run: &mut Run, node_ref: NodeRunRef, version: MachineV
 
 /// Removes from the retry of a task the options that only repeat those of the WfSpec. After a migration, the options of
 /// the new version then apply.
-pub(super) fn drop_declared_options(retry: &mut BranchStep, spec: &CompiledWfSpec) {
+pub(crate) fn drop_declared_options(retry: &mut BranchStep, spec: &CompiledWfSpec) {
     let declared = spec.node(&spec.wf_spec.entrypoint_thread_name, &retry.node_name);
     let Some(Node::Task(declared)) = declared.and_then(|node| node.node.as_ref()) else { return };
     let Ok(pb::Node { node: Some(Node::Task(mut task)), .. }) = pb::Node::decode(retry.arguments.as_slice()) else {
@@ -109,7 +109,7 @@ pub(super) fn encode(node: Node) -> Vec<u8> {
 
 /// Returns the arguments with which the node `@raise` fails the run. `failure` is a JSON object with the name and the
 /// message of the failure (03/E-1001).
-pub(super) fn raising(failure: pb::VariableValue, is_masked: bool) -> Vec<u8> {
+pub(crate) fn raising(failure: pb::VariableValue, is_masked: bool) -> Vec<u8> {
     let content = Some(literal(failure, is_masked));
     let raised = pb::FailureDef { failure_name: RAISE.to_owned(), content, ..Default::default() };
     encode(Node::Exit(pb::ExitNode { result: Some(pb::exit_node::Result::FailureDef(raised)) }))

@@ -11,9 +11,8 @@
 mod old_logs;
 
 use super::{
-    MAIN_BRANCH, SPARE_BRANCH, abandoned_children, activations_mut, arguments, cancelled_children, failed_handlers,
-    forced::passed_savepoints, has_timed_out, joins, migration, outcomes, position_of, request, rerun, rescue, retries,
-    steps, unfinished_events,
+    MAIN_BRANCH, SPARE_BRANCH, abandoned_children, activations_mut, arguments, has_timed_out, joins, outcomes,
+    position_of, request, retries, steps, unfinished_events,
 };
 use crate::{
     MachineVersion,
@@ -23,10 +22,18 @@ use crate::{
     mutants::{self, Mutant},
     nesting,
     node::{self, NodeProgress},
+    operations::{
+        migrate::resumable_migration,
+        rerun::resumable_rerun,
+        rescue::{cancelled_children, failed_handlers, forced::passed_savepoints, replay, resumable_rescue},
+    },
     pb::{self, LhStatus, node::Node, variable_value::Value},
     run::{
-        NodeRunRef, Run, TaskRunRef, VariableRef, edge, failure, history::VariableWriter, scope::ComputedValue,
-        task_run_ref::is_open, timestamp,
+        NodeRunRef, Run, TaskRunRef, VariableRef, edge, failure,
+        history::VariableWriter,
+        scope::{ComputedValue, VariableLocation},
+        task_run_ref::is_open,
+        timestamp,
     },
     spec::CompiledWfSpec,
     state::Context,
@@ -154,7 +161,7 @@ fn check(run: &Run, node_ref: NodeRunRef, result: &ActivationResult) -> Result<(
 }
 
 /// Checks that a branch can enter the node of a step.
-pub(super) fn check_step(spec: &CompiledWfSpec, step: &BranchStep) -> Result<(), String> {
+pub(crate) fn check_step(spec: &CompiledWfSpec, step: &BranchStep) -> Result<(), String> {
     let node = spec.node(&spec.wf_spec.entrypoint_thread_name, &step.node_name);
     let is_known = node.is_some_and(|node| match step.arguments.is_empty() {
         // A step without arguments enters the node as the WfSpec declares it, but no branch can start again.
@@ -187,7 +194,7 @@ fn end(run: &mut Run, node_ref: NodeRunRef) {
 /// got a TaskRun.
 pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure) {
     // A failed replay must not fail the run. The rescue or rerun that has requested the replay is refused instead.
-    if super::replay::holds(run, node_ref) {
+    if replay::holds(run, node_ref) {
         return outcomes::set_handled(run, node_ref);
     }
     end(run, node_ref);
@@ -197,7 +204,7 @@ pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failu
     // `has_timed_out` is true only after `TIMEOUTS_MAX` timeouts. Without a TaskRun, the activation could not begin.
     let message = match (has_timed_out(record), &record.task_run) {
         (false, Some(_)) => return activations_mut(run).is_due = true,
-        (true, _) if is_migration => return migration::refuse(run, "Its workers did not answer in time."),
+        (true, _) if is_migration => return resumable_migration::refuse(run, "Its workers did not answer in time."),
         (false, None) => failure.message.clone(),
         (true, _) => "The code of the workflow did not reach an await in time, or its workers died.".to_owned(),
     };
@@ -235,14 +242,16 @@ fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
             activations_mut(run).is_due = true;
             false
         }
-        Some(result) if activation.is_migration => migration::finish(run, node_ref, *activation, result, context),
+        Some(result) if activation.is_migration => {
+            resumable_migration::finish(run, node_ref, *activation, result, context)
+        }
         Some(result) => apply(run, node_ref, *activation, result, context),
     };
     if !log.is_empty() {
         store_log(run, node_ref, log);
     }
     steps::end(run, SPARE_BRANCH, context);
-    rerun::record_decision(
+    resumable_rerun::record_decision(
         run,
         node_ref,
         Decision { arrivals_before, assignments, ..Default::default() },
@@ -286,7 +295,7 @@ fn apply(
         {
             record.call_trace = activation.call_trace;
         }
-        rescue::keep_variables(run, variables, context.machine_version);
+        resumable_rescue::keep_variables(run, variables, context.machine_version);
         let activations = activations_mut(run);
         (activations.failure, activations.assignments) = (Some(failure), result.assignments);
         write_variables(run, node_ref, result.variables, context);
@@ -297,7 +306,7 @@ fn apply(
         }
         return false;
     }
-    rescue::consume(run, activation.outcomes as usize, variables, &result, context);
+    resumable_rescue::consume(run, activation.outcomes as usize, variables, &result, context);
     unfinished_events::on_committed(run, &result);
     failed_handlers::on_committed(run, &result, context.now_ms);
     store(run, node_ref, activation, &result);
@@ -314,7 +323,7 @@ fn apply(
 
 /// Makes the rows of an activation the state of the run. A variable counts as *written* until an activation has got its
 /// new value. If written variables remain after this activation, a further activation is due.
-pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: ActivationRecord, result: &ActivationResult) {
+pub(crate) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: ActivationRecord, result: &ActivationResult) {
     let is_cancelled = run.history.cancellation.is_some();
     activation.tape.clone_from(&result.tape);
     let activations = activations_mut(run);
@@ -354,7 +363,7 @@ fn write_variables(run: &mut Run, node_ref: NodeRunRef, variables: Vec<Activatio
             continue;
         }
         let value = ComputedValue { value: value.unwrap_or_default(), is_masked };
-        edge::write(run, VariableWriter::Edge(node_ref), (0, 0, name), value, context);
+        edge::write(run, VariableWriter::Edge(node_ref), VariableLocation::own(0, name), value, context);
     }
 }
 

@@ -79,7 +79,7 @@ pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
 
 /// Interrupts the cleanup of a run with a further cancellation. As in asyncio, several cancellations that the workflow
 /// has not received yet count as one.
-pub(in crate::run) fn on_cancelled_again(run: &mut Run, context: &mut Context<'_>) {
+pub(crate) fn on_cancelled_again(run: &mut Run, context: &mut Context<'_>) {
     if cancels_by_steps(run, context.machine_version) && !has_undelivered_cancellation(run) && !super::is_ending(run) {
         on_cancelled(run, context);
     }

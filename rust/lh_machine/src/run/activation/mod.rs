@@ -33,46 +33,30 @@
 //! * `control` passes both to the workflow, and `blocked_tasks` keeps tasks waiting until the workflow has reacted.
 //! * `abandoned_children` lets the child runs clean up that the workflow leaves behind.
 //!
-//! Rescues, reruns and migrations:
-//!
-//! * `rescue` returns to the state before a failure, and `retries` starts operations again.
-//! * `forced` rescues a run that has reacted to its failure. `later_nodes` records what a refused rescue names.
-//! * `cancelled_children` lets a rescue continue child runs, and `supplied_result` lets it give a task its result.
-//! * `failed_handlers` keeps event handlers with errors waiting for a rescue.
-//! * `rerun` restores an earlier moment, `migration` moves a run to another version, and `replay` has a worker execute
-//!   a fix against the recorded steps.
+//! Rescues, reruns and migrations are in `operations/`. They start operations again with `retries`.
 //!
 //! Besides, `renewal` continues a run as new, `node_request` executes what a run requests of another run, and
 //! `unfinished_events` tracks the events that the workflow has not finished with.
 
-pub(super) mod abandoned_children;
+pub(crate) mod abandoned_children;
 pub mod affinity;
 pub mod arguments;
 pub(crate) mod blocked_tasks;
-pub mod cancelled_children;
 pub mod commit;
 pub mod control;
 pub mod early;
-pub(crate) mod failed_handlers;
-pub mod forced;
-pub(super) mod joins;
-pub(crate) mod later_nodes;
-pub mod migration;
+pub(crate) mod joins;
 pub(crate) mod node_request;
-pub(super) mod order;
+pub(crate) mod order;
 pub mod outcomes;
 pub mod prediction;
 pub mod renewal;
-pub(crate) mod replay;
 pub mod request;
-pub mod rerun;
-pub mod rescue;
 pub(super) mod resumption;
-mod retries;
+pub(crate) mod retries;
 pub(super) mod shortcuts;
 pub mod staging;
-mod steps;
-pub mod supplied_result;
+pub(crate) mod steps;
 pub(crate) mod unfinished_events;
 
 use super::{NodeRunRef, Run, TaskRunRef, advance, correlation, is_terminal};
@@ -80,16 +64,17 @@ use crate::{
     admin::BranchStep,
     extensions::{self, ACTIVATION_NODE},
     internal::{Activations, Branch, NodeRecord, NodeRunPosition, OperationRecord},
+    operations::{migrate::resumable_migration, rescue::replay},
     pb::{self, LhStatus, TaskStatus, node_run::NodeType, variable_assignment::Source, variable_value::Value},
     state::Context,
 };
 
 /// The branch of the workflow function, which has thread 0.
-const MAIN_BRANCH: u64 = 1;
+pub(crate) const MAIN_BRANCH: u64 = 1;
 
 /// The id of a branch that is not part of the workflow. Its thread only executes an activation when no other thread is
 /// free.
-const SPARE_BRANCH: u64 = 0;
+pub(crate) const SPARE_BRANCH: u64 = 0;
 
 /// Number of timeouts of one activation at which the run fails. The workflow's code may be in an endless loop, and each
 /// further attempt would then block another thread of a worker.
@@ -107,29 +92,29 @@ pub(super) fn begin(run: &mut Run) {
     run.threads.entry(0).or_default().branch = Some(Box::new(Branch { id: MAIN_BRANCH, ..Default::default() }));
 }
 
-fn branch(run: &Run, thread: i32) -> Option<&Branch> {
+pub(crate) fn branch(run: &Run, thread: i32) -> Option<&Branch> {
     run.threads.get(&thread)?.branch.as_deref()
 }
 
-fn branch_mut(run: &mut Run, thread: i32) -> Option<&mut Branch> {
+pub(crate) fn branch_mut(run: &mut Run, thread: i32) -> Option<&mut Branch> {
     run.threads.get_mut(&thread)?.branch.as_deref_mut()
 }
 
 /// Returns the state of the activations of a run for which [`begin`] was called.
-fn activations_mut(run: &mut Run) -> &mut Activations {
+pub(crate) fn activations_mut(run: &mut Run) -> &mut Activations {
     run.history.activations.get_or_insert_default()
 }
 
-fn operation_mut(run: &mut Run, node_ref: NodeRunRef) -> Option<&mut OperationRecord> {
+pub(crate) fn operation_mut(run: &mut Run, node_ref: NodeRunRef) -> Option<&mut OperationRecord> {
     Some(run.nodes.get_mut(&node_ref)?.operation.get_or_insert_default())
 }
 
 /// Returns the type-specific part of a NodeRun in the run's record.
-fn node_type(run: &Run, node_ref: NodeRunRef) -> Option<&NodeType> {
+pub(crate) fn node_type(run: &Run, node_ref: NodeRunRef) -> Option<&NodeType> {
     run.node_run(node_ref)?.node_type.as_ref()
 }
 
-fn node_ref_of(position: NodeRunPosition) -> NodeRunRef {
+pub(crate) fn node_ref_of(position: NodeRunPosition) -> NodeRunRef {
     NodeRunRef::new(position.thread_run_number, position.position)
 }
 
@@ -138,12 +123,12 @@ fn position_of(node_ref: NodeRunRef) -> NodeRunPosition {
 }
 
 /// Returns whether the node of a NodeRun has a *mark*, a flag from `extensions` that the compiler has put on it.
-fn has_mark(run: &Run, node_ref: NodeRunRef, mark: &str) -> bool {
+pub(crate) fn has_mark(run: &Run, node_ref: NodeRunRef, mark: &str) -> bool {
     run.node_of(node_ref).is_some_and(|node| extensions::has_mark(node, mark))
 }
 
 /// Returns whether the outcome of a NodeRun goes to an activation, unless a shortcut applies.
-pub(super) fn is_awaited(run: &Run, node_ref: NodeRunRef) -> bool {
+pub(crate) fn is_awaited(run: &Run, node_ref: NodeRunRef) -> bool {
     run.spec.is_resumable && branch(run, node_ref.thread).is_some() && has_mark(run, node_ref, extensions::AWAITED)
 }
 
@@ -211,7 +196,7 @@ fn is_ending(run: &Run) -> bool {
 
 /// Returns whether a branch is *parked* at a NodeRun. Such a NodeRun has no operation, and only shows people where the
 /// branch waits for other branches.
-fn is_parked(run: &Run, node_ref: NodeRunRef) -> bool {
+pub(crate) fn is_parked(run: &Run, node_ref: NodeRunRef) -> bool {
     matches!(node_type(run, node_ref), Some(NodeType::WaitForCondition(_)))
 }
 
@@ -234,9 +219,9 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     if activations.current.is_some() || is_ending(run) {
         return false;
     }
-    migration::drop_if_superseded(run, context);
-    if !migration::is_due(run) && (retries::retry_void(run, context) || shortcuts::repeat(run, context))
-        || migration::move_if_not_begun(run, context)
+    resumable_migration::drop_if_superseded(run, context);
+    if !resumable_migration::is_due(run) && (retries::retry_void(run, context) || shortcuts::repeat(run, context))
+        || resumable_migration::move_if_not_begun(run, context)
         || joins::take_results(run, context)
     {
         return true;
@@ -253,12 +238,12 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     // After shortcuts, a worker learns where thread 0 is only from its next outcome, so the activation waits for it.
     let is_due = (activations.is_due || has_news) && (is_free(0) || !control::is_in_shortcut(run));
     let spare = activations.threads.get(&SPARE_BRANCH).copied();
-    if !is_due && !migration::is_due(run) {
+    if !is_due && !resumable_migration::is_due(run) {
         steps::end(run, SPARE_BRANCH, context);
         return spare.is_some();
     }
     let is_blocked = order::is_waiting(run, context.now_ms) || correlation::awaits_check(run, context.machine_version);
-    if is_blocked && !migration::is_due(run) {
+    if is_blocked && !resumable_migration::is_due(run) {
         return false;
     }
     let waiting = activations.inbox.first().and_then(|pending| Some(pending.outcome.as_ref()?.thread_run_number));
@@ -270,7 +255,7 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
 }
 
 /// Moves a thread to the node `@activation`, which schedules the task of the activation.
-fn begin_activation(run: &mut Run, thread: i32, context: &mut Context<'_>) {
+pub(crate) fn begin_activation(run: &mut Run, thread: i32, context: &mut Context<'_>) {
     steps::leave(run, thread, context);
     if let Some(branch) = branch_mut(run, thread) {
         (branch.is_idle, branch.step) = (false, None);

@@ -3,6 +3,9 @@
 //! A workflow can start an independent run, or send an event to a run or a correlation key. The target may be in
 //! another shard, so the node sends a `NodeRequest` through the outbox and waits. The target's shard executes the
 //! request like the command of a client, and sends a `NodeAnswer` back.
+//!
+//! Three kinds of keys meet here. A *store key* (`key::run`) addresses a record. A *run key* is a name that several
+//! runs have had in turn (`key_runs`). A *correlation key* (`Target::Key`) addresses whichever run waits for it.
 
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Stamp, State,
@@ -10,14 +13,14 @@ use crate::{
     effects::PendingMessage,
     internal::{self, Delivery, NodeAnswer, NodeRequest, node_request::Target, receive_message::Message},
     key,
+    operations::cancel::cancellation::has_ended_for_good,
     pb::{self, node_run::NodeType},
-    run::{NodeRunRef, Run, advance, control::cancellation::has_ended_for_good, history, is_terminal},
+    run::{NodeRunRef, Run, advance, history, is_terminal},
     version::DISTINCT_KEYS_AND_IDS,
 };
 
-/// Returns the store key of a further record that a request needs. The id in the request may be the key of a run, a
-/// name that several runs have had in turn. The request then goes to the latest of these runs (03/E-1661). Returns
-/// `None` in all other cases.
+/// Returns the store key of a further record that a request needs. The id in the request may be a run key, and the
+/// request then goes to its latest run (03/E-1661). Returns `None` in all other cases.
 pub(crate) fn receiver_record(state: &State, tenant: &str, request: &NodeRequest) -> Option<Vec<u8>> {
     let id = match request.target.as_ref()? {
         Target::Start(start) => pb::WfRunId { id: start.request.as_ref()?.id.clone()?, parent_wf_run_id: None },
@@ -50,7 +53,7 @@ pub(crate) fn on_request(state: &mut State, stamp: &Stamp, tenant: &str, request
     effects.pending_messages.push(PendingMessage { target_shard, tenant: tenant.to_owned(), message });
 }
 
-/// Returns the id of the latest run with the key that a start names, or `None` if that is the key's first run
+/// Returns the id of the latest run with the run key that a start names, or `None` if that is its first run
 /// (03/E-1808).
 fn later_id(state: &State, tenant: &str, start: &pb::RunWfRequest) -> Option<String> {
     let first = pb::WfRunId { id: start.id.clone()?, parent_wf_run_id: None };

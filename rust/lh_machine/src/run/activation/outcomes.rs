@@ -19,13 +19,9 @@ use crate::{
     extensions::{self, GUARDED, RENEWING, REPEATED},
     internal::PendingOutcome,
     node::user_task::{owners, signers},
+    operations::{cancel::cancellation::CANCELLED, migrate},
     pb::{self, TaskStatus, node::Node, node_run::NodeType, variable_value::Value},
-    run::{
-        NodeRunRef, Run, advance, cause,
-        control::{abandonment, cancellation::CANCELLED},
-        edge, finish, migration,
-        scope::masking,
-    },
+    run::{NodeRunRef, Run, advance, cause, control::abandonment, edge, finish, scope::masking},
     state::{Context, Definitions},
     value::{self, mask},
     version::{
@@ -37,7 +33,7 @@ use crate::{
 /// Returns whether the server may try shortcuts after a NodeRun. It may do so only in thread 0, if the latest
 /// activation has allowed shortcuts and nothing else waits for the workflow. During a cancellation, only a standalone
 /// run has shortcuts.
-pub(super) fn may_continue(run: &Run, node_ref: NodeRunRef) -> bool {
+pub(crate) fn may_continue(run: &Run, node_ref: NodeRunRef) -> bool {
     let is_quiet = run.history.activations.as_deref().is_some_and(|activations| {
         let is_busy = activations.current.is_some() || activations.failure.is_some();
         activations.allows_shortcuts && activations.inbox.is_empty() && !is_busy
@@ -56,7 +52,7 @@ pub(in crate::run) fn on_finished(
 ) {
     let node_name = run.node_run(node_ref).map(|node_run| node_run.node_name.clone()).unwrap_or_default();
     if may_continue(run, node_ref)
-        && migration::whole::pending(run).is_none()
+        && migrate::whole::pending(run).is_none()
         && !children::holds_shortcut(run, node_ref, context)
     {
         finish::store_output(run, node_ref.thread, &node_name, output.clone(), context);
@@ -83,7 +79,7 @@ pub(in crate::run) fn on_finished(
 }
 
 /// Returns the outcome of a NodeRun that has completed.
-pub(super) fn finished(
+pub(crate) fn finished(
     run: &Run,
     node_ref: NodeRunRef,
     output: Option<pb::VariableValue>,
@@ -104,7 +100,7 @@ pub(super) fn finished(
 }
 
 /// Returns the outcome of a NodeRun that has failed, with the step that retries it.
-pub(super) fn failed(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure, kind: Kind) -> PendingOutcome {
+pub(crate) fn failed(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure, kind: Kind) -> PendingOutcome {
     let value = cause::node_failure_value(run, node_ref, failure);
     let outcome =
         OperationOutcome { value: Some(value.value), is_masked: value.is_masked, ..outcome(run, node_ref, kind) };
@@ -227,14 +223,14 @@ pub(super) fn set_handled(run: &mut Run, node_ref: NodeRunRef) {
     }
 }
 
-pub(super) fn set_idle(run: &mut Run, thread: i32) {
+pub(crate) fn set_idle(run: &mut Run, thread: i32) {
     if let Some(branch) = branch_mut(run, thread) {
         (branch.is_idle, branch.step) = (true, None);
     }
 }
 
 /// Returns the outcome of the operation at a NodeRun, without a value.
-pub(super) fn outcome(run: &Run, node_ref: NodeRunRef, kind: Kind) -> OperationOutcome {
+pub(crate) fn outcome(run: &Run, node_ref: NodeRunRef, kind: Kind) -> OperationOutcome {
     let operation = run.nodes.get(&node_ref).and_then(|record| record.operation.as_deref());
     let key = match node_type(run, node_ref) {
         Some(NodeType::ExternalEvent(waiting)) => waiting.correlation_key.clone(),
@@ -255,7 +251,7 @@ pub(super) fn outcome(run: &Run, node_ref: NodeRunRef, kind: Kind) -> OperationO
 
 /// Returns the step that starts the operation of a NodeRun again. A task gets the same inputs. For a child run, the
 /// step waits for the same child, and does not start a new one.
-pub(super) fn retry_step(run: &Run, node_ref: NodeRunRef) -> BranchStep {
+pub(crate) fn retry_step(run: &Run, node_ref: NodeRunRef) -> BranchStep {
     let Some(record) = run.nodes.get(&node_ref) else { return BranchStep::default() };
     let OperationOutcome { branch, operation, node_name, .. } = outcome(run, node_ref, Kind::Cancelled);
     let mut step = BranchStep { branch, operation, node_name, ..record.step.as_deref().cloned().unwrap_or_default() };
@@ -267,7 +263,7 @@ pub(super) fn retry_step(run: &Run, node_ref: NodeRunRef) -> BranchStep {
             // Only runs that were started from machine version 14 on have an incarnation, which serves as a test of the
             // version here. An older replica would not store `replaced`.
             if run.history.incarnation != 0 {
-                step.replaced = crate::node::task_rescue::replaced_by_retry(record);
+                step.replaced = crate::operations::rescue::task_rescue::replaced_by_retry(record);
             }
         }
         (_, _, Some(NodeType::WaitForChildWf(pb::WaitForChildWfNodeRun { child_wf_run_id: Some(id) }))) => {

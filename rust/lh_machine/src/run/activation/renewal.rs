@@ -11,14 +11,10 @@ use crate::{
     command::delete_wf_run::FIRST,
     internal::{PostedEvent, Renewal, deadline},
     node::run_child_wf,
+    operations::{cancel::cancellation, rescue::failed_handlers},
     pb::{self, node::Node},
     run::{
-        self, NodeRunRef, Run,
-        control::{abandonment, cancellation},
-        events,
-        history::signed_values,
-        scope::masking,
-        start, timestamp,
+        self, NodeRunRef, Run, control::abandonment, events, history::signed_values, scope::masking, start, timestamp,
     },
     state::Context,
     version::UNFINISHED_EVENTS,
@@ -108,7 +104,7 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     if context.machine_version.is_at_least(UNFINISHED_EVENTS) {
         unfinished_events::inherit(&mut run, &old.history);
     }
-    super::failed_handlers::inherit(&mut run, &old.history);
+    failed_handlers::inherit(&mut run, &old.history);
     let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());
     start::start_thread(&mut run, entrypoint, pb::ThreadType::Entrypoint, None, request.variables, context);
     masking::mask_inputs(&mut run, 0, &command.masked_inputs, context);

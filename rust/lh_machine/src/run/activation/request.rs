@@ -11,6 +11,10 @@ use crate::{
         ActivationRequest, ActivationVariable, OperationOutcome, StateChange, StateCursor, operation_outcome::Kind,
     },
     internal::{ActivationRecord, Activations, StoredState},
+    operations::{
+        migrate::resumable_migration,
+        rescue::{failed_handlers, replay},
+    },
     pb::{self, variable_value::Value},
     run::{NodeRunRef, Run, VariableRef},
     value::{self, mask},
@@ -33,13 +37,13 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
     let mut request = without_changes(run, activations, node_ref.thread, stamp.now_ms);
     let has_failure = request.outcomes.first().is_some_and(|outcome| outcome.kind() == Kind::Failed);
     if has_failure && crate::MachineVersion::from_stamp(stamp).is_at_least(DROPPED_EVENT_RECORDS) {
-        request.holdable = super::failed_handlers::free_capacity(&run.history);
+        request.holdable = failed_handlers::free_capacity(&run.history);
     }
-    super::migration::add_to(&mut request, run);
+    resumable_migration::add_to(&mut request, run);
     request.accepts_calls = crate::MachineVersion::from_stamp(stamp).is_at_least(JOINS) && joins::may_begin_calls(run);
     request.accepts_small_joins = crate::MachineVersion::from_stamp(stamp).is_at_least(EARLY_JOINS);
     request.repeats_calls = !request.is_rescued && request.outcomes.iter().any(|outcome| outcome.successor != 0);
-    super::replay::add_to(&mut request, run);
+    replay::add_to(&mut request, run);
     add_changes(&mut request, run, activations.state.as_ref());
     record_delivery(run, node_ref, &request);
     request.key.clone_from(&run.history.key);
@@ -77,10 +81,10 @@ pub(super) fn without_changes(run: &Run, activations: &Activations, thread: i32,
             0
         },
         assignments: activations.assignments.clone(),
-        held_operations: super::failed_handlers::blocking_operations(&run.history),
+        held_operations: failed_handlers::blocking_operations(&run.history),
         ..Default::default()
     };
-    super::failed_handlers::add_paused(&mut request, &run.history, activations);
+    failed_handlers::add_paused(&mut request, &run.history, activations);
     add_values(&mut request, run, activations);
     request
 }

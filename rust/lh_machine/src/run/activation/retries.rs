@@ -12,11 +12,12 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 
-use super::{activations_mut, arguments, rerun, steps};
+use super::{activations_mut, arguments, steps};
 use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, branch_step::Action, operation_outcome::Kind},
     internal::{NodeRunPosition, PendingOutcome},
-    node::{task_rescue, user_task},
+    node::user_task,
+    operations::{rerun::resumable_rerun, rescue::task_rescue},
     pb::{self, LhStatus, TaskStatus, node::Node, variable_assignment::Source, variable_value::Value},
     run::{NodeRunRef, Run, failure, history, scope::RunScope},
     spec::variables_of,
@@ -26,7 +27,7 @@ use crate::{
 };
 
 /// Returns the child run for which the retry of an outcome waits.
-pub(super) fn awaited_child(pending: &PendingOutcome) -> Option<pb::WfRunId> {
+pub(crate) fn awaited_child(pending: &PendingOutcome) -> Option<pb::WfRunId> {
     let Node::WaitForChildWf(node) = pb::Node::decode(pending.retry.as_ref()?.arguments.as_slice()).ok()?.node? else {
         return None;
     };
@@ -42,7 +43,7 @@ pub(super) fn awaited_child(pending: &PendingOutcome) -> Option<pb::WfRunId> {
 /// * the timeout of a task that a late report has overruled,
 /// * the failure of a child run that has been rescued since,
 /// * a cancellation that a rescue has undone, so that its operation is listed in `uncancelled`.
-pub(super) fn is_void(run: &Run, pending: &PendingOutcome) -> bool {
+pub(crate) fn is_void(run: &Run, pending: &PendingOutcome) -> bool {
     let Some(outcome) = pending.outcome.as_ref().filter(|_| pending.retry.is_some()) else { return false };
     let wait = NodeRunPosition { thread_run_number: outcome.thread_run_number, position: outcome.position };
     let has_recovered = |id: pb::WfRunId| {
@@ -59,13 +60,13 @@ pub(super) fn is_void(run: &Run, pending: &PendingOutcome) -> bool {
 }
 
 /// Returns whether any of the first `outcomes` entries of the inbox is void.
-pub(super) fn has_void(run: &Run, outcomes: usize) -> bool {
+pub(crate) fn has_void(run: &Run, outcomes: usize) -> bool {
     let inbox = run.history.activations.iter().flat_map(|activations| &activations.inbox);
     inbox.take(outcomes).any(|pending| is_void(run, pending))
 }
 
 /// Replaces the void outcomes in the inbox by retries. Returns whether there were any.
-pub(super) fn retry_void(run: &mut Run, context: &mut Context<'_>) -> bool {
+pub(crate) fn retry_void(run: &mut Run, context: &mut Context<'_>) -> bool {
     if !has_void(run, usize::MAX) {
         return false;
     }
@@ -74,19 +75,19 @@ pub(super) fn retry_void(run: &mut Run, context: &mut Context<'_>) -> bool {
     let (void, others): (Vec<_>, Vec<_>) = inbox.into_iter().partition(|pending| is_void(run, pending));
     activations_mut(run).inbox = others;
     void.into_iter().for_each(|pending| retry(run, pending, context));
-    rerun::record_retries(run, main, arrivals);
+    resumable_rerun::record_retries(run, main, arrivals);
     true
 }
 
 /// Returns a placeholder for the value of a technical error, for an outcome that a rescue is about to retry or skip.
-pub(super) fn any_error() -> pb::VariableValue {
+pub(crate) fn any_error() -> pb::VariableValue {
     let error =
         serde_json::json!({"name": "TASK_FAILURE", "message": "The step has failed.", "classes": [], "fields": {}});
     value::of(Value::JsonObj(error.to_string()))
 }
 
 /// Returns whether an outcome is a technical error.
-pub(super) fn is_error(pending: &PendingOutcome) -> bool {
+pub(crate) fn is_error(pending: &PendingOutcome) -> bool {
     let Some(outcome) = pending.outcome.as_ref().filter(|it| it.kind() == Kind::Failed) else { return false };
     let object = outcome.value.as_ref().and_then(|it| value::json::from_value(it).ok()).unwrap_or_default();
     object["name"].as_str().is_some_and(|name| failure::status_of(name) == LhStatus::Error)
@@ -94,13 +95,13 @@ pub(super) fn is_error(pending: &PendingOutcome) -> bool {
 
 /// Returns whether an outcome is a technical error of an operation that can begin again. A child run cannot: it needs
 /// its own rescue.
-pub(super) fn is_retriable_error(pending: &PendingOutcome) -> bool {
+pub(crate) fn is_retriable_error(pending: &PendingOutcome) -> bool {
     is_error(pending) && pending.retry.is_some() && awaited_child(pending).is_none()
 }
 
 /// Records the errors that a rescue has not retried: those that wait in the inbox or are postponed, and those of the
 /// failed tasks at which threads have halted. `void_earlier_failures` uses this list.
-pub(super) fn record_earlier_failures(run: &mut Run) {
+pub(crate) fn record_earlier_failures(run: &mut Run) {
     let current = run.wf_run.thread_runs.iter().filter_map(|thread| run.current_node(thread));
     let failed = current.filter(|record| {
         record
@@ -118,7 +119,7 @@ pub(super) fn record_earlier_failures(run: &mut Run) {
 /// Makes the errors void with which an activation would fail the run, if all causes of that failure date from before
 /// the latest rescue (03/E-1412). One outage often fails several tasks, and the run would otherwise need a rescue for
 /// each of them. Each error is retried only once in this way.
-pub(super) fn void_earlier_failures(run: &mut Run, failure: &ActivationFailure) {
+pub(crate) fn void_earlier_failures(run: &mut Run, failure: &ActivationFailure) {
     if run.history.cancellation.is_some() {
         return;
     }
@@ -143,7 +144,7 @@ pub(super) fn void_earlier_failures(run: &mut Run, failure: &ActivationFailure) 
 
 /// Drops the retries of the outcomes in the inbox whose branches these steps move to other nodes. Such a branch no
 /// longer waits for the operation, so it must not begin again.
-pub(super) fn forget_moved(run: &mut Run, steps: &[BranchStep]) {
+pub(crate) fn forget_moved(run: &mut Run, steps: &[BranchStep]) {
     let moved: BTreeSet<u64> = steps.iter().filter(|it| it.action() == Action::Enter).map(|it| it.branch).collect();
     for pending in &mut activations_mut(run).inbox {
         pending.retry.take_if(|retry| moved.contains(&retry.branch));
@@ -154,7 +155,7 @@ pub(super) fn forget_moved(run: &mut Run, steps: &[BranchStep]) {
 ///
 /// A task whose arguments are unchanged keeps its idempotency key, and a form gets its owner and its draft back. If the
 /// server cannot compute the step, a worker makes the call again.
-pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Context<'_>) {
+pub(crate) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Context<'_>) {
     let Some(outcome) = pending.outcome else { return };
     activations_mut(run).uncancelled.retain(|operation| *operation != outcome.operation);
     let cancelled = activations_mut(run).cancelled_user_tasks.remove(&outcome.operation);
@@ -194,7 +195,7 @@ fn complete_arguments(run: &Run, step: &BranchStep, context: &Context<'_>) -> Ve
 
 /// Starts the operation of an outcome again after the pending migration has been made or refused (03/E-1204). The
 /// outcome is made void for that, because void outcomes are not retried while a migration is due.
-pub(super) fn retry_later(run: &mut Run, mut pending: PendingOutcome) {
+pub(crate) fn retry_later(run: &mut Run, mut pending: PendingOutcome) {
     let (activations, Some(outcome)) = (activations_mut(run), &mut pending.outcome) else { return };
     outcome.set_kind(Kind::Cancelled);
     activations.uncancelled.push(outcome.operation);
@@ -202,7 +203,7 @@ pub(super) fn retry_later(run: &mut Run, mut pending: PendingOutcome) {
 }
 
 /// Gives the workflow an `Outdated` outcome, on which a worker evaluates the arguments and starts the operation again.
-pub(super) fn set_outdated(run: &mut Run, outcome: OperationOutcome) {
+pub(crate) fn set_outdated(run: &mut Run, outcome: OperationOutcome) {
     let outcome = OperationOutcome { kind: Kind::Outdated as i32, value: None, is_masked: false, ..outcome };
     activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
 }

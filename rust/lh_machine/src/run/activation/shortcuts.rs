@@ -14,6 +14,7 @@ use super::{MAIN_BRANCH, activations_mut, arguments, branch, branch_mut, node_ty
 use crate::{
     admin::{ActivationFailure, BranchStep, operation_outcome::Kind},
     extensions::{CANCELLING, EXCEPTION, RAISE, TIMEOUT},
+    operations::rescue::forced,
     pb::{self, LhStatus, node_run::NodeType, variable_value::Value},
     run::{
         NodeRunRef, Run, VariableRef, advance,
@@ -49,7 +50,7 @@ pub(in crate::run) enum Shortcut {
 
 /// Returns the location of a variable of thread 0 in this run.
 fn location(name: &str) -> VariableLocation {
-    (0, 0, name.to_owned())
+    VariableLocation::own(0, name)
 }
 
 fn number(run: &Run, name: &str) -> Option<i64> {
@@ -91,7 +92,7 @@ pub(in crate::run) fn take(
     }
     // No savepoint records what shortcuts do, so no rescue can return to a moment before this shortcut.
     activations_mut(run).savepoint = None;
-    super::forced::passed_savepoints::clear(activations_mut(run));
+    forced::passed_savepoints::clear(activations_mut(run));
     if let Some(branch) = branch_mut(run, 0) {
         branch.follows_shortcuts = true;
         if let Some(step) = &mut branch.step {
@@ -114,7 +115,7 @@ fn follow(run: &mut Run, left: NodeRunRef, mut edge: (String, VariableWrites), c
     let limit = context.work.limit();
     loop {
         let (sink, written) = edge;
-        activations_mut(run).written.extend(written.keys().map(|(_, _, name)| (name.clone(), false)));
+        activations_mut(run).written.extend(written.keys().map(|variable| (variable.name.clone(), false)));
         edge::write_all(run, left, written, context);
         let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &sink).and_then(|it| it.node.as_ref());
         let is_passed = matches!(node, Some(pb::node::Node::Nop(_))) && context.work.record_node(limit);
@@ -125,25 +126,50 @@ fn follow(run: &mut Run, left: NodeRunRef, mut edge: (String, VariableWrites), c
     }
 }
 
+/// What the server reads of the JSON object with which an edge raises an exception (03/E-1001).
+struct RaisedException {
+    /// The name of the failure, which decides between ERROR and EXCEPTION.
+    name: String,
+    /// The position of the NodeRun whose failure has caused the exception, if one has.
+    origin_position: Option<i64>,
+    /// The number of the place in the workflow's source that raises it.
+    place: Option<u32>,
+}
+
+impl RaisedException {
+    fn from_value(raised: &pb::VariableValue) -> Self {
+        let object = value::json::from_value(raised).unwrap_or_default();
+        Self {
+            name: object["name"].as_str().unwrap_or_default().to_owned(),
+            origin_position: object["origin"]["position"].as_i64(),
+            place: object["place"].as_u64().and_then(|place| u32::try_from(place).ok()),
+        }
+    }
+}
+
 /// Has the run fail as if an activation had raised an exception after a NodeRun. Returns the status that it will get.
 fn raise(run: &mut Run, node_ref: NodeRunRef, raised: ComputedValue) -> LhStatus {
-    let object = value::json::from_value(&raised.value).unwrap_or_default();
+    let exception = RaisedException::from_value(&raised.value);
     let operation = |position: i64| match position == i64::from(node_ref.position) {
         true => outcomes::outcome(run, node_ref, Kind::Failed).operation,
         false => EARLIER_OPERATION,
     };
     let failure = ActivationFailure {
         arguments: arguments::raising(raised.value, raised.is_masked),
-        operations: object["origin"]["position"].as_i64().map(operation).into_iter().collect(),
-        call_path: object["place"].as_u64().and_then(|place| u32::try_from(place).ok()).into_iter().collect(),
+        operations: exception.origin_position.map(operation).into_iter().collect(),
+        call_path: exception.place.into_iter().collect(),
         is_from_shortcut: true,
         ..Default::default()
     };
     activations_mut(run).failure = Some(failure);
-    failure::status_of(object["name"].as_str().unwrap_or_default())
+    failure::status_of(&exception.name)
 }
 
 /// Tries the shortcuts again by which a rescued run had raised an exception. Returns whether anything has changed.
+///
+/// The rescue has left thread 0 at its EXIT node, and has put the outcome back into the inbox after which the shortcut
+/// raised. If that outcome is the only one, the thread returns to its node and takes the edges again, which may now
+/// choose differently, for example after a correction. Unless they lead on, the outcome stays for an activation.
 pub(super) fn repeat(run: &mut Run, context: &mut Context<'_>) -> bool {
     let main = run.current_node_ref(0).unwrap_or_default();
     if !run.spec.is_standalone || !matches!(node_type(run, main), Some(NodeType::Exit(_))) {
@@ -153,11 +179,12 @@ pub(super) fn repeat(run: &mut Run, context: &mut Context<'_>) -> bool {
     let only = activations.inbox.first().filter(|_| activations.inbox.len() == 1 && activations.allows_shortcuts);
     let finished = only.and_then(|it| it.outcome.clone()).filter(|it| it.kind() == Kind::Finished);
     let Some(outcome) = finished.filter(|it| it.branch == MAIN_BRANCH) else { return false };
-    let (inbox, node_ref) = (std::mem::take(&mut activations.inbox), NodeRunRef::new(0, outcome.position));
+    let inbox = std::mem::take(&mut activations.inbox);
+    let node_ref = NodeRunRef::new(0, outcome.position);
     finish::store_output(run, 0, &outcome.node_name, outcome.value, context);
     if let Some(branch) = branch_mut(run, 0) {
-        (branch.is_idle, branch.step) =
-            (false, Some(BranchStep { operation: outcome.operation, ..Default::default() }));
+        branch.is_idle = false;
+        branch.step = Some(BranchStep { operation: outcome.operation, ..Default::default() });
     }
     let shortcut = take(run, node_ref, None, context);
     if shortcut != Shortcut::Taken {

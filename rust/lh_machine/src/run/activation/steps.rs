@@ -5,28 +5,28 @@
 
 use std::collections::BTreeMap;
 
-use super::{
-    MAIN_BRANCH, activations_mut, arguments, branch, branch_mut, cancelled_children,
-    forced::{kept_steps, passed_savepoints},
-    is_parked, operation_mut, outcomes, rescue,
-};
+use super::{MAIN_BRANCH, activations_mut, arguments, branch, branch_mut, is_parked, operation_mut, outcomes};
 use crate::{
     admin::{BranchStep, branch_step::Action, operation_outcome::Kind},
     extensions::END_NODE,
     internal::{Branch, PendingOutcome},
     node::task,
-    pb::{self, LhStatus, TaskStatus, node::Node, node_run::NodeType},
-    run::{
-        NodeRunRef, Run, TaskRunRef, advance,
-        control::{abandonment, repeated_cancellation},
-        failure, halt, is_terminal, start, timestamp,
+    operations::{
+        cancel::repeated_cancellation,
+        rescue::{
+            cancelled_children,
+            forced::{kept_steps, passed_savepoints},
+            resumable_rescue,
+        },
     },
+    pb::{self, LhStatus, TaskStatus, node::Node, node_run::NodeType},
+    run::{NodeRunRef, Run, TaskRunRef, advance, control::abandonment, failure, halt, is_terminal, start, timestamp},
     state::Context,
 };
 
 /// Executes a step of a committed activation, which cancels the operation of a branch or moves the branch to a node.
 /// Both are recorded for a rescue. A step that cancels an operation that has already ended cancels nothing.
-pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) {
+pub(crate) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) {
     let known = activations_mut(run).threads.get(&step.branch).copied();
     if step.action() == Action::Cancel {
         let is_open = |thread: &i32| {
@@ -40,7 +40,7 @@ pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) 
             Some(node_ref) => {
                 let arrivals = run.history.arrivals;
                 operation_mut(run, node_ref).into_iter().for_each(|operation| operation.cancelled_after = arrivals);
-                rescue::record_cancellation(run, step.operation);
+                resumable_rescue::record_cancellation(run, step.operation);
                 cancel(run, node_ref, context);
             }
             None => {}
@@ -61,7 +61,7 @@ pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) 
 
 /// Moves the thread of a branch to the node of a step, and starts a thread if the branch has none. Beginning an
 /// operation gives up the savepoint. `follows_shortcuts` is set if no worker knows of the step.
-pub(super) fn enter(run: &mut Run, step: BranchStep, follows_shortcuts: bool, context: &mut Context<'_>) {
+pub(crate) fn enter(run: &mut Run, step: BranchStep, follows_shortcuts: bool, context: &mut Context<'_>) {
     let known = activations_mut(run).threads.get(&step.branch).copied();
     let is_end = step.node_name == END_NODE && step.branch != MAIN_BRANCH;
     // A branch that has never waited gets a thread only to show its exception (03/E-1142).
@@ -76,7 +76,7 @@ pub(super) fn enter(run: &mut Run, step: BranchStep, follows_shortcuts: bool, co
     let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name);
     // These two kinds of node only show where a branch ends or waits, so entering them keeps the savepoint.
     if !matches!(node.and_then(|node| node.node.as_ref()), Some(Node::Exit(_) | Node::WaitForCondition(_))) {
-        rescue::record_effect(run, &step.node_name);
+        resumable_rescue::record_effect(run, &step.node_name);
     }
     let node_name = step.node_name.clone();
     if let Some(branch) = branch_mut(run, thread) {
@@ -89,24 +89,24 @@ pub(super) fn enter(run: &mut Run, step: BranchStep, follows_shortcuts: bool, co
 }
 
 /// Ends the thread of a branch, if it has one.
-pub(super) fn end(run: &mut Run, branch: u64, context: &mut Context<'_>) {
+pub(crate) fn end(run: &mut Run, branch: u64, context: &mut Context<'_>) {
     enter(run, BranchStep { branch, node_name: END_NODE.to_owned(), ..Default::default() }, false, context);
 }
 
 /// Asks the operation at a NodeRun to stop.
-pub(super) fn cancel(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
+pub(crate) fn cancel(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     let Some(node_run) = run.node_run(node_ref).filter(|node_run| !is_terminal(node_run.status())) else { return };
     if let Some(NodeType::WaitForChildWf(wait)) = &node_run.node_type {
         let child = wait.child_wf_run_id.as_ref().map(|id| id.id.clone()).unwrap_or_default();
         cancelled_children::on_cancelling(run, child, &node_run.node_name.clone(), context);
     }
-    rescue::keep_user_task(run, node_ref, context);
+    resumable_rescue::keep_user_task(run, node_ref, context);
     abandonment::abandon(run, node_ref, None, context);
 }
 
 /// Returns the thread of a branch, and starts one if there is none. A new thread is a child of thread 0 with the same
 /// ThreadSpec, but without variables of its own.
-pub(super) fn thread_of(run: &mut Run, id: u64, context: &mut Context<'_>) -> i32 {
+pub(crate) fn thread_of(run: &mut Run, id: u64, context: &mut Context<'_>) -> i32 {
     if let Some(thread) = activations_mut(run).threads.get(&id) {
         return *thread;
     }
@@ -123,7 +123,7 @@ pub(super) fn thread_of(run: &mut Run, id: u64, context: &mut Context<'_>) -> i3
 
 /// Ends the current NodeRun of a thread, so that the thread can enter another node. An open operation is cancelled
 /// without an outcome, and the thread does not wait for a worker that still has the task.
-pub(super) fn leave(run: &mut Run, thread: i32, context: &mut Context<'_>) {
+pub(crate) fn leave(run: &mut Run, thread: i32, context: &mut Context<'_>) {
     let Some(node_ref) = run.current_node_ref(thread) else { return };
     let Some(node_run) = run.node_run(node_ref).filter(|node_run| !is_terminal(node_run.status())) else { return };
     if is_parked(run, node_ref) || matches!(node_run.node_type, Some(NodeType::Entrypoint(_))) {
@@ -136,7 +136,7 @@ pub(super) fn leave(run: &mut Run, thread: i32, context: &mut Context<'_>) {
     let (at, node_name) = (TaskRunRef::node(node_ref), node_run.node_name.clone());
     let is_child = matches!(node_run.node_type, Some(NodeType::WaitForChildWf(_)));
     let outcome = Some(outcomes::outcome(run, node_ref, Kind::Cancelled));
-    rescue::record_left(
+    resumable_rescue::record_left(
         run,
         PendingOutcome { outcome, retry: Some(outcomes::retry_step(run, node_ref)) },
         context.machine_version,
@@ -144,12 +144,12 @@ pub(super) fn leave(run: &mut Run, thread: i32, context: &mut Context<'_>) {
     // Only a failing run leaves a child run without having cancelled it. The child goes on, because a rescue will wait
     // for it again.
     if !is_child {
-        rescue::keep_user_task(run, node_ref, context);
+        resumable_rescue::keep_user_task(run, node_ref, context);
         abandonment::abandon(run, node_ref, None, context);
     }
     match run.task(at).map(pb::TaskRun::status) {
         Some(TaskStatus::TaskPending) => task::end_withdrawn(run, at, context),
-        Some(_) => rescue::record_effect(run, &node_name),
+        Some(_) => resumable_rescue::record_effect(run, &node_name),
         None => {}
     }
     failure::record(run, node_ref, abandonment::cancelled(), context);

@@ -20,7 +20,7 @@ fn label(id: &pb::ExternalEventId) -> String {
 }
 
 /// Returns NAME/GUID of the event that a NodeRun has claimed, unless it has waited for a correlation key.
-pub(super) fn of_node(run: &Run, node_ref: NodeRunRef) -> Option<String> {
+pub(crate) fn of_node(run: &Run, node_ref: NodeRunRef) -> Option<String> {
     let NodeType::ExternalEvent(waiting) = run.node_run(node_ref)?.node_type.as_ref()? else { return None };
     waiting.external_event_id.as_ref().filter(|_| waiting.correlation_key.is_none()).map(label)
 }
@@ -79,7 +79,7 @@ fn still_claimed(run: &Run, labels: &[String]) -> Vec<String> {
 /// Updates the lists from the result of an activation, whose outcomes must already have left the inbox. The result has
 /// only the names of the unread events. Events are read in order, so the unread events are the latest ones with each
 /// name.
-pub(super) fn on_committed(run: &mut Run, result: &ActivationResult) {
+pub(crate) fn on_committed(run: &mut Run, result: &ActivationResult) {
     let changed: BTreeSet<_> = result.begun_events.iter().chain(&result.finished_events).collect();
     run.history.events_in_handlers.retain(|it| !changed.contains(it)); // a rescue may begin one again
     run.history.events_in_handlers.extend_from_slice(&result.begun_events);

@@ -8,7 +8,7 @@
 //! A node is abandoned by a step of an activation, by the cancellation of its run, or by a *cancelling variable*. A
 //! failure handler of the node names that variable, which holds `true` or the time of a timeout.
 
-use super::{cancellation::CANCELLED, withdrawal};
+use super::withdrawal;
 use crate::{
     effects::PendingMessage,
     extensions,
@@ -19,6 +19,7 @@ use crate::{
     },
     key,
     node::{self, NodeProgress, task, user_task},
+    operations::cancel::cancellation::CANCELLED,
     pb::{self, LhStatus, TaskStatus, node::Node, node_run::NodeType, variable_value::Value},
     run::{
         NodeRunRef, Run, TaskRunRef,
@@ -88,7 +89,7 @@ pub fn on_arrival(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>
 }
 
 /// Stops the work of a node if that is due. Returns whether the node is abandoned.
-pub(super) fn abandon_if_due(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> bool {
+pub(crate) fn abandon_if_due(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> bool {
     if is_abandoned(run, node_ref) {
         return true;
     }
@@ -109,7 +110,7 @@ pub(super) fn abandon_if_due(run: &mut Run, node_ref: NodeRunRef, context: &mut 
 }
 
 /// Stops the work of a node. `handler` is the index of the failure handler whose variable has cancelled it.
-pub(in crate::run) fn abandon(run: &mut Run, node_ref: NodeRunRef, handler: Option<u32>, context: &mut Context<'_>) {
+pub(crate) fn abandon(run: &mut Run, node_ref: NodeRunRef, handler: Option<u32>, context: &mut Context<'_>) {
     let Some(record) = run.nodes.get_mut(&node_ref) else { return };
     record.is_abandoned = true;
     record.cancelling_handler = handler;
@@ -138,14 +139,14 @@ pub(in crate::run) fn cancel_child(run: &Run, child: Option<pb::WfRunId>, contex
 }
 
 /// Sends the cancellation of a child to the shard of a run.
-pub(in crate::run) fn send_cancellation(run: &Run, command: CancelWfRun, context: &mut Context<'_>) {
+pub(crate) fn send_cancellation(run: &Run, command: CancelWfRun, context: &mut Context<'_>) {
     let target_shard = context.slots.route(&run.tenant, key::root_id(&run.id()));
     let message = Message::CancelWfRun(command);
     context.effects.pending_messages.push(PendingMessage { target_shard, tenant: run.tenant.to_string(), message });
 }
 
 /// Returns the failure of an abandoned node.
-pub(in crate::run) fn cancelled() -> pb::Failure {
+pub(crate) fn cancelled() -> pb::Failure {
     failure::technical(CANCELLED, "The step was cancelled.")
 }
 

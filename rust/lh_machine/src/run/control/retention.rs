@@ -8,15 +8,12 @@ use crate::{
     MachineVersion, State,
     internal::deadline::Kind,
     key,
-    pb::{self, LhStatus, node::Node, workflow_retention_policy::WfGcPolicy},
-    run::{
-        NodeRunRef, Run,
-        activation::{
-            cancelled_children,
-            rescue::{self, ChildRescue},
-        },
-        deadline, history, is_terminal, milliseconds, related_runs,
+    operations::rescue::{
+        cancelled_children,
+        resumable_rescue::{self, ChildRescue},
     },
+    pb::{self, LhStatus, node::Node, workflow_retention_policy::WfGcPolicy},
+    run::{NodeRunRef, Run, deadline, history, is_terminal, milliseconds, related_runs},
     state::Context,
     version::{
         FAILED_RUN_RETENTION, INHERITED_RETENTION, LATEST_RETENTION, RETAINED_FAILED_CHILDREN, RETAINED_NEEDED_CHILDREN,
@@ -125,7 +122,8 @@ fn is_needed(state: &State, run: &Run, version: MachineVersion) -> bool {
         || may_be_raised && version.is_at_least(RETAINED_FAILED_CHILDREN)
         || is_rescuable && has_failed
         || cancelled_children::is_listed(parent, &id.id)
-        || parent.spec.is_resumable && !matches!(rescue::of_child(parent, &id.id, waiting), ChildRescue::TooLate)
+        || parent.spec.is_resumable
+            && !matches!(resumable_rescue::of_child(parent, &id.id, waiting), ChildRescue::TooLate)
 }
 
 fn waits_for_children(wf_spec: &pb::WfSpec) -> bool {

@@ -8,22 +8,22 @@ use prost::{
     encoding::{self, DecodeContext},
 };
 
-use crate::run::{
-    NodeRunRef, Run, StoreState, TreeRecord, VariableRef, correlation,
-    encoding::{
-        archived_parts::{self, ArchivedParts},
-        large_values,
-        redundant_fields::{self, SharedIds},
-    },
-    id_digest,
-    migration::MigrationState,
-};
 use crate::{
     internal::{self, deadline::Kind},
     key,
     mutants::{self, Mutant},
     node::thread_waits::ThreadWaits,
+    operations::migrate::MigrationState,
     pb::{self, thread_halt_reason::Reason},
+    run::{
+        NodeRunRef, Run, StoreState, TreeRecord, VariableRef, correlation,
+        encoding::{
+            archived_parts::{self, ArchivedParts},
+            large_values,
+            redundant_fields::{self, SharedIds},
+        },
+        id_digest,
+    },
     spec::CompiledWfSpec,
     state::CorruptRecord,
 };

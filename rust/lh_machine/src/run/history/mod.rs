@@ -14,21 +14,14 @@
 //! 4          charge                                     total is now 90
 //! ```
 //!
-//! To restore the moment before `discount`, `moment` keeps the NodeRuns with lower arrivals, and undoes the later
-//! writes from the last to the first, which gives `total` the value 100. `open_nodes` restores the nodes at which other
-//! threads were, and `keyed_children` the keys of child runs. `rename` gives the result a new id, and `rerun_start`
-//! starts it.
+//! To restore the moment before `discount`, `operations/rerun/moment.rs` keeps the NodeRuns with lower arrivals, and
+//! undoes the later writes from the last to the first, which gives `total` the value 100.
 //!
-//! The other files record facts for people: `inputs`, `interventions`, `outcome`, `shown_values` and `title`.
+//! The files of this folder record facts for people: `inputs`, `interventions`, `outcome`, `shown_values` and `title`.
 
 pub mod inputs;
 pub(crate) mod interventions;
-mod keyed_children;
-pub mod moment;
-mod open_nodes;
 pub(super) mod outcome;
-pub mod rename;
-pub(crate) mod rerun_start;
 pub mod shown_values;
 pub(crate) mod signed_values;
 pub mod title;

@@ -12,9 +12,10 @@ use crate::{
     internal::{ChildRun, FailureCause, FailureOrigin},
     key,
     node::task::{TASK_FAILED, truncate_message},
+    operations::{cancel::cancellation::REPLACED, rescue::forced},
     pb::{self, LhStatus, ThreadType, node_run::NodeType},
     read::mask_error,
-    run::{NodeRunRef, Run, activation::forced, cause, control::cancellation::REPLACED, failure::status_of},
+    run::{NodeRunRef, Run, cause, failure::status_of},
     value,
     version::{RAISE_SITES, REPAIR_OPTIONS, STORED_OUTCOMES},
 };

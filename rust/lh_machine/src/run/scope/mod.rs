@@ -60,8 +60,23 @@ impl From<pb::VariableValue> for ComputedValue {
     }
 }
 
-/// Location of a variable: the run, as 0 for this one or n for the n-th ancestor; the thread; the name.
-pub type VariableLocation = (u32, i32, String);
+/// Location of a variable, as seen from a run.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct VariableLocation {
+    /// The run that owns the variable: 0 for this one, or n for the n-th ancestor.
+    pub depth: u32,
+    /// The thread of that run that has declared the variable.
+    pub thread: i32,
+    /// The name of the variable.
+    pub name: String,
+}
+
+impl VariableLocation {
+    /// Returns the location of a variable of the run itself.
+    pub fn own(thread: i32, name: impl Into<String>) -> Self {
+        Self { depth: 0, thread, name: name.into() }
+    }
+}
 
 use pb::WfRunVariableAccessLevel as Level;
 
@@ -95,7 +110,7 @@ impl<'a> RunScope<'a> {
         let mut variable_ref = VariableRef::new(self.thread, name);
         loop {
             if self.run.variables.contains_key(&variable_ref) {
-                return Some((0, variable_ref.thread, variable_ref.name));
+                return Some(VariableLocation::own(variable_ref.thread, variable_ref.name));
             }
             match self.run.thread(variable_ref.thread).and_then(|thread| thread.parent_thread_id) {
                 Some(parent) => variable_ref.thread = parent,
@@ -110,7 +125,7 @@ impl<'a> RunScope<'a> {
             depth += 1;
             let owns = run.variables.contains_key(&VariableRef::new(0, name));
             if owns && spec.access_level(name) != Some(Level::PrivateVar) {
-                return Some((depth, 0, name.to_owned()));
+                return Some(VariableLocation { depth, thread: 0, name: name.to_owned() });
             }
         }
         None
@@ -163,7 +178,7 @@ impl Scope for RunScope<'_> {
         }
         let owner = self.owner(name).ok_or_else(|| VarSubError::new(format!("Variable {name} is not in scope.")))?;
         let written = self.written.and_then(|written| written.get(&owner));
-        let (depth, thread, name) = owner;
+        let VariableLocation { depth, thread, name } = owner;
         let stored = self.run_above(depth).unwrap_or(self.run).variables.get(&VariableRef::new(thread, name));
         if stored.is_some_and(|stored| stored.masked) || written.is_some_and(|written| written.is_masked) {
             self.masked_read.set(MaskedRead::Value);

@@ -12,7 +12,7 @@
 //! calls in the same branch, as the *successor* of that result. `catch_up` later brings the state of the workflow up to
 //! date.
 
-pub(super) mod catch_up;
+pub(crate) mod catch_up;
 
 use std::collections::BTreeSet;
 
@@ -23,8 +23,9 @@ use crate::{
     admin::{BranchStep, Join, Joins, OperationOutcome, operation_outcome::Kind},
     extensions::{ACTIVATION_NODE, END_NODE},
     internal::{Activations, OpenJoins},
+    operations::migrate::whole,
     pb::{LhStatus, node::Node},
-    run::{NodeRunRef, Run, advance, migration::whole},
+    run::{NodeRunRef, Run, advance},
     state::Context,
 };
 

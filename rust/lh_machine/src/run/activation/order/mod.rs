@@ -20,7 +20,7 @@ use crate::{
 
 /// Makes the next activation wait for the retry of a failed operation. `place` is the index in the inbox at which the
 /// outcome of the first such retry is inserted.
-pub(super) fn put_first(run: &mut Run, failed: &PendingOutcome, place: usize, now_ms: i64) {
+pub(crate) fn put_first(run: &mut Run, failed: &PendingOutcome, place: usize, now_ms: i64) {
     let Some(outcome) = failed.outcome.as_ref().filter(|_| retries::is_retriable_error(failed)) else { return };
     let first = RetriesFirst { operations: Vec::new(), place: place as u32, since_ms: now_ms, until_ms: 0 };
     activations_mut(run).retries_first.get_or_insert(first).operations.push(outcome.operation);
@@ -28,7 +28,7 @@ pub(super) fn put_first(run: &mut Run, failed: &PendingOutcome, place: usize, no
 
 /// Limits the wait for the retries to `timeout_ms` from now; 0 means no limit. The workflow has a timeout of this
 /// length beside the retried tasks, but only an activation can start its timer again (03/E-1822).
-pub(super) fn limit(run: &mut Run, timeout_ms: i64, now_ms: i64) {
+pub(crate) fn limit(run: &mut Run, timeout_ms: i64, now_ms: i64) {
     let activations = activations_mut(run);
     activations.rescued_ms = 0;
     if let Some(first) = activations.retries_first.as_mut().filter(|_| timeout_ms > 0) {
