@@ -107,7 +107,9 @@ async def test_a_workflow_awaits_agents() -> None:
             assert await (await client.start(welcome, name)).result(timeout=30) == await welcome(name) == expected
         assert await (await client.start(spread, "a b")).result(timeout=30) == await spread("a b")
         run = await client.start(settle, "pay the clinic")
-        await (await approval(client)).complete("ada", {"approved": True})
+        form = await approval(client)
+        await asyncio.to_thread(deploy, welcome, settle, spread)  # the check finds no schemas of the waiting agent
+        await form.complete("ada", {"approved": True})
         assert await run.result(timeout=30) == "paid"
     assert main(["tenants", "put", "default", "--changes"]) == 0
     assert rpcs_with("the clinic", readable_data(caller_on(LHConfig().channel()))) == set()

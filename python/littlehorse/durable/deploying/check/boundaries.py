@@ -57,11 +57,12 @@ def _of_result(difference: Difference) -> str:
 def defaulted_fields(expected: Mapping[str, Schemas], new: Mapping[str, Schemas]) -> Defaulted:
     """Returns the new fields in the arguments of some functions that a version does not send.
 
-    `expected` has the schemas that the version knows, and `new` has the current schemas, both by function name.
+    `expected` has the schemas that the version knows, and `new` has the current schemas, both by function name. An
+    agent has no schemas, so its entry in `new` is empty.
     """
     defaulted: Defaulted = {}
     for name, schemas in expected.items():
-        if name in new:
+        if new.get(name):
             found = differences(schemas["inputs"], new[name]["inputs"])
             # A path with one part is a parameter. Only the fields inside an argument can come from another function.
             defaulted |= defaulted_in([difference for difference in found if len(difference.path) > 1], name)
