@@ -22,11 +22,11 @@ from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.placeholders import Lost
 from littlehorse.model import VariableValue
-from littlehorse.values.classes import is_installed, is_record_type
-from littlehorse.values.converter.json_values import to_json_step
+from littlehorse.values.classes import config_of, declared_fields, is_installed, is_record_type, is_root_model
+from littlehorse.values.converter.json_values import is_pydantic_model, to_json_step
 from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.notes.messages import passed_encoding
-from littlehorse.values.notes.records import is_record_class
+from littlehorse.values.notes.records import fields_of, is_record_class
 from littlehorse.values.notes.stand_ins import StandIn, base_value, object_stand_in
 from littlehorse.values.raised.writer import text_of
 
@@ -35,6 +35,9 @@ _COLLECTIONS = (list, tuple, collections.deque, set, frozenset)
 
 _PARTS_MAX = 400_000
 """Number of items and fields from which a value is cut off. An object counts once for each path that leads to it."""
+
+_SHORT_TEXT_MAX = 4_096
+"""Number of characters from which a text is described in a value that is too large. No searched text is so long."""
 
 _DESCRIBED = ("_littlehorse_library", "littlehorse.durable", "logging", "random", "asyncio", "contextlib")
 """The packages whose objects are only named, because their attributes say nothing to people."""
@@ -62,8 +65,9 @@ def _is_described(cls: Any) -> bool:
 class _Rendering:
     """Turns one object into JSON data, with a description in place of what has no such form."""
 
-    def __init__(self) -> None:
+    def __init__(self, text_length_max: int) -> None:
         self._remaining = _PARTS_MAX
+        self._text_length_max = text_length_max
 
     def data(self, value: Any, around: tuple[int, ...] = ()) -> Any:
         """Returns the JSON data of a value. `around` has the ids of the objects that contain it, to detect cycles."""
@@ -71,7 +75,9 @@ class _Rendering:
         if issubclass(type(value), StandIn):
             value = base_value(value)
         cls = type(value)
-        if value is None or cls is str or cls is bool or (cls is float and math.isfinite(value)):
+        if cls is str:
+            return self._text(value)
+        if value is None or cls is bool or (cls is float and math.isfinite(value)):
             return value
         if cls is int or cls is float:
             # Large integers, NaN and infinity become texts. Huge integers are hexadecimal, as Python limits decimal
@@ -83,7 +89,7 @@ class _Rendering:
         around += (id(value),)
         if issubclass(cls, dict):
             return {
-                key if type(key) is str else str(self._key(key, around)): self.data(item, around)
+                self._text(key) if type(key) is str else str(self._key(key, around)): self.data(item, around)
                 for key, item in dict.items(value)
             }
         for base in _COLLECTIONS if issubclass(cls, _COLLECTIONS) else ():
@@ -91,6 +97,11 @@ class _Rendering:
                 items = [self.data(item, around) for item in base.__iter__(value)]
                 return sorted(items, key=repr) if base in (set, frozenset) else items
         return self.data(self._simpler(value), around)
+
+    def _text(self, text: str) -> str:
+        if len(text) > self._text_length_max:
+            return "<too large to show>"
+        return text if text.isascii() else text.encode(errors="backslashreplace").decode()  # for lone surrogates
 
     def _key(self, key: Any, around: tuple[int, ...]) -> str:
         data = self.data(key, around)
@@ -110,7 +121,7 @@ class _Rendering:
         try:
             if encoding := passed_encoding(cls):
                 return encoding.to_data(value)
-            data = to_json_step(value)
+            data = _model_data(value) if is_pydantic_model(cls) else to_json_step(value)
             if is_installed(cls) and not is_record_class(cls) and data is getattr(value, "__dict__", None):
                 return object_stand_in(value)
         except Exception as error:  # it has no attributes, or the serializer of a model has failed
@@ -120,18 +131,42 @@ class _Rendering:
         return {name: each for name, each in data.items() if not name.startswith("_")} if is_plain else data
 
 
-def rendered(value: Any) -> VariableValue:
-    """Returns an object as JSON, or else the name of its class."""
+def _model_data(model: Any) -> Any:
+    """Returns the JSON of a model. A field that Pydantic cannot write, such as a binary file, keeps its object.
+
+    Titles, searches and signatures read the other fields, so these must not depend on it (07/E-6300).
+    """
+    try:
+        return to_json_step(model)
+    except ValueError:
+        cls = type(model)
+        if is_root_model(cls):
+            return model.root
+        if cls.__pydantic_decorators__.model_serializers:  # its fields may have what the serializer hides
+            raise
+    data = {}
+    for name, value in fields_of(model).items():
+        try:
+            data |= model.model_dump(mode="json", round_trip=True, include={name})
+        except ValueError:
+            field = declared_fields(cls).get(name)
+            is_renamed = field is not None and field.alias and config_of(cls).get("serialize_by_alias")
+            data[field.alias if field and is_renamed else name] = value
+    return data
+
+
+def rendered(value: Any, has_long_texts: bool = True) -> VariableValue:
+    """Returns an object as JSON, or else the name of its class. Files count as texts."""
     fault = scope.fault
     try:
-        data = _Rendering().data(value)
+        data = _Rendering(sys.maxsize if has_long_texts else _SHORT_TEXT_MAX).data(value)
         if type(data) is dict:
             return VariableValue(json_obj=_encode(data))
         return VariableValue(json_arr=_encode(data)) if type(data) is list else json_value(data)
     except (
         *CONVERSION_ERRORS,
         Fault,
-    ) as error:  # a text has surrogates, or code of the workflow has read what it lacks
+    ) as error:  # code of the workflow has failed, or has read what it lacks
         _log_description(type(value).__name__, type(error).__name__, True)
         scope.fault = fault  # a Fault records itself in the scope, but showing a value must not fail the run
         return VariableValue(str=f"<{type(value).__name__}>")

@@ -218,6 +218,8 @@ class Variables:
             is_public = variable.is_searchable or shown == self._received.get(variable.name)
             if not is_public and (named := self.without_settings(value)) is not value:
                 shown = rendered(named).SerializeToString()
+        if variable.is_searchable and len(shown) > _VALUE_BYTES_MAX:
+            shown = rendered(value, has_long_texts=False).SerializeToString()
         self._shown[variable.name] = value, shown
         return shown
 
