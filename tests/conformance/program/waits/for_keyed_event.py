@@ -1,0 +1,9 @@
+"""Waits for an event to the number of the claim."""
+
+from claims import Claim
+
+from littlehorse.durable import receive
+
+
+async def amendment(number: str) -> Claim | None:
+    return await receive("amended", Claim, key=number)
