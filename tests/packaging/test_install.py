@@ -15,6 +15,8 @@ import pytest
 
 from tests.docs.readme import following_readme
 from tests.packaging.environment import Environment, checked, read_line
+from tests.web.dashboard.chromium import chromium
+from tests.web.dashboard.demo import follow_suggestions, running_demo
 
 # Installs all dependencies, and compiles what differs from the last `make build`.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
@@ -73,6 +75,12 @@ def test_the_readme_leads_to_a_run_in_the_dashboard(installed: Environment, repo
     with following_readme(repository, tmp_path, installed.folder / "bin") as reader:
         reader.type("command -v lh")
         assert reader.printed.strip() == installed.command("lh")[0]
+
+
+def test_the_demo_can_be_followed_in_a_browser(installed: Environment, tmp_path: Path) -> None:
+    """08/E-6810. The environment has no extra."""
+    with chromium() as browser, running_demo(installed.command("lh"), tmp_path, installed.variables) as demo:
+        follow_suggestions(demo, browser.new_page())
 
 
 def test_a_job_without_annotations_has_a_result(installed: Environment) -> None:

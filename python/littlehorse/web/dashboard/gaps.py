@@ -6,7 +6,8 @@ The data of such a view has these sentences in `gaps`, and the frame of the page
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
@@ -34,6 +35,16 @@ def with_gaps(view: View) -> View:
         return data | {"gaps": list(dict.fromkeys(gaps))} if gaps else data
 
     return compute
+
+
+@contextmanager
+def ignoring_gaps() -> Iterator[None]:
+    """Discards the sentences of the enclosed code."""
+    token = _gaps.set(None)
+    try:
+        yield
+    finally:
+        _gaps.reset(token)
 
 
 def note_gap(sentence: str) -> None:

@@ -29,6 +29,7 @@ from littlehorse.web.dashboard.server_channel import ServerChannel
 from littlehorse.web_settings.address import ServerTarget
 
 if TYPE_CHECKING:
+    from littlehorse.web.dashboard.diagram._passage import Passage
     from littlehorse.web.dashboard.diagram.scene import Plan
     from littlehorse.web.dashboard.run_calls import RunCalls
     from littlehorse.web.dashboard.search.recent_runs import RecentRun
@@ -52,6 +53,9 @@ _TOKEN_LENGTH_MAX = (16 << 10) - 512
 _SMALL_RUNS_CACHED = 30
 _LARGE_RUNS_CACHED = 2
 _DIAGRAMS_CACHED = 10
+# Enough for the samples of five diagrams. A form that is handed over does not change its run, so entries expire.
+_PASSAGES_CACHED = 1000
+_PASSAGE_SECONDS = 300.0
 # Ids of a workflow are built in the same way for a long time.
 _RUN_EXAMPLES_CACHED = 5000
 _RUN_EXAMPLES_SECONDS = 600.0
@@ -100,6 +104,8 @@ class ServerClient:
         self.outline_plans: ExpiringCache[Hashable, dict[str, Plan]] = ExpiringCache(_DEFINITIONS_CACHED)
         self.branch_statuses: ExpiringCache[tuple[bytes, int], dict[int, str]] = ExpiringCache(_DIAGRAMS_CACHED)
         """The statuses of the archived branches of the latest runs, as far as diagrams have examined them."""
+        self.passages: ExpiringCache[Hashable, Passage] = ExpiringCache(_PASSAGES_CACHED, _PASSAGE_SECONDS)
+        """What the diagrams of workflows have read from their sampled runs."""
 
     @property
     def address(self) -> str:

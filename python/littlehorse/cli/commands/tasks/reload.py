@@ -25,6 +25,9 @@ WAITING = "Waiting for a change. Press Ctrl-C to stop."
 DEV_ADDRESSES = "LH_DEV_ADDRESSES"
 """Variable in the environment of the workers of `lh dev`. They print one line when they are ready, with this text."""
 
+IS_DEMO = "LH_DEV_IS_DEMO"
+"""Set for the workers of `lh dev --demo`. They do not log their failures, which would scroll its suggestions away."""
+
 _FileState = tuple[int, int]
 """The time of the last change in ns, and the size."""
 

@@ -47,7 +47,7 @@ from littlehorse.cli.commands.deploy import (
 from littlehorse.cli.commands.tasks import signals
 from littlehorse.cli.commands.tasks.own_status import SUPERVISOR_PIPE, OwnStatus
 from littlehorse.cli.commands.tasks.probes import serving_probes
-from littlehorse.cli.commands.tasks.reload import DEV_ADDRESSES, POLL_SECONDS, WAITING, Reloader
+from littlehorse.cli.commands.tasks.reload import DEV_ADDRESSES, IS_DEMO, POLL_SECONDS, WAITING, Reloader
 from littlehorse.cli.commands.tasks.supervisor import IS_SUCCESSOR, Supervisor
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.errors import CliError, explain
@@ -366,7 +366,8 @@ def _complete_logging() -> None:
     if not root.handlers and root.level == logging.WARNING:
         root.setLevel(logging.INFO)  # people want to see what their workers do
     if DEV_ADDRESSES in os.environ and root.level == logging.INFO and not ROOT.level:
-        ROOT.setLevel(logging.WARNING)  # otherwise each worker says that it starts and connects
+        # Otherwise each worker says that it starts and connects.
+        ROOT.setLevel(logging.CRITICAL if IS_DEMO in os.environ else logging.WARNING)
     if all(isinstance(handler, logging.FileHandler | logging.NullHandler) for handler in root.handlers):
         terminal = logging.StreamHandler()
         terminal.setFormatter(logging.Formatter(_LOG_FORMAT))

@@ -3,7 +3,8 @@
 `flow`, `python_flow` and `labels` reduce a ThreadSpec to the items that people see, and `structure` finds its loops and
 its parallel work. `progress` reads a run, and `trail` follows one of its threads through the items, with
 `failures`, `rounds` and `counterparts`. `drawing`, `started` and `lanes` turn all that into `blocks`, which `layers`
-arranges. `resumable` first gives a resumable WfSpec and its runs the form that these expect.
+arranges. `resumable` first gives a resumable WfSpec and its runs the form that these expect. The times and shares in
+the diagram of a workflow come from `_sample`, `_passage` and `_statistics`, in that order.
 
 The terms of this folder:
 
@@ -14,7 +15,7 @@ The terms of this folder:
     visit   one execution of a step, which is a NodeRun
     round   one iteration of a loop
     block   a rectangle of shapes; unrelated to the blocks of the compiler
-    card    the box of a step; a pill is a box with one line, and a frame is a box around a block
+    card    the box of a step; a pill is a box with only a text, and a frame is a box around a block
     lane    a block that stands beside others, such as a parallel thread or a handler
 """
 

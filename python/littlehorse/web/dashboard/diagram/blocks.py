@@ -17,6 +17,8 @@ Shape = dict[str, Any]
 Point = tuple[int, int]
 
 CARD_WIDTH = 192
+# The card of a workflow also has the times of its runs.
+_TIMED_CARD_WIDTH = 240
 HEADER_HEIGHT = 30
 PADDING = 12
 SPACE = 24
@@ -24,6 +26,10 @@ SPACE = 24
 _TITLE_LETTERS = 20
 _TITLE_LINES_MAX = 5
 _TEXT_WIDTH_MAX = 264
+_LETTER_WIDTH, _BROAD_LETTER_WIDTH, _LINE_HEIGHT = 7, 10, 16
+_TEXT_LINES_MAX = 4
+_CARD_MARGINS, _PILL_MARGINS, _LABEL_MARGINS = 30, 44, 12
+_SHARE_TEXT = " · 100 %"
 _BAR_HEIGHT = 4
 
 
@@ -80,8 +86,13 @@ class Block:
 
 def text_width(text: str, margin: int) -> int:
     """Estimates the width of one line of small text with its margins."""
-    letters = sum(2 if unicodedata.east_asian_width(it) in "WF" else 1 for it in text[:_TEXT_WIDTH_MAX])
-    return min(_TEXT_WIDTH_MAX, 7 * letters + margin)
+    return min(_TEXT_WIDTH_MAX, sum(map(_letter_width, text[:_TEXT_WIDTH_MAX])) + margin)
+
+
+def _letter_width(letter: str) -> int:
+    if unicodedata.east_asian_width(letter) in "WF":
+        return 2 * _LETTER_WIDTH
+    return _BROAD_LETTER_WIDTH if letter.isupper() or letter in "mw<=>+%@" else _LETTER_WIDTH
 
 
 def box(shape: Shape, width: int, height: int, *, takes_arrow: bool = True) -> Block:
@@ -92,19 +103,39 @@ def box(shape: Shape, width: int, height: int, *, takes_arrow: bool = True) -> B
 
 
 def card(shape: Shape) -> Block:
-    """Returns the box of a step, with room for its title and one more line."""
-    lines = textwrap.wrap(shape["title"], _TITLE_LETTERS, max_lines=_TITLE_LINES_MAX) or [""]
-    return box(shape | {"lines": len(lines)}, CARD_WIDTH, 32 + 16 * len(lines))
+    """Returns the box of a step, with room for its title, its description, and its times if it has a `card` name."""
+    is_timed = "card" in shape
+    width = _TIMED_CARD_WIDTH if is_timed else CARD_WIDTH
+    lines = textwrap.wrap(shape["title"], _TITLE_LETTERS * width // CARD_WIDTH, max_lines=_TITLE_LINES_MAX) or [""]
+    about_lines = _count_lines(shape.get("about", ""), width - _CARD_MARGINS) if is_timed else 1
+    height = _LINE_HEIGHT * (1 + len(lines) + about_lines + is_timed)
+    return box(shape | {"lines": len(lines), "aboutLines": about_lines}, width, height)
 
 
 def pill(shape: Shape) -> Block:
-    """Returns a box with one line of text."""
-    return box(shape, text_width(shape["title"], 44), 26)
+    """Returns a box with a short text."""
+    return _text_box(shape, shape["title"], _PILL_MARGINS, padding=10)
 
 
-def label(text: str, is_taken: bool) -> Block:
-    """Returns the text on a line."""
-    return box({"shape": "label", "title": text, "isTaken": is_taken}, text_width(text, 12), 18, takes_arrow=False)
+def label(text: str, is_taken: bool, decision: str = "", workflow: str = "") -> Block:
+    """Returns the text on a line. That of a workflow's `decision` has room for its share of the runs."""
+    shape: Shape = {"shape": "label", "title": text, "isTaken": is_taken}
+    if decision:
+        shape |= {"decision": decision, "workflow": workflow}
+    block = _text_box(shape, text + _SHARE_TEXT if decision else text, _LABEL_MARGINS, padding=2)
+    block.takes_arrow = False
+    return block
+
+
+def _text_box(shape: Shape, text: str, margins: int, padding: int) -> Block:
+    lines = _count_lines(text, _TEXT_WIDTH_MAX - margins)
+    return box(shape | {"lines": lines}, text_width(text, margins), _LINE_HEIGHT * lines + padding)
+
+
+def _count_lines(text: str, width: int) -> int:
+    text = text[: _TEXT_LINES_MAX * _TEXT_WIDTH_MAX] or " "
+    letters_per_line = width * len(text) // sum(map(_letter_width, text))
+    return len(textwrap.wrap(text, letters_per_line, max_lines=_TEXT_LINES_MAX, break_on_hyphens=False)) or 1
 
 
 def frame(shape: Shape, content: Block, header_rows: int = 1, header_width: int = 0) -> Block:

@@ -20,7 +20,7 @@ from littlehorse.web.dashboard.diagram.counterparts import start_of
 from littlehorse.web.dashboard.diagram.flow import STARTS, Item
 from littlehorse.web.dashboard.diagram.lanes import draw_child
 from littlehorse.web.dashboard.diagram.layers import Arrow, layered
-from littlehorse.web.dashboard.diagram.scene import Place, Plan
+from littlehorse.web.dashboard.diagram.scene import Place, Plan, card_name
 from littlehorse.web.dashboard.diagram.started import StartedThreads
 from littlehorse.web.dashboard.diagram.trail import Trail
 from littlehorse.web.dashboard.diagram.words import failure_words, step_words
@@ -56,6 +56,8 @@ class _Drawing:
             self._trail = Trail(place.scene.client, place.progress, thread, plan, place.is_handled)
         self._is_plan = place.progress is None
         self._threads = StartedThreads(place, plan, self._trail, _draw_thread)
+        self._outcomes: list[Item] = []
+        """The `return` statements that are drawn as ends of their own."""
 
     def draw(self, has_ends: bool) -> Block:
         """Draws the thread. Without `has_ends`, a start and an end that only continue the line are left out."""
@@ -71,6 +73,11 @@ class _Drawing:
         if not has_ends and end and len(arriving) == 1 and _only_continues(arriving[0]) and self._is_plain(end):
             shown.remove(end)
             end = arriving[0]
+        elif has_ends and end and self._is_plain(end):
+            self._outcomes = [it for it in arriving if it.kind == "return"]
+            if self._outcomes and self._outcomes == arriving:
+                shown.remove(end)
+                end = None
         block = blocks.stacked([*before, self._graph(shown, end)], is_taken=True)
         return blocks.with_margin(block, [*self._threads.draw_interrupts(), *others])
 
@@ -90,13 +97,7 @@ class _Drawing:
         return self._is_plan or (self._trail is not None and self._trail.has_left(item))
 
     def _is_taken(self, source: Item, target: Item) -> bool:
-        if self._trail is None:
-            return self._is_plan
-        # A heading such as "on any exception" has no node, and neither has the start of a loop without a test. The link
-        # from such an item counts as taken if its target was reached.
-        if not source.nodes:
-            return self._trail.has_reached(target)
-        return self._trail.has_moved(source.nodes, target.nodes or target.links[0].target.nodes)
+        return self._is_plan if self._trail is None else self._trail.has_taken(source, target)
 
     def _graph(self, items: Sequence[Item], end: Item | None) -> Block:
         """Draws items with their links. A label is a block of its own on its link."""
@@ -107,13 +108,15 @@ class _Drawing:
         for item in items:
             index[item] = len(drawn)
             drawn.append(self._item(item))
-            for link in item.links if item is not end else ():
+            for link in item.links if item is not end and item not in self._outcomes else ():
                 source, is_taken = index[item], self._is_taken(item, link.target)
                 if link.label:
                     # The link is split in two at its label. An empty item stands for the label in `index`.
                     links.append((source, Item("point", []), is_taken, False))
                     source = index[links[-1][1]] = len(drawn)
-                    drawn.append(blocks.label(link.label, is_taken))
+                    has_share = self._is_plan and item.kind == "decision" and item.nodes
+                    decision = card_name(self._plan.name, item.nodes[0]) if has_share else ""
+                    drawn.append(blocks.label(link.label, is_taken, decision, self._plan.wf_spec.id.name))
                 links.append((source, link.target, is_taken, link.is_failure))
         arrows = [Arrow(source, index[target], is_taken, fails) for source, target, is_taken, fails in links]
         return layered(drawn, arrows, None if end is None else index[end])
@@ -171,7 +174,8 @@ class _Drawing:
         shape: Shape = {"shape": "card", "key": self._place.at(name).key, "thread": thread, "node": node}
         shape |= {"workflow": self._plan.wf_spec.id.name} | step_words(self._plan, item)
         if self._is_plan:
-            return shape
+            # A wait for branches has no times of its own.
+            return shape if shape["kind"] == "wait_for_threads" else shape | {"card": card_name(self._plan.name, name)}
         return shape | ({"status": ""} if self._trail is None else self._trail.state(self._visits(item)))
 
     def _with_sides(self, item: Item, block: Block, lanes: list[tuple[Lane, str]]) -> Block:
@@ -246,7 +250,11 @@ class _Drawing:
         elif outline is not None and self._is_plan and self._plan.name == outline.branches[0].name:
             shape = {"shape": "card", "workflow": self._plan.wf_spec.id.name, "thread": self._plan.name}
             cards = [
-                blocks.card(shape | {"key": self._place.at(it).key, "node": it, "title": node_title(it), "kind": kind})
+                blocks.card(
+                    shape
+                    | {"key": self._place.at(it).key, "card": card_name(self._plan.name, it)}
+                    | {"node": it, "title": node_title(it), "kind": kind}
+                )
                 for it, kind in outline.unplaced()
             ]
         if not cards:

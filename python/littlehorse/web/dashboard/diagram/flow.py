@@ -25,7 +25,7 @@ from littlehorse.web.dashboard.graph import title_of
 
 OTHERWISE = "otherwise"
 STARTS = ("start_thread", "start_multiple_threads", "run_child_wf")
-Kind = Literal["start", "end", "step", "decision", "except", "raise", "loop", "parallel", "point", "leave"]
+Kind = Literal["start", "end", "step", "decision", "except", "raise", "return", "loop", "parallel", "point", "leave"]
 
 
 @dataclass(slots=True)

@@ -58,6 +58,14 @@ class Progress:
             self._inactive[number] = None if found is None else found.thread_run
         return self._inactive[number]
 
+    def numbers(self) -> Sequence[int]:
+        """Returns the numbers of all threads."""
+        return range(self.run.greatest_threadrun_number + 1)
+
+    def missed_ends(self) -> set[str]:
+        """Returns the nodes of the `return` statements that cannot have produced the result of the run."""
+        return set()
+
     def lineage(self, number: int) -> set[int]:
         """Returns the number of a thread and those of the threads above it."""
         found: set[int] = set()

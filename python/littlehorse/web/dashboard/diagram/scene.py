@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import zlib
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -67,6 +68,11 @@ class Plan:
         titles = [it.title for it in self.flow if it.kind not in ("start", "end")]
         # The task of a Python function has hyphens for its underscores.
         return titles in ([title], [title.replace("_", "-")]) and not self.spec.interrupt_defs
+
+
+def card_name(thread: str, node: str) -> str:
+    """Returns the name under which the page finds the numbers of a step or a decision of a `Plan`."""
+    return hashlib.blake2b(repr((thread, node)).encode(), digest_size=8).hexdigest()
 
 
 def _outline_plans(wf_spec: WfSpec, program: Program | None) -> dict[str, Plan]:

@@ -24,6 +24,7 @@ from littlehorse.web.dashboard.diagram.flow import (
 
 # Parallel work within more levels of other parallel work is drawn beside the step that starts it.
 _NESTING_MAX = 8
+_OUTSIDE_LOOPS = ("except", "return")
 
 
 def structured(flow: list[Item], spec: ThreadSpec) -> list[Item]:
@@ -67,7 +68,7 @@ class _Structure:
             # Steps before a `break` or a `return` belong to the body, although they never lead to another round.
             before, after = predecessors(items), set(in_order(outer[0].target))
             for item in items:
-                if item not in after and before[item] and before[item] <= group and item.kind != "except":
+                if item not in after and before[item] and before[item] <= group and item.kind not in _OUTSIDE_LOOPS:
                     group.add(item)
         members = [it for it in items if it in group]
         loop = Item("loop", [node for it in members for node in it.nodes], "repeat")

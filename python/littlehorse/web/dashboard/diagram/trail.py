@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from littlehorse.model import HALTED, LHStatus, NodeRun, ThreadRun
@@ -19,6 +20,16 @@ from littlehorse.web.dashboard.server_client import ServerClient
 
 # The viewer can choose among this many of the latest visits of a step. A visit is one execution of it.
 _POSITIONS_MAX = 100
+
+_Link = tuple[Item, Item]
+
+
+@dataclass(frozen=True, slots=True)
+class _Ways:
+    """The links that are on every way between two steps, and the items that have a link on only some of these ways."""
+
+    certain: list[_Link]
+    undecided: set[Item]
 
 
 class Trail:
@@ -37,6 +48,8 @@ class Trail:
         """The steps that the present version or its outline lacks, by their version and node."""
         self.last: Item | None = None
         """The latest item that the thread has reached."""
+        self.undecided: set[Item] = set()
+        """The items from which the thread may have taken a link that it has not recorded."""
         self._visits: dict[str, list[NodeRun]] = defaultdict(list)
         self._moves: dict[str, set[str]] = defaultdict(set)
         counterparts = Counterparts(client, plan)
@@ -57,9 +70,11 @@ class Trail:
             elif (is_earlier or plan.outline) and is_drawn(step):
                 self.removed[version(step.wf_spec_id), step.node_name].append(step)
         self._reached = set(self._visits)
+        missed = progress.missed_ends() if thread.number == 0 else set()
         for source, target, has_failed, is_inferred in moves:
-            links = _certain_links(plan, source, target, has_failed) if is_inferred else []
-            for one, other in links or [(source, target)]:
+            ways = _links_between(plan, source, target, has_failed, missed) if is_inferred else _Ways([], set())
+            self.undecided |= ways.undecided
+            for one, other in ways.certain or [(source, target)]:
                 self._reached.update(one.nodes[:1], other.nodes[:1])
                 for node in one.nodes:
                     self._moves[node].update(other.nodes)
@@ -78,6 +93,14 @@ class Trail:
         """Returns whether the thread has gone straight from one of the sources to one of the targets."""
         wanted = set(targets)
         return any(not wanted.isdisjoint(self._moves.get(node, ())) for node in sources)
+
+    def has_taken(self, source: Item, target: Item) -> bool:
+        """Returns whether the thread has taken the link between two items."""
+        # A heading such as "on any exception" has no node, and neither has the start of a loop without a test. The link
+        # from such an item counts as taken if its target was reached.
+        if not source.nodes:
+            return self.has_reached(target)
+        return self.has_moved(source.nodes, target.nodes or target.links[0].target.nodes)
 
     def has_left(self, item: Item) -> bool:
         """Returns whether the thread has gone on from an item."""
@@ -121,23 +144,35 @@ class Trail:
         }
 
 
-def _certain_links(plan: Plan, source: Item, target: Item, has_failed: bool) -> list[tuple[Item, Item]]:
-    """Returns the links that are on every way from one step to the next.
+def _links_between(plan: Plan, source: Item, target: Item, has_failed: bool, missed: set[str]) -> _Ways:
+    """Returns the links on the ways from one step to the next. None of them passes one of the `missed` nodes.
 
     A Python workflow does not record its decisions (03/E-1004), and those before a migration have no counterparts.
     """
     first = [it for it, is_failure in plan.ways[source] if is_failure == has_failed]
 
-    def way(starts: list[Item], without: tuple[Item, Item] | None = None) -> list[tuple[Item, Item]]:
+    def is_passable(item: Item) -> bool:
+        return item.kind != "step" and missed.isdisjoint(item.nodes)
+
+    def way(starts: list[Item], without: _Link | None = None) -> list[_Link]:
         pending, seen = [[(source, it)] for it in starts], set()
         for links in pending:
             item = links[-1][1]
             if links[-1] != without and item is target:
                 return links
-            if links[-1] != without and item not in seen and item.kind != "step":
+            if links[-1] != without and item not in seen and is_passable(item):
                 seen.add(item)
                 pending += [[*links, (item, it)] for it, _ in plan.ways[item]]
         return []
 
     starts = first if way(first) else [it for it, _ in plan.ways[source]]
-    return [link for link in way(starts) if not way(starts, link)]
+    certain = [link for link in way(starts) if not way(starts, link)]
+    undecided: set[Item] = set()
+    pending, seen = [*starts], set()
+    for item in pending:
+        if item is not target and item not in seen and is_passable(item):
+            seen.add(item)
+            onward = [it for it, _ in plan.ways[item] if way([it])]
+            undecided.update([item] if any((item, it) not in certain for it in onward) else [])
+            pending += onward
+    return _Ways(certain, undecided)

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
-import statistics
-from collections import Counter
+import time
+from collections import Counter, defaultdict
 from typing import Any
 
-from littlehorse.model import COMPLETED, ListNodeRunsRequest, WfSpecId
-from littlehorse.runs.fallback.names import is_internal, is_python, node_title
+import grpc
+
+from littlehorse.connection.reads import ignoring
+from littlehorse.model import COMPLETED, RUNNING, ListNodeRunsRequest, SearchWfRunRequest, WfSpec, WfSpecId
+from littlehorse.runs.fallback.names import is_python, node_title
 from littlehorse.runs.story.program import step_info
+from littlehorse.web.dashboard.diagram._passage import CardId, Passage, passage_of
+from littlehorse.web.dashboard.diagram._sample import Sample, sample_of
+from littlehorse.web.dashboard.diagram._statistics import SLOW, USUAL, CardTimes, branch_shares, card_times, quantile
+from littlehorse.web.dashboard.diagram.scene import Scene
 from littlehorse.web.dashboard.json_view import to_milliseconds
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.run_pages import (
@@ -24,7 +31,11 @@ from littlehorse.web.dashboard.server_client import ServerClient
 
 # Failures within this number of days are counted.
 DAYS = 7
-# Durations are calculated from this many of the newest completed runs. Each costs a call.
+# The default period of durations and shares.
+HOURS = 7 * 24
+_HOUR_MS = 60 * 60 * 1000
+_ASSIGNEES_MAX = 3
+# Two versions are compared by this many of the newest completed runs. Each costs a call.
 TIMED = 20
 _STEPS_MAX = 1000
 _NOW = {"RUNNING": "here", "STARTING": "here", "HALTING": "stopped", "HALTED": "stopped"}
@@ -41,22 +52,70 @@ StepKey = tuple[str, str]
 
 
 def view(client: ServerClient, query: Query) -> dict[str, Any]:
-    """Returns for each step of the workflow `name` how many threads are or failed there, and its share of the duration.
+    """Returns the numbers for the diagram of the workflow `name` in `version`, by default the latest one.
 
-    `version` is the latest by default. `elsewhere` is the number of open runs of other versions, `runs` the number of
-    runs from which durations were calculated.
+    `steps` has the exact counts of each node, and `elsewhere` the number of open runs of other versions. The durations
+    in `cards` and the shares in `branches` come from `runs` of the runs that started in the last `hours` (0 = ever).
+    The waits in `cards` come from `openRuns` of the open runs.
     """
     name = query.required_text("name")
     wf_spec = chosen_version(client, name, query.text("version"))
+    numbers, other_versions = _count_runs(client, wf_spec)
+    now_ms = time.time_ns() // 1_000_000
+    hours = query.number("hours", HOURS) or 0
+    of_period = sample_of(client, _search_of_period(wf_spec, now_ms - hours * _HOUR_MS if hours else 0))
+    of_open_runs = sample_of(client, search_of_version(wf_spec.id, RUNNING))
+    scene = Scene(client, {})
+    passages = _passages(scene, of_period)
+    times = card_times(passages, _passages(scene, of_open_runs))
+    times = {card: it for card, it in times.items() if (card.thread, card.node) in numbers}
+    durations: dict[StepKey, list[int]] = defaultdict(list)
+    waits = Counter[StepKey]()
+    for card, it in times.items():
+        durations[card.thread, card.node] += it.durations_ms
+        waits[card.thread, card.node] += len(it.waits)
+    total = sum(map(sum, durations.values())) or 1
+    shared = Counter((card.thread, card.node) for card, it in times.items() if it.waits)
+    cards = {}
+    for card, it in times.items():
+        key = card.thread, card.node
+        # The server counts by node, so the cards of one node divide its count as the sample does.
+        here = round(numbers[key]["here"] * len(it.waits) / waits[key]) if waits[key] else None
+        cards[card.name] = _card(card, it) | {
+            "here": here,
+            "isEstimate": shared[key] > 1 and not of_open_runs.is_complete,
+        }
+    return {
+        "days": DAYS,
+        "runs": len(of_period.runs),
+        "isSample": not of_period.is_complete,
+        "openRuns": len(of_open_runs.runs),
+        "isOpenSample": not of_open_runs.is_complete,
+        "elsewhere": other_versions,
+        "steps": [
+            {"thread": key[0], "node": key[1], "title": node_title(key[1], name)}
+            | {kind: counts[kind] for kind in ("here", "stopped", "errors", "exceptions")}
+            | {"median": quantile(durations[key], USUAL), "share": round(sum(durations[key]) / total, 3)}
+            for key, counts in numbers.items()
+            if counts or durations[key]
+        ],
+        "cards": cards,
+        "slowest": _slowest(wf_spec, times, now_ms),
+        "branches": branch_shares(passages),
+    }
+
+
+def _count_runs(client: ServerClient, wf_spec: WfSpec) -> tuple[dict[StepKey, Counter[str]], int]:
+    """Returns the threads that are or have failed at each step, and the number of open runs of other versions."""
     id = wf_spec.id
     program = client.program(id) if is_python(wf_spec) else None
-    own = {
-        (thread, name): (node.WhichOneof("node") not in _OF_OTHERS or node.exit.HasField("failure_def"))
-        and step_info(program, name, thread).role not in ("join", "deadline", "handler")
+    numbers: dict[StepKey, Counter[str]] = {
+        (thread, name): Counter()
         for thread, spec in wf_spec.thread_specs.items()
         for name, node in spec.nodes.items()
+        if (node.WhichOneof("node") not in _OF_OTHERS or node.exit.HasField("failure_def"))
+        and step_info(program, name, thread).role not in ("join", "deadline", "handler")
     }
-    numbers: dict[StepKey, Counter[str]] = {key: Counter() for key in own}
     other_versions = 0
     recent = run_counts(client, DAYS, id.name, with_late_failures=True, with_origins=is_python(wf_spec))
     for parts, kinds in ((run_counts(client, 0, id.name), _NOW), (recent, _FAILED)):
@@ -66,27 +125,52 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
                 continue
             for step in _of_open_runs(client, id, part) if kinds is _NOW else part.step_counts:
                 kind, key = kinds.get(step.status), (step.thread, step.node)
-                if kind is not None and own.get(key, False):
+                if kind is not None and key in numbers:
                     numbers[key][kind] += step.threads
-    runs, durations = step_durations(client, id)
-    total = (
-        sum(sum(values) for key, values in durations.items() if own.get(key, False) and not is_internal(key[1])) or 1
+    return numbers, other_versions
+
+
+def _search_of_period(wf_spec: WfSpec, earliest_ms: int) -> SearchWfRunRequest:
+    id = wf_spec.id
+    search = SearchWfRunRequest(
+        wf_spec_name=id.name, wf_spec_major_version=id.major_version, wf_spec_revision=id.revision
     )
+    # Earlier runs belong to other versions, or have executed one before their migration.
+    search.earliest_start.FromMilliseconds(max(earliest_ms, to_milliseconds(wf_spec.created_at)))
+    return search
+
+
+def _passages(scene: Scene, sample: Sample) -> list[Passage]:
+    found = []
+    for run in sample.runs:
+        with ignoring(grpc.StatusCode.NOT_FOUND):  # its retention has just ended
+            found.append(passage_of(scene, run))
+    return found
+
+
+def _card(card: CardId, times: CardTimes) -> dict[str, Any]:
+    """`usualSince` and `longestSince` are the times at which open runs have arrived."""
+    arrivals = [it.since_ms for it in times.waits]
+    assignees = Counter(it.assignee for it in times.waits if it.assignee)
     return {
-        "days": DAYS,
-        "runs": runs,
-        "elsewhere": other_versions,
-        "steps": [
-            {"thread": key[0], "node": key[1], "title": node_title(key[1], name)}
-            | {kind: numbers[key][kind] for kind in ("here", "stopped", "errors", "exceptions")}
-            | {
-                "median": round(statistics.median(durations[key])) if key in durations else None,
-                "share": round(sum(durations.get(key, [])) / total, 3),
-            }
-            for key in own
-            if own[key] and (numbers[key] or (key in durations and not is_internal(key[1])))
+        "thread": card.thread,
+        "node": card.node,
+        "finished": len(times.durations_ms),
+        "usual": quantile(times.durations_ms, USUAL),
+        "slow": quantile(times.durations_ms, SLOW),
+        "usualSince": quantile(arrivals, USUAL),
+        "longestSince": min(arrivals, default=None),
+        "assignees": [
+            {"name": name, "share": it / assignees.total()} for name, it in assignees.most_common(_ASSIGNEES_MAX)
         ],
     }
+
+
+def _slowest(wf_spec: WfSpec, times: dict[CardId, CardTimes], now_ms: int) -> str | None:
+    """Returns the name of the card that takes longest. A sleep is slow on purpose, and is left out."""
+    candidates = [it for it in times if not wf_spec.thread_specs[it.thread].nodes[it.node].HasField("sleep")]
+    slowest = max(candidates, key=lambda it: times[it].typical_ms(now_ms), default=None)
+    return slowest.name if slowest is not None and times[slowest].typical_ms(now_ms) > 0 else None
 
 
 def _of_open_runs(client: ServerClient, id: WfSpecId, part: DailyRunCounts) -> list[StepCount]:

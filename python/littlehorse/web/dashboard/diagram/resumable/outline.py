@@ -58,6 +58,10 @@ class Outline:
         self.branches = [Branch(original.entrypoint_thread_name)]
         self.originals: dict[str, str] = {}
         """The name of the original of each copy."""
+        self.wait_phrases: dict[str, str] = {}
+        """For whom or how long a copy waits, as far as the source says so."""
+        self.returned_constants: dict[str, object] = {}
+        """The value of each `return` of the workflow function that has a constant, by its node."""
         self.size = 0
 
     def add_branch(self, parent: Branch, title: str, function: str) -> Branch:

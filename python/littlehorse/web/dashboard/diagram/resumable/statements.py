@@ -22,7 +22,7 @@ from __future__ import annotations
 
 import ast
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from littlehorse.model import Node, WfSpec
@@ -32,6 +32,13 @@ from littlehorse.runs.story.step_order import drawn_edges
 from littlehorse.web.dashboard.diagram.flow import OTHERWISE, Item, Kind, Link
 from littlehorse.web.dashboard.diagram.labels import case_heading
 from littlehorse.web.dashboard.diagram.python_flow import heading
+from littlehorse.web.dashboard.diagram.resumable._phrases import (
+    called_name,
+    constant_arguments,
+    outcome_titles,
+    own_nodes,
+    wait_phrase,
+)
 from littlehorse.web.dashboard.diagram.resumable.outline import Branch, CallPath, Outline
 
 # The body of a helper function is drawn again at each of its calls. To bound the size of the diagram, calls are no
@@ -91,6 +98,7 @@ class _Source:
                 if isinstance(node, _DEFINITIONS):
                     self.functions[node.name].append((function, node))
                     self.main = self.main or ((function, node) if function is program.functions[0] else None)
+        self.outcomes = outcome_titles(self.main[1]) if self.main else {}
         self.calls: dict[tuple[str, int | None, int | None], list[str]] = defaultdict(list)
         self.waits: dict[Frame, list[str]] = defaultdict(list)
         # Names begin with a number. Comparing its length first sorts them numerically, so that 9 precedes 10.
@@ -113,6 +121,8 @@ class _Scope:
     """The line of the current statement; 0 before the first statement of a branch."""
     callers: tuple[ast.AST, ...] = ()
     """The functions that are being followed, by which recursion is detected."""
+    constants: Mapping[str, str] = field(default_factory=dict)
+    """The parameters of `function` for which this call passes a constant string."""
     has_timeout: bool = False
     is_multiple: bool = False
     """Whether a branch that starts here stands for many, as in a comprehension."""
@@ -151,10 +161,13 @@ class _Walk:
         """Adds an item that is no step, such as a decision or the end, and links the front to it."""
         return self._enter(self._outline.add_item(self._branch, kind, title, node))
 
-    def _step(self, name: str, scope: _Scope) -> Item:
+    def _step(self, name: str, scope: _Scope, call: ast.Call | None = None) -> Item:
         names = _nodes_of_step(self._outline, name)
         item = self._enter(self._outline.add_step(self._branch, names, scope.path, scope.has_timeout))
         scope.raised.append((item, "", True))
+        if call is not None:
+            kind = str(self._outline.nodes[name].WhichOneof("node"))
+            self._outline.wait_phrases[item.nodes[0]] = wait_phrase(call, kind, scope.constants)
         return item
 
     def _body(self, nodes: Iterable[ast.AST | None], scope: _Scope, front: list[_Way] | None = None) -> list[_Way]:
@@ -203,6 +216,10 @@ class _Walk:
             item = self._mark("raise", heading(node))
             self._branch.raises.setdefault(scope.frame, item.nodes[0])
             self._front = [(item, "", True)]
+        if isinstance(node, ast.Return) and node in self._source.outcomes:
+            item = self._mark("return", self._source.outcomes[node])
+            if isinstance(node.value, ast.Constant):
+                self._outline.returned_constants[item.nodes[0]] = node.value.value
         targets = {
             ast.Raise: scope.raised,
             ast.Return: scope.returned,
@@ -312,16 +329,17 @@ class _Walk:
     def _callee(self, call: ast.Call, scope: _Scope) -> _Definition | None:
         """Returns the function of the workflow that a call names, unless that is recursive."""
         is_asyncio = getattr(getattr(call.func, "value", None), "id", "") == "asyncio"
-        found = [] if is_asyncio else self._source.functions.get(_name(call), [])
+        found = [] if is_asyncio else self._source.functions.get(called_name(call), [])
         own = next((it for it in found if it[0] is scope.function), next(iter(found), None))
         has_room = len(scope.callers) < _CALLS_MAX and self._outline.size < _NODES_MAX
         return own if own and has_room and own[1] not in scope.callers else None
 
-    def call(self, definition: _Definition, scope: _Scope) -> None:
+    def call(self, definition: _Definition, scope: _Scope, call: ast.Call | None = None) -> None:
         """Follows the body of a function."""
         function, tree = definition
         path = (*scope.path, scope.frame) if scope.line else ()
         inner = replace(scope, function=function, path=path, callers=(*scope.callers, tree), returned=[])
+        inner = replace(inner, constants=constant_arguments(call, tree, scope.constants))
         self._front = self._body(tree.body, inner) + inner.returned
 
     def _start(self, call: ast.Call, scope: _Scope) -> None:
@@ -329,27 +347,35 @@ class _Walk:
         self._body([call.func, *call.args, *call.keywords], scope)
         if names := self._nodes_at(call, scope):
             for name in names:
-                self._fork(scope, self._outline.nodes[name].run_child_wf.wf_spec_name or node_title(name), name)
+                title = self._outline.nodes[name].run_child_wf.wf_spec_name or node_title(name)
+                self._fork(scope, title, name, call=call)
         elif (callee := self._callee(call, scope)) and _is_coroutine(callee[1]):
-            self._fork(scope, callee[1].name, definition=callee)
+            self._fork(scope, callee[1].name, definition=callee, call=call)
         elif callee:
-            self.call(callee, scope)
-        elif _name(call) == "map" and call.args and isinstance(call.args[0], ast.Name):
+            self.call(callee, scope, call)
+        elif called_name(call) == "map" and call.args and isinstance(call.args[0], ast.Name):
             mapped = self._callee(ast.Call(call.args[0], [], []), scope)
             if mapped and _is_coroutine(mapped[1]):
                 self._fork(replace(scope, is_multiple=True), mapped[1].name, definition=mapped)
 
-    def _fork(self, scope: _Scope, title: str, node: str = "", definition: _Definition | None = None) -> None:
+    def _fork(
+        self,
+        scope: _Scope,
+        title: str,
+        node: str = "",
+        definition: _Definition | None = None,
+        call: ast.Call | None = None,
+    ) -> None:
         """Starts a branch with one node, or with a function if that has a step."""
         branch = self._outline.add_branch(self._branch, title, title if definition else "")
         branch.is_multiple = scope.is_multiple
         branch.start_path = (*scope.path, scope.frame)
         walk = _Walk(self._source, branch)
-        own = _Scope(scope.function, callers=scope.callers, has_timeout=scope.has_timeout)
+        own = _Scope(scope.function, callers=scope.callers, constants=scope.constants, has_timeout=scope.has_timeout)
         if definition is None:
-            walk._step(node, own)
+            walk._step(node, own, call)
         else:
-            walk.call(definition, own)
+            walk.call(definition, own, call)
         walk.finish()
         if any(it.kind == "step" for it in branch.items):
             self._enter(self._outline.add_start(branch))
@@ -362,7 +388,7 @@ class _Walk:
             self._body([operand], scope)
             self._wait("wait", scope, self._open)
             return
-        name, count = _name(operand), len(self._open)
+        name, count = called_name(operand), len(self._open)
         if name == "wait_for" and operand.args and self._nodes_at(operand, scope, "deadline"):
             self._await(operand.args[0], replace(scope, has_timeout=True))
             return
@@ -375,34 +401,26 @@ class _Walk:
             before, ends = self._front, list[_Way]()
             for each in names:
                 self._front = before
-                ends.append((self._step(each, scope), "", False))
+                ends.append((self._step(each, scope, operand), "", False))
             self._front = ends
         elif callee is not None:
-            self.call(callee, scope)
+            self.call(callee, scope, operand)
         else:
             started, self._open = self._open[count:], self._open[:count]
             for branch in started:
                 # `each` executes several calls in turn in one thread.
                 branch.shares_threads = name == "each"
-            self._wait(name, scope, started or (self._open if name in ("gather", "wait") else []))
+            self._wait(name, scope, started or (self._open if name in ("gather", "wait") else []), operand)
 
-    def _wait(self, name: str, scope: _Scope, awaited: list[Branch]) -> None:
+    def _wait(self, name: str, scope: _Scope, awaited: list[Branch], call: ast.Call | None = None) -> None:
         """Adds the node at which the branch waits in the current statement, if it has one."""
         waits = self._source.waits.get(scope.frame, [])
         node = next((it for it in waits if node_title(it) == name.replace("_", "-")), next(iter(waits), None))
         if node is not None:
-            self._outline.make_join(self._branch, self._step(node, scope), awaited)
-
-
-def _name(call: ast.Call) -> str:
-    return str(getattr(call.func, "id", None) or getattr(call.func, "attr", ""))
+            self._outline.make_join(self._branch, self._step(node, scope, call), awaited)
 
 
 def _is_coroutine(function: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
     """Returns whether a call of a function can run as a branch. A generator runs in the branch that resumes it."""
-    pending: list[ast.AST] = list(function.body)
-    while pending:
-        if isinstance(node := pending.pop(), ast.Yield):
-            return False
-        pending += () if isinstance(node, _DEFINITIONS) else ast.iter_child_nodes(node)
-    return isinstance(function, ast.AsyncFunctionDef)
+    is_generator = any(isinstance(it, ast.Yield) for it in own_nodes(function))
+    return isinstance(function, ast.AsyncFunctionDef) and not is_generator

@@ -30,6 +30,7 @@ from littlehorse.runs.calls.build import call_tree
 from littlehorse.runs.calls.model import CallNode
 from littlehorse.runs.calls.records import RunRecords
 from littlehorse.runs.fallback.names import visible_kind
+from littlehorse.runs.search.kinds import MASK
 from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.program import step_info
 from littlehorse.runs.story.python_values import raised_class, raised_in, raising_function
@@ -252,6 +253,19 @@ class BranchProgress(Progress):
         shown.parent_thread_id = call.parent.number if call.parent else 0
         shown.current_node_position = call.steps[-1].id.position if call.steps else 0
         return shown
+
+    def numbers(self) -> Sequence[int]:
+        """Returns the numbers of all calls."""
+        return list(self._calls)
+
+    def missed_ends(self) -> set[str]:
+        """Returns the nodes of the `return` statements whose constant is not the result of the run."""
+        output = self.run.thread_runs[0].output
+        if self.run.status != COMPLETED or output.WhichOneof("value") not in ("str", "bool") or output.str == MASK:
+            return set()
+        result = output.str if output.HasField("str") else output.bool
+        constants = self._outline.returned_constants
+        return {node for node, it in constants.items() if type(it) is type(result) and it != result}
 
     def recorded_number(self, thread: ThreadRun) -> int:
         """Returns the number of the real thread that has executed a call."""

@@ -94,7 +94,16 @@ export interface StepNumbers {
   thread: string; node: string; title: string; here: number; stopped: number; errors: number; exceptions: number;
   median: number | null; share: number;
 }
-export interface StepStatistics { days: number; runs: number; elsewhere: number; steps: StepNumbers[] }
+/** The sampled visits of one card. `here` is its part of the threads at its node; null if the sample has none of those. */
+export interface CardTimes {
+  thread: string; node: string; finished: number; usual: number | null; slow: number | null;
+  here: number | null; isEstimate: boolean; usualSince: number | null; longestSince: number | null; assignees: { name: string; share: number }[];
+}
+/** `branches`: the shares by decision and label. */
+export interface StepStatistics {
+  days: number; runs: number; isSample: boolean; openRuns: number; isOpenSample: boolean; elsewhere: number; steps: StepNumbers[];
+  cards: Record<string, CardTimes>; slowest: string | null; branches: Record<string, Record<string, number>>;
+}
 
 export interface Problem { name: string; message: string; told: string; content: Value | null }
 export interface Step {

@@ -101,6 +101,11 @@ export function minuteOf(ms: number): string {
   return new Date(ms).toLocaleTimeString("sv", { timeZone: zone.get() === "utc" ? "UTC" : undefined, hour: "2-digit", minute: "2-digit" });
 }
 
+/** Formats a share. Only none and all become 0 % and 100 %. */
+export function percent(share: number): string {
+  return `${share > 0 && share < 1 ? Math.min(99, Math.max(1, Math.round(100 * share))) : 100 * share}\u00a0%`;
+}
+
 /** Formats a number with its noun: `1 run`, `2 runs`. */
 export function count(number: number, word: string, several = `${word}s`): string {
   return `${number.toLocaleString("en")} ${number === 1 ? word : several}`;

@@ -3,15 +3,15 @@
 import { to } from "../address";
 import { Icon } from "../icons";
 import { statusWord, tone } from "../parts";
-import type { StepNumbers } from "../shapes";
-import { count, duration } from "../text";
-import { type Box, kindWord } from "./shapes";
+import { count, duration, percent } from "../text";
+import { type Box, type Figures, kindWord } from "./shapes";
+import { durationText } from "./statistics";
 
 const WAITING = ["external_event", "user_task", "sleep", "wait_for_threads", "wait_for_child_wf", "wait_for_condition"];
 
 /** `set` records what the viewer has opened (1), closed (0) or picked. */
 export interface BoxProps {
-  box: Box; isChosen: boolean; numbers: StepNumbers | undefined; choose: () => void; set: (key: string, value: number) => void;
+  box: Box; isChosen: boolean; figures: Figures; choose: () => void; set: (key: string, value: number) => void;
 }
 
 export function bounds({ x, y, width, height }: Box) {
@@ -35,27 +35,35 @@ function timesOf({ visits, isPartial }: Box): string {
   return visits && visits > 1 ? `×${visits.toLocaleString("en")}${isPartial ? "+" : ""}` : "";
 }
 
-export function Card({ box, isChosen, numbers, choose, set }: BoxProps) {
-  const marks = marksOf(numbers);
-  const ms = box.took ?? numbers?.median;
-  const took = ms == null ? "" : duration(ms);
-  const kind = kindWord(box.kind!) + (box.hasTimeout ? " with timeout" : "");
+export function Card({ box, isChosen, figures, choose, set }: BoxProps) {
+  const marks = marksOf(figures);
+  const took = box.took == null ? "" : duration(box.took);
+  const times = figures.times ? durationText(figures.times) : "";
+  const kind = box.about || kindWord(box.kind!) + (box.hasTimeout ? " with timeout" : "");
   const state = stateOf(box);
   const isUsual = !box.status || (box.status === "COMPLETED" && !box.isHandled);
-  const parts = isUsual ? [box.note || kind, took] : [state, box.note];
+  const isWaiting = state === "waiting" && box.about;
+  // A step that has ended no longer waits for anybody.
+  const parts = isUsual ? [box.note || (box.status ? kind.replace(/^waits (?=for)/, box.about ? "" : "$&") : kind), took] : [isWaiting || state, box.note];
   const about = parts.filter(Boolean).join(" · ");
   const unseen = [kind, state, ...marks.map(({ text }) => text), took, timesOf(box)].filter((text) => !parts.includes(text));
   // It begins with the visible text, which users of voice control say.
-  const label = [box.title, about, ...unseen].filter(Boolean).join(", ");
+  const label = [box.title, about, times, ...unseen, figures.isSlowest && "slowest step"].filter(Boolean).join(", ");
   const canChoose = box.place || (box.node && box.status === undefined);
-  const content = <><bdi class="title" style={{ WebkitLineClamp: box.lines }}>{box.title}</bdi> <span class="about">{about}</span></>;
+  const content = (
+    <>
+      <bdi class="title" style={{ WebkitLineClamp: box.lines }}>{box.title}</bdi>{" "}
+      <bdi class={box.about ? "about awaited" : "about"} style={{ WebkitLineClamp: box.aboutLines }}>{about}</bdi>
+      {times && <> <span class="about">{times}</span></>}
+    </>
+  );
   return (
-    <div class={`node ${toneOf(box)}${box.isOpen === false ? " closed" : ""}`} style={bounds(box)}>
+    <div class={`node ${toneOf(box)}${box.isOpen === false ? " closed" : ""}${figures.isSlowest ? " slowest" : ""}`} style={bounds(box)}>
       <button type="button" tabIndex={-1} aria-pressed={isChosen} aria-disabled={!canChoose} aria-label={label} title={label} onClick={choose}>{content}</button>
-      {numbers && numbers.share >= 0.01 && <span class="share" style={{ width: `${(box.width - 30) * numbers.share}px` }} />}
+      {figures.isSlowest && <span class="count flag" aria-hidden="true">slowest</span>}
       <span class="counts" aria-hidden="true">
         {timesOf(box) && <span class="count times">{timesOf(box)}</span>}
-        {marks.map((mark) => <span key={mark.tone} class={`count ${mark.tone}`}>{mark.number.toLocaleString("en")}</span>)}
+        {marks.map((mark) => <span key={mark.tone} class={`count ${mark.tone}`}>{mark.badge ?? mark.number.toLocaleString("en")}</span>)}
       </span>
       <Toggle box={box} set={set} />
     </div>
@@ -109,22 +117,26 @@ export function FrameHeader({ box, isChosen, choose, set }: BoxProps) {
 }
 
 /** A decision, an end, the label of a line or a bar. It is a button if the run has failed there. */
-export function Mark({ box, isChosen, choose }: BoxProps) {
+export function Mark({ box, isChosen, figures: { share }, choose }: BoxProps) {
   const names = `${box.shape} is-${box.kind} ${toneOf(box)}`;
-  const text = box.shape !== "bar" && box.title && <bdi>{box.title}</bdi>;
+  const text = box.shape !== "bar" && box.title && (
+    <span style={{ WebkitLineClamp: box.lines }}><bdi>{box.title}</bdi>{share !== undefined && <> · <strong>{percent(share)}</strong></>}</span>
+  );
   if (box.place) return <button type="button" class={names} style={bounds(box)} tabIndex={-1} aria-pressed={isChosen} title={box.title} onClick={choose}>{text}</button>;
   if (box.shape === "bar" && box.title) return <div class={names} style={bounds(box)} role="img" aria-label={box.title} />;
   return <div class={names} style={bounds(box)} title={box.title || undefined}>{text}</div>;
 }
 
 /** Returns the counters of a step, the most important first. */
-function marksOf(numbers: StepNumbers | undefined): { tone: string; number: number; text: string }[] {
+function marksOf({ numbers, times }: Figures): { tone: string; number: number; text: string; badge?: string }[] {
   if (!numbers) return [];
+  const here = `${times?.isEstimate ? "≈" : ""}${numbers.here.toLocaleString("en")} waiting`;
+  const waiting = times?.usualSince ? `${here} · ${duration(Date.now() - times.usualSince, true)}` : here;
   const marks = [
     { tone: "bad", number: numbers.errors, text: `${numbers.errors} failed` },
     { tone: "neutral", number: numbers.exceptions, text: count(numbers.exceptions, "exception") },
     { tone: "wait", number: numbers.stopped, text: `${numbers.stopped} stopped` },
-    { tone: "busy", number: numbers.here, text: `${numbers.here} here now` },
+    { tone: "busy", number: numbers.here, text: waiting, badge: waiting },
   ];
   return marks.filter(({ number }) => number > 0);
 }

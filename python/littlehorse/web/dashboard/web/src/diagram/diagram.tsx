@@ -4,10 +4,9 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { change, read } from "../address";
 import { Trouble, Waiting } from "../parts";
 import { type QueryFields, useView } from "../server";
-import type { StepNumbers } from "../shapes";
 import { Card, FrameBack, FrameHeader, Mark, toneOf } from "./boxes";
 import "./diagram.css";
-import type { Box, Drawing, Line } from "./shapes";
+import type { Box, Drawing, Figures, Line } from "./shapes";
 import { Viewport } from "./viewport";
 
 const CORNER = 8;
@@ -15,12 +14,12 @@ const CORNER = 8;
 const CHOICES_MAX = 80;
 
 /**
- * `of` names the run or the workflow. `numbers` show how many runs are at or failed at each step. `isExplicit`: the
+ * `of` names the run or the workflow. `figures` says what the runs of a workflow do at each box. `isExplicit`: the
  * viewer has selected the chosen step; otherwise the step at which the run has failed or stands comes into view.
  * `onPick` is called when the viewer picks another thread of a frame.
  */
-export function Diagram({ of, seconds, label, numbers, isChosen, isExplicit, choose, onPick }: {
-  of: QueryFields; seconds: number; label: string; numbers?: (box: Box) => StepNumbers | undefined;
+export function Diagram({ of, seconds, label, figures, isChosen, isExplicit, choose, onPick }: {
+  of: QueryFields; seconds: number; label: string; figures?: (box: Box) => Figures;
   isChosen: (box: Box) => boolean; isExplicit: boolean; choose: (box: Box) => void; onPick?: () => void;
 }) {
   const choices = read().fields.get("open") ?? "";
@@ -39,6 +38,7 @@ export function Diagram({ of, seconds, label, numbers, isChosen, isExplicit, cho
   const boxes = drawing.shapes.filter((one) => one.shape !== "line");
   const lines = drawing.shapes.filter((one) => one.shape === "line");
   const chosen = boxes.find(isChosen);
+  const slowest = boxes.find((box) => figures?.(box).isSlowest);
   const set = (box: Box) => (key: string, value: number) => {
     const others = choices.split(",").filter((one) => one && !one.startsWith(key));
     toggled.current = key;
@@ -48,7 +48,7 @@ export function Diagram({ of, seconds, label, numbers, isChosen, isExplicit, cho
   return (
     <>
       <Trouble error={error} />
-      <Viewport drawing={drawing} label={label} isExplicit={isExplicit} target={isExplicit ? chosen : mostUrgent(boxes, chosen)}>
+      <Viewport drawing={drawing} label={label} isExplicit={isExplicit} isTall={Boolean(figures)} target={isExplicit ? chosen : slowest ?? mostUrgent(boxes, chosen)}>
         {boxes.map((box) => box.shape === "frame" && <FrameBack box={box} />)}
         <svg width={drawing.width} height={drawing.height} aria-hidden="true">
           {/* Lines may share a part of their way, on which the one that was taken must be on top. */}
@@ -61,7 +61,7 @@ export function Diagram({ of, seconds, label, numbers, isChosen, isExplicit, cho
         </svg>
         {boxes.map((box, index) => {
           const Shape = box.shape === "card" ? Card : box.shape === "frame" ? FrameHeader : Mark;
-          return <Shape key={box.key ?? index} box={box} isChosen={isChosen(box)} numbers={numbers?.(box)} choose={() => choose(box)} set={set(box)} />;
+          return <Shape key={box.key ?? index} box={box} isChosen={isChosen(box)} figures={figures?.(box) ?? {}} choose={() => choose(box)} set={set(box)} />;
         })}
       </Viewport>
     </>

@@ -1,6 +1,6 @@
 // The shapes of a diagram, as `littlehorse.web.dashboard.diagram` lays them out, and the words for kinds of steps.
 
-import type { Node } from "../shapes";
+import type { CardTimes, Node, StepNumbers } from "../shapes";
 
 export interface Line { shape: "line"; points: [number, number][]; style: string; isTaken: boolean; hasArrow: boolean }
 
@@ -15,6 +15,10 @@ export interface Box {
   key?: string;
   /** The node of a step, with its ThreadSpec and its workflow. */
   node?: string; thread?: string; workflow?: string; hasTimeout?: boolean; lines?: number;
+  /** For whom or how long a step waits. */
+  about?: string; aboutLines?: number;
+  /** In the diagram of a workflow, the names under which a step has its times, and a label its share. */
+  card?: string; decision?: string;
   status?: string; isHandled?: boolean; took?: number | null; note?: string; place?: Visits;
   /** `isPartial`: there may be more visits. */
   visits?: number; isPartial?: boolean;
@@ -27,11 +31,14 @@ export interface Box {
   pager?: { key: string; title: string; previous: number; next: number };
 }
 
+/** What the runs of a workflow say about a box. */
+export interface Figures { numbers?: StepNumbers | undefined; times?: CardTimes | undefined; isSlowest?: boolean; share?: number | undefined }
+
 export interface Drawing { width: number; height: number; axis: number; shapes: (Line | Box)[] }
 
 const KIND: Record<string, string> = {
   task: "task", external_event: "waits for event", user_task: "user task", sleep: "sleeps", throw_event: "throws event",
-  start_thread: "starts thread", start_multiple_threads: "starts threads", wait_for_threads: "waits for threads",
+  start_thread: "starts thread", start_multiple_threads: "starts threads", wait_for_threads: "waits for branches",
   run_child_wf: "child run", wait_for_child_wf: "waits for run", wait_for_condition: "waits until",
 };
 const OTHER_KIND: Record<string, string> = { entrypoint: "start", exit: "end", nop: "code", recursion: "starts itself again" };

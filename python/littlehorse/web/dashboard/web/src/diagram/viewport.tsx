@@ -18,10 +18,10 @@ const CONTROLS = "button, a";
 
 /**
  * `target` is scrolled into view whenever it or the width changes. Once the viewer has touched the diagram, that happens only
- * if `isExplicit` is set, so that new data keeps zoom and position.
+ * if `isExplicit` is set, so that new data keeps zoom and position. With `isTall`, the window has the height of the diagram, and the page scrolls.
  */
-export function Viewport({ drawing, target, isExplicit, label, children }: {
-  drawing: Drawing; target: Box | undefined; isExplicit: boolean; label: string; children: ComponentChildren;
+export function Viewport({ drawing, target, isExplicit, isTall, label, children }: {
+  drawing: Drawing; target: Box | undefined; isExplicit: boolean; isTall: boolean; label: string; children: ComponentChildren;
 }) {
   const { width, height } = drawing;
   const pane = useRef<HTMLDivElement>(null);
@@ -46,7 +46,7 @@ export function Viewport({ drawing, target, isExplicit, label, children }: {
     if (at) pane.current!.scrollTo(at.x * zoom - at.left, at.y * zoom - at.top);
     anchor.current = undefined;
   }, [zoom]);
-  const revealTarget = () => reveal(pane.current!, target ?? { x: drawing.axis - 100, y: 0, width: 200, height: 0 }, zoom, !target);
+  const revealTarget = () => reveal(pane.current!, target ?? { x: drawing.axis - 100, y: 0, width: 200, height: 0 }, zoom, !target || (isTall && pane.current!.scrollHeight <= pane.current!.clientHeight));
   useLayoutEffect(() => {
     if (room && !isTouched.current) revealTarget();
   }, [target?.key, room]);
@@ -93,7 +93,7 @@ export function Viewport({ drawing, target, isExplicit, label, children }: {
     drag.current = { x: event.clientX, y: event.clientY, hasMoved: true };
   };
   return (
-    <div class="diagram" onPointerDownCapture={touch} onWheelCapture={touch} onKeyDownCapture={touch}>
+    <div class={isTall ? "diagram tall" : "diagram"} onPointerDownCapture={touch} onWheelCapture={touch} onKeyDownCapture={touch}>
       <div class="scale" role="group" aria-label="Zoom">
         <button type="button" aria-label="Zoom out" onClick={actions["-"]}><Icon name="minus" /></button>
         <button type="button" title="Back to 100 %" onClick={actions["1"]}>{Math.round(100 * zoom)} %</button>

@@ -5,7 +5,7 @@ import { Copy } from "../long-value";
 import { Section } from "../parts";
 import { useView } from "../server";
 
-/** The first program of docs/guide.md. */
+/** The first program of docs/start/tutorial.md. */
 const PROGRAM = `"""A café."""
 
 from littlehorse.durable import application, task, workflow

@@ -1,17 +1,18 @@
 // The pages of workflows: the list, and for each workflow its diagram, start form and schedules.
 
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { change, go, to } from "../address";
 import { HistoryChart, useHistory } from "../chart";
 import { Diagram } from "../diagram/diagram";
-import { type Box, isPoint, kindWord } from "../diagram/shapes";
+import { type Box, type Figures, isPoint, kindWord } from "../diagram/shapes";
+import { assigneesOf, DEFAULT_HOURS, figuresOf, Findings, Legend, Period, waitText } from "../diagram/statistics";
 import { Start } from "../forms/start";
 import { Blank, Moment, Section, Trouble, Until } from "../parts";
 import { type Schedule, Schedules } from "../forms/schedules";
 import { useView } from "../server";
 import { type LineMark, lineKey, Source } from "../source";
 import { useListView } from "../steady";
-import type { Node, StepNumbers, StepStatistics, ThreadSpec, Workflow } from "../shapes";
+import type { Node, StepStatistics, ThreadSpec, Workflow } from "../shapes";
 import { count, duration } from "../text";
 import { ApplicationFilter } from "./applications";
 
@@ -82,24 +83,35 @@ export function WorkflowsPage({ fields }: { fields: URLSearchParams }) {
 export function WorkflowPage({ fields }: { fields: URLSearchParams }) {
   const name = fields.get("name") ?? "";
   const { data, error } = useView<One>("workflow", { name, version: fields.get("version") ?? undefined }, 10);
-  const { data: many } = useView<StepStatistics>("steps", { name, version: fields.get("version") ?? undefined }, 10);
+  const hours = fields.get("hours") ?? DEFAULT_HOURS;
+  const { data: many } = useView<StepStatistics>("steps", { name, version: fields.get("version") ?? undefined, hours }, 10);
   const chart = useHistory(name);
   const history = chart.data;
-  const [node, choose] = useState("");
+  const [step, choose] = useState<Pick<Box, "node" | "card">>({});
+  const start = useRef<HTMLDivElement>(null);
   if (!data) return <Blank error={error} />;
   const { workflow } = data;
   const thread = workflow.threads.find((one) => one.name === fields.get("thread")) ?? workflow.threads[0]!;
   const view = fields.get("view") ?? "diagram";
   const tab = (name: string, text: string) => <button type="button" aria-pressed={view === name} onClick={() => change({ view: name })}>{text}</button>;
-  const isOwn = (box: Box) => box.workflow === name;
+  const isOwn = (box: Partial<Box>) => box.workflow === name;
+  const figures = (box: Partial<Box>) => (many && isOwn(box) ? figuresOf(many, box) : {});
+  const chosen = thread.nodes.find((one) => one.name === step.node);
+  // A visitor who has come with the inputs of a run finds the form first.
+  const like = fields.get("like") ?? "";
+  const startForm = (
+    <div class="start-run" ref={start} tabIndex={-1}>
+      <Start schedules={data.schedules} key={`${name} ${workflow.version}`} workflow={workflow} isLatest={workflow.version === data.versions[0]} like={like} />
+    </div>
+  );
   const select = (box: Box) => {
     if (!box.node) return;
     if (!isOwn(box)) return go("workflow", { name: box.workflow });
-    choose(box.node);
+    choose(box);
     change({ thread: box.thread });
   };
   const marks = new Map<string, LineMark>(workflow.threads.flatMap(({ name: of, nodes }) => nodes.filter((one) => !isPoint(one)).flatMap((one) => one.lines.slice(-1).map((line) => [
-    lineKey(line), { tone: "", note: "", isCurrent: false, isChosen: one.name === node, choose: () => { choose(one.name); change({ thread: of }); } },
+    lineKey(line), { tone: "", note: "", isCurrent: false, isChosen: one.name === step.node, choose: () => { choose({ node: one.name }); change({ thread: of }); } },
   ]))));
   return (
     <>
@@ -112,70 +124,35 @@ export function WorkflowPage({ fields }: { fields: URLSearchParams }) {
         {data.deployedBy && <span class="soft">Deployed by <bdi>{data.deployedBy}</bdi></span>}
         {data.versions.length > 1 && <a class="button" href={to("compare", { workflow: name, one: workflow.version, other: data.before ?? undefined })}>Compare versions</a>}
         <a class="button" href={to("runs", { workflow: name })}>Show runs</a>
+        {!workflow.parent && !like && <button type="button" onClick={() => { start.current!.scrollIntoView(); start.current!.focus(); }}>New run</button>}
       </header>
       <Trouble error={error} />
-      <p class="stuck">{many && <Bottlenecks workflow={workflow} many={many} />}</p>
-      {(many?.steps.length || history?.completed.some(Boolean) || history?.failed.some(Boolean)) && <HistoryChart of={chart} workflow={name} />}
-      <section class="history drawn" aria-label="Diagram">
+      {like && startForm}
+      <div class="findings">{many && <Findings workflow={workflow} many={many} />}</div>
+      <section class={chosen ? "history drawn" : "history alone"} aria-label="Diagram">
         <div class="course">
-          {workflow.source.length > 0 && <div class="tabs" role="group" aria-label="Shown as">{tab("diagram", "Diagram")}{tab("source", "Source")}</div>}
+          <header class="row">
+            {workflow.source.length > 0 && <div class="tabs" role="group" aria-label="Shown as">{tab("diagram", "Diagram")}{tab("source", "Source")}</div>}
+            <Period hours={hours} />
+          </header>
           {view === "source" ? <Source functions={workflow.source} marks={marks} />
-            : <Diagram key={`${name} ${workflow.version}`} of={{ name, version: workflow.version }} seconds={60} label={`Diagram of ${name}`}
-                numbers={(box) => (isOwn(box) ? many?.steps.find((one) => one.thread === box.thread && one.node === box.node) : undefined)}
-                isChosen={(box) => isOwn(box) && box.thread === thread.name && box.node === node} isExplicit choose={select} />}
+            : <Diagram key={`${name} ${workflow.version}`} of={{ name, version: workflow.version }} seconds={60} label={`Diagram of ${name}`} figures={figures}
+                isChosen={(box) => isOwn(box) && box.thread === thread.name && box.node === step.node && (!step.card || box.card === step.card)} isExplicit={Boolean(chosen)} choose={select} />}
           {many && many.steps.length > 0 && view !== "source" && <Legend many={many} />}
         </div>
-        <div class="panel">
-          {node && thread.nodes.some((one) => one.name === node)
-            ? <Plan workflow={name} node={thread.nodes.find((one) => one.name === node)!} days={many?.days ?? 0}
-                numbers={many?.steps.find((one) => one.thread === thread.name && one.node === node)} close={() => choose("")} />
-            : <Start schedules={data.schedules} key={`${name} ${workflow.version}`} workflow={workflow} isLatest={workflow.version === data.versions[0]} like={fields.get("like") ?? ""} />}
-        </div>
+        {chosen && (
+          <div class="panel following">
+            <Plan workflow={name} node={chosen} days={many?.days ?? 0} figures={figures({ ...step, workflow: name, thread: thread.name })} close={() => choose({})} />
+          </div>
+        )}
       </section>
+      {(many?.steps.length || history?.completed.some(Boolean) || history?.failed.some(Boolean)) && <HistoryChart of={chart} workflow={name} />}
+      {!like && startForm}
       {workflow.threads.map((one, index) => <VariablesTable key={one.name} thread={one} title={index ? `Variables of ${one.title}` : "Variables"} />)}
       {data.changes.length > 0 && <Changes before={data.before!} changes={data.changes} />}
       {data.inUse.some(({ version }) => version !== data.versions[0]) && <VersionsInUse name={name} versions={data.inUse} />}
       <Schedules schedules={data.schedules} />
     </>
-  );
-}
-
-/** Names the steps where most runs fail or wait and the slowest step, with links to the runs. */
-function Bottlenecks({ workflow, many }: { workflow: Workflow; many: StepStatistics }) {
-  const most = (amount: (one: StepNumbers) => number) =>
-    many.steps.reduce<StepNumbers | undefined>((best, one) => (amount(one) > (best ? amount(best) : 0) ? one : best), undefined);
-  const nodeOf = (one: StepNumbers) => workflow.threads.find(({ name }) => name === one.thread)?.nodes.find(({ name }) => name === one.node);
-  const title = (one: StepNumbers) => nodeOf(one)?.title ?? one.title;
-  // The diagram has no card on which these could be counted.
-  const inCode = many.steps.filter((one) => one.errors > 0 && (!nodeOf(one) || isPoint(nodeOf(one)!)));
-  const failed = most((one) => (inCode.includes(one) ? 0 : one.errors));
-  const waiting = most(({ here }) => here);
-  const slow = most(({ share }) => share);
-  const runs = (one: StepNumbers, status: string) => (
-    <a href={to("runs", { workflow: workflow.name, status, step: title(one) })}><bdi>{title(one)}</bdi></a>
-  );
-  const parts = [
-    failed && <>{count(failed.errors, "run")} failed at {runs(failed, "ERROR")} in {many.days} days.</>,
-    ...inCode.map((one) => <>{count(one.errors, "run")} failed in the code of {runs(one, "ERROR")}{workflow.isPython && " or in a TaskGroup"}.</>),
-    waiting && <>{count(waiting.here, "run is", "runs are")} at {runs(waiting, "RUNNING")}.</>,
-    slow && slow.median !== null && slow.median >= 1 && <>Slowest step: <bdi>{title(slow)}</bdi>, with {Math.round(100 * slow.share)} % of the time of all steps.</>,
-    many.elsewhere > 0 && <>{many.elsewhere.toLocaleString("en")} {many.elsewhere === 1 ? "open run has" : "open runs have"} another version.</>,
-  ].filter(Boolean);
-  if (!parts.length && !many.steps.length) return <span class="soft">Version {workflow.version} has no runs yet. The chart shows all versions.</span>;
-  return <>{parts.map((part, index) => <span key={index}>{part}</span>)}</>;
-}
-
-/** Explains the counters that the diagram contains. */
-function Legend({ many }: { many: StepStatistics }) {
-  const has = (amount: (one: StepNumbers) => number) => many.steps.some((one) => amount(one) > 0);
-  return (
-    <p class="soft legend">
-      {has(({ errors }) => errors) && <span><span class="status bad">failed</span> in {many.days} days</span>}
-      {has(({ exceptions }) => exceptions) && <span><span class="status">exceptions</span> of the workflow in {many.days} days</span>}
-      {has(({ stopped }) => stopped) && <span class="status wait">stopped</span>}
-      {has(({ here }) => here) && <span class="status busy">there now</span>}
-      {many.runs > 0 && <span>bar and time: {many.runs === 1 ? "the last run" : `the last ${many.runs} runs`} that completed</span>}
-    </p>
   );
 }
 
@@ -217,22 +194,26 @@ function Changes({ before, changes }: { before: string; changes: Change[] }) {
   );
 }
 
-function Plan({ workflow, node, numbers, days, close }: {
-  workflow: string; node: Node; numbers: StepNumbers | undefined; days: number; close: () => void;
+function Plan({ workflow, node, figures: { numbers, times }, days, close }: {
+  workflow: string; node: Node; figures: Figures; days: number; close: () => void;
 }) {
+  const usual = times ? times.usual : numbers?.median;
   const edges = node.edges.filter(({ when, sets }) => when || sets.length);
   return (
     <>
-      <header class="row"><h2><bdi>{node.title}</bdi></h2><button type="button" onClick={close}>Back to the start form</button></header>
+      <header class="row"><h2><bdi>{node.title}</bdi></h2><button type="button" onClick={close}>Close</button></header>
       <p class="soft">{kindWord(node.kind)}</p>
       <dl class="values">
         {node.facts.map(([name, text], index) => <div key={index}><dt>{name}</dt><dd><bdi>{text}</bdi></dd></div>)}
         {edges.flatMap(({ sets }) => sets).map((text) => <div key={text}><dt>then</dt><dd><bdi>{text}</bdi></dd></div>)}
         {numbers && numbers.here > 0 && <Runs name="there now" number={numbers.here} fields={{ workflow, status: "RUNNING", step: node.title }} />}
+        {times && times.assignees.length > 0 && <div><dt>waiting for</dt><dd><bdi>{assigneesOf(times)}</bdi></dd></div>}
+        {times?.usualSince && <div><dt>waiting</dt><dd>{waitText(times)}</dd></div>}
         {numbers && numbers.stopped > 0 && <Runs name="stopped" number={numbers.stopped} fields={{ workflow, status: "HALTED" }} />}
         {numbers && numbers.errors > 0 && <Runs name={`failed in ${days} days`} number={numbers.errors} fields={{ workflow, status: "ERROR", step: node.title }} />}
         {numbers && numbers.exceptions > 0 && <Runs name={`exceptions in ${days} days`} number={numbers.exceptions} fields={{ workflow, status: "EXCEPTION", step: node.title }} />}
-        {numbers?.median != null && <div><dt>takes</dt><dd>{duration(numbers.median)} (median), {Math.round(100 * numbers.share)} % of the time of all steps</dd></div>}
+        {usual != null && <div><dt>takes</dt><dd>{duration(usual)} (median{times && ` of ${times.finished}`})</dd></div>}
+        {times?.slow != null && <div><dt>slow</dt><dd>{duration(times.slow)} (90th percentile)</dd></div>}
         {node.handlers.map(({ thread, of }) => <div key={thread}><dt>if {of}</dt><dd><bdi>{thread}</bdi></dd></div>)}
       </dl>
       {node.kind === "task" && <p><a href={to("tasks", { name: node.title })}>Queue and workers</a></p>}
