@@ -43,7 +43,7 @@ QUICK_TESTS := tests/connection/admin tests/durable/compiler tests/durable/langu
 # The Python tests of `make test`, by part. The server gets every folder that is not named here, so none is left out.
 DURABLE_TESTS := tests/agents tests/durable tests/examples tests/pydantic_ai tests/released
 SDK_TESTS := tests/applications tests/client tests/sdk tests/testing
-CLI_TESTS := tests/cli tests/conformance tests/docs tests/interfaces tests/mcp_server tests/runs
+CLI_TESTS := tests/cli tests/conformance tests/docs tests/interfaces tests/mcp_server tests/operations tests/runs
 WEB_TESTS := tests/web
 OTHER_TIERS := tests/packaging tests/tidy
 SERVER_TESTS := tests $(addprefix --ignore ,$(DURABLE_TESTS) $(SDK_TESTS) $(CLI_TESTS) $(WEB_TESTS) $(OTHER_TIERS))

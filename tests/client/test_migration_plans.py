@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from littlehorse.client.migration import Migration, plan_migration
+from littlehorse._operations.migrate.planning import Migration, plan_migration
 from littlehorse.model import WfSpec, WfSpecId
 from littlehorse.workflow import Workflow, WorkflowThread
 

@@ -27,6 +27,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "pydantic_ai openai_agents langgraph",
         "agents outbox",
         "client",
+        "_operations",
         "integrations",
         "durable",
         "workflow",
@@ -90,6 +91,12 @@ LAYERS: dict[str, Sequence[str]] = {
         "progress",
         "failover transport step_workers",
         "settings",
+    ),
+    "_operations.": (
+        "rescue rerun",
+        "migrate replays",
+        "cancel correct delete queues schedules stop",
+        "refusal",
     ),
     "runs.": (
         "display failed_handlers replays versions titles search signatures form_json field_names",

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 import grpc
 
+from littlehorse._operations.refusal import OperationRefused
 from littlehorse.cli.access.connection import Connection, ConnectionSettings
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.errors import CliError, explain
@@ -36,6 +37,9 @@ def execute(parsed: argparse.Namespace) -> int:
     except CliError as error:
         _print_error(str(error), error.details)
         return error.exit_code
+    except OperationRefused as refusal:
+        _print_error(str(refusal))
+        return 1
     except grpc.RpcError as error:
         _print_error(explain(error, settings.address))
         return 1

@@ -21,6 +21,7 @@ from typing import Any
 
 import grpc
 
+from littlehorse._operations.refusal import OperationRefused
 from littlehorse.connection.reads import ignoring
 from littlehorse.connection.trouble import explained, is_connection_failure
 from littlehorse.definitions.spec_extensions import class_name
@@ -190,8 +191,10 @@ def client_error(error: grpc.RpcError, address: str) -> ClientError:
 
 @contextmanager
 def as_client_errors(address: str) -> Iterator[None]:
-    """Raises gRPC errors as the exceptions above; `address` is the server's."""
+    """Raises gRPC errors and refused operations as the exceptions above; `address` is the server's."""
     try:
         yield
     except grpc.RpcError as error:
         raise client_error(error, address) from error
+    except OperationRefused as refusal:
+        raise Conflict(str(refusal)) from refusal.__cause__

@@ -15,6 +15,9 @@ from types import BuiltinFunctionType
 from typing import Literal
 
 from littlehorse.client.errors import ClientError, TimedOut, Unreachable
+from littlehorse.connection._polling import POLL_SECONDS_MAX as POLL_SECONDS_MAX
+from littlehorse.connection._polling import POLL_SECONDS_MIN as POLL_SECONDS_MIN
+from littlehorse.connection._polling import poll_delay as poll_delay
 from littlehorse.connection.channel_cache import ChannelCache
 from littlehorse.logs import Log
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION
@@ -27,11 +30,6 @@ Status = Literal["STARTING", "RUNNING", "HALTING", "HALTED", "COMPLETED", "ERROR
 ENDS = (COMPLETED, ERROR, EXCEPTION)
 """Final statuses. Only a rescue lets such a run continue."""
 
-POLL_SECONDS_MIN = 0.0005
-"""Minimum delay between two status checks. A short job takes about four times as long."""
-
-POLL_SECONDS_MAX = 2.0
-"""Maximum delay between two status checks. A thousand waiting clients cause some 500 reads per second."""
 
 LIST_SECONDS_MIN = 0.01
 """Minimum delay before a list of events is read again, which costs the server more than a status."""
@@ -141,14 +139,6 @@ class Wait:
 def _is_cancelling() -> bool:
     task = asyncio.current_task()
     return task is None or task.cancelling() > 0
-
-
-def poll_delay(waiting_since: float) -> float:
-    """Returns the seconds until the next check: half of the time since this moment of the monotonic clock.
-
-    Slow calls count as waiting, so a busy program or server gets fewer checks.
-    """
-    return min(max((time.monotonic() - waiting_since) / 2, POLL_SECONDS_MIN), POLL_SECONDS_MAX)
 
 
 def deadline(timeout: float | None) -> float:

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from littlehorse.client import AsyncRun, Conflict, repairs
+from littlehorse._operations import replays
+from littlehorse.client import AsyncRun, Conflict
 from littlehorse.runs.story.run_data import fetch_history
 from tests.durable.changes.company import WORLD, Company, failure_of, result_of, until_it_says
 from tests.support.driver import DEADLINE_SECONDS
@@ -287,7 +288,7 @@ async def test_open_steps_are_adopted(company: Company) -> None:
 
 async def test_a_rescue_waits_for_a_worker(company: Company, monkeypatch: pytest.MonkeyPatch) -> None:
     """03/E-3001: any other command in the meantime ends it."""
-    monkeypatch.setattr(repairs, "MIGRATION_SECONDS", 0)
+    monkeypatch.setattr(replays, "MIGRATION_SECONDS", 0)
     waiting, overtaken, cancelled = runs = await failed_runs(company, "return await pay_N(RATE)", 3)
     workers = await company.release(FIX)
     for run in runs:

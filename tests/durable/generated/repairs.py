@@ -27,6 +27,7 @@ from unittest import mock
 
 import grpc
 
+from littlehorse._operations.rescue.requests import plan_in
 from littlehorse.cli.command_table import build_parser
 from littlehorse.cli.main import main as lh
 from littlehorse.client import AsyncClient, AsyncRun, ClientError, Conflict, RunFailed
@@ -34,7 +35,6 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.model import NodeRun, WfRunId
-from littlehorse.runs.story.rescue_target import plan_in
 from littlehorse.runs.story.run_data import fetch_program, list_node_runs
 from littlehorse.web.in_process import serve
 from tests.durable.generated import comparison

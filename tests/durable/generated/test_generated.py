@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from littlehorse._operations.rescue.requests import planned_request
 from littlehorse.durable.machine import futures, statements, tracking
 from littlehorse.durable.state import instances, shapes
-from littlehorse.runs.story.rescue_target import planned_request
 from tests.durable.generated import objects, snippets
 from tests.durable.generated.comparison import Finding, Verdict, compare
 from tests.durable.generated.programs import Program, generate, only
@@ -65,7 +65,9 @@ def test_a_repaired_run_does_what_cpython_does_without_the_failure() -> None:
 
 @pytest.mark.slow
 def test_a_rescue_that_loses_its_step_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("littlehorse.client.repairs.planned_request", lambda plan, _: planned_request(plan, True))
+    monkeypatch.setattr(
+        "littlehorse._operations.rescue.planning.planned_request", lambda plan, skips: planned_request(plan, True)
+    )
     monkeypatch.setattr("tests.durable.generated.repairs.TRIES", 1)
     assert faults(on_new_server([generate(seed, may_race=False, is_repaired=True) for seed in range(8)], repairs=True))
 

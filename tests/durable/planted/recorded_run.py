@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from littlehorse.client.migration import plan_python_migration
-from littlehorse.client.python_migration.version import Version
+from littlehorse._operations.migrate.planning import plan_python_migration
+from littlehorse._operations.migrate.python.version import Version
 from littlehorse.connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,

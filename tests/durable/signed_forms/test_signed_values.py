@@ -7,6 +7,7 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse._operations.rescue.requests import supplying_request, with_options
 from littlehorse.client import ClientError, Conflict, NotAllowed, Run, RunFailed
 from littlehorse.connection.admin.admin_pb2 import (
     ChangeRepairRequest,
@@ -23,7 +24,6 @@ from littlehorse.model import (
     RescueThreadRunRequest,
     VariableValue,
 )
-from littlehorse.runs.story.rescue_target import supplying_request, with_options
 from littlehorse.values.notes.messages import data_of_message
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.durable.signed_forms.forms import open_form

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from littlehorse._operations.rescue.requests import rescue_target
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.runs.story.rescue_target import rescue_target
 from tests.durable.source.conftest import Lh, Runs, start, wait_for_approval
 from tests.support.driver import DEADLINE_SECONDS
 

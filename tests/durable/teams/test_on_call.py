@@ -15,6 +15,7 @@ import pytest
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
+from littlehorse._operations.rescue.requests import with_options
 from littlehorse.connection.admin import admin_pb2 as admin
 from littlehorse.connection.admin.task_queue_pb2 import ListFailingTasksRequest
 from littlehorse.connection.reads import Call
@@ -28,7 +29,6 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.model.service_pb2 import DESCRIPTOR
-from littlehorse.runs.story.rescue_target import with_options
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.dashboard.query import Query

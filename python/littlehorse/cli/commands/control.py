@@ -3,11 +3,19 @@
 from __future__ import annotations
 
 import argparse
-from functools import partial
+import sys
 
+from google.protobuf.empty_pb2 import Empty
+
+from littlehorse._operations import cancel as cancelling
+from littlehorse._operations import schedules
+from littlehorse._operations import stop as stopping
+from littlehorse._operations.delete import delete_correlated_events, delete_run
+from littlehorse._operations.rescue import execution, planning
+from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import definitions, limit, schedule
-from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.output import CommandResult, struct_of
 from littlehorse.cli.display.run_status import run_status
 from littlehorse.cli.display.wait_reasons import current_reasons, obstacle
 from littlehorse.cli.errors import CliError
@@ -16,36 +24,19 @@ from littlehorse.cli.input.questions import agrees, can_ask
 from littlehorse.cli.input.values import parse_result, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import add_command, whole_number
-from littlehorse.client.errors import Conflict, InvalidRequest
-from littlehorse.client.repairs import (
-    UNRETRIED_HANDLERS,
-    dismiss_handlers,
-    execute_rescue,
-    has_unretried_handlers,
-    pending_cleanup,
-    preview_rescue,
-    skipped_cleanup,
-    staying_runs,
-    supply_result,
-)
+from littlehorse.client.errors import InvalidRequest
+from littlehorse.client.repairs import result_writer
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest, RescuePlan
-from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.model import (
     COMPLETED,
     ERROR,
     EXCEPTION,
-    FAILURE_HANDLER,
     HALTED,
     HALTING,
-    INTERRUPT,
-    DeleteCorrelatedEventRequest,
-    DeleteScheduledWfRunRequest,
-    DeleteWfRunRequest,
-    RescueThreadRunRequest,
-    ResumeWfRunRequest,
     SearchWfRunRequest,
-    StopWfRunRequest,
+    TypeDefinition,
+    VariableValue,
     WfRun,
     WfRunId,
     WfRunIdList,
@@ -56,7 +47,6 @@ from littlehorse.runs.replays import lines_of, refusal_of
 from littlehorse.runs.story import describe_run, fetch_current_steps
 from littlehorse.runs.story.event_schema import fetch_result_schema
 from littlehorse.runs.story.outcome import cancellation_of
-from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
 from littlehorse.runs.story.run_data import find_run
 from littlehorse.runs.story.wait_reasons import tasks_with_workers
 from littlehorse.text.run_ids import run_name
@@ -88,10 +78,16 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
     add_thread_arguments(parser)
     instead = parser.add_mutually_exclusive_group()
     instead.add_argument(
-        "--skip",
+        "--skip-origin",
         action="store_true",
-        help="continue after the failed step of this thread instead of retrying it, even if it waits for a child",
+        help="skip the step where the failure began instead of retrying it; a child run that has the step continues",
     )
+    instead.add_argument(
+        "--skip-own",
+        action="store_true",
+        help="skip the failed step of this thread; a child run for which it waits stays failed",
+    )
+    instead.add_argument("--skip", action="store_true", help="the same as --skip-own")
     instead.add_argument(
         "--result", metavar="VALUE", help="continue with this result of the failed task instead of retrying it"
     )
@@ -107,7 +103,9 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--migrate", action="store_true", help="continue with the latest version: its code, timeouts and retries"
     )
-    parser.add_argument("--dry-run", action="store_true", help="with --migrate: only show what the new code would do")
+    parser.add_argument(
+        "--dry-run", action="store_true", help="only show which steps a skip leaves out, or what --migrate would do"
+    )
 
 
 def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -115,8 +113,8 @@ def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.Argum
     kinds = parser.add_subparsers(required=True, metavar="KIND")
     runs = add_command(kinds, "wf-run", delete_wf_run, "a run in any status, and everything that belongs to it", output)
     runs.add_argument("wf_run", nargs="+", metavar="RUN", help="id of a run; several may be given")
-    schedules = add_command(kinds, "schedule", delete_schedule, "a schedule, which then starts no more runs", output)
-    schedules.add_argument("id", metavar="SCHEDULE", help="id of the schedule")
+    of_schedule = add_command(kinds, "schedule", delete_schedule, "a schedule, which then starts no more runs", output)
+    of_schedule.add_argument("id", metavar="SCHEDULE", help="id of the schedule")
     events = add_command(
         kinds, "correlated-event", delete_correlated_event, "all events of a key, received or not", output
     )
@@ -135,9 +133,9 @@ def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.Argum
 
 
 def stop(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls StopWfRun. A thread that has ended already stays as it is (03/E-701)."""
+    """Stops a thread. A thread that has ended already stays as it is (03/E-701)."""
     wf_run_id = parse_wf_run_id(arguments.wf_run)
-    connection.call("StopWfRun", StopWfRunRequest(wf_run_id=wf_run_id, thread_run_number=arguments.thread))
+    stopping.stop(connection.call, wf_run_id, arguments.thread)
     reply: WfRun = connection.call("GetWfRun", wf_run_id)
     # A thread with a task in progress is HALTING until that task has ended.
     reason = current_reasons(connection, reply) if arguments.output != "json" else ""
@@ -152,10 +150,10 @@ def stop(connection: Connection, arguments: argparse.Namespace) -> CommandResult
 
 
 def resume(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls ResumeWfRun and shows the run as it is now, because the response is empty even if nothing was stopped."""
+    """Resumes a thread and shows the run as it is now, because the response is empty even if nothing was stopped."""
     wf_run_id = parse_wf_run_id(arguments.wf_run)
     before: WfRun = connection.call("GetWfRun", wf_run_id)
-    connection.call("ResumeWfRun", ResumeWfRunRequest(wf_run_id=wf_run_id, thread_run_number=arguments.thread))
+    stopping.resume(connection.call, wf_run_id, arguments.thread)
     reply: WfRun = connection.call("GetWfRun", wf_run_id)
     note = f"Next: lh runs describe {arguments.wf_run}"
     if others := _stopped_threads(reply):
@@ -174,7 +172,7 @@ def _stopped_threads(run: WfRun) -> list[int]:
 
 
 def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls CancelWfRun, and says whether a worker still has a task of the run."""
+    """Cancels a run, and says whether a worker still has a task of the run."""
     request = CancelWfRunRequest(
         wf_run_id=parse_wf_run_id(arguments.wf_run),
         reason=arguments.reason,
@@ -183,15 +181,17 @@ def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     )
     before = if_permitted(lambda: find_run(connection.call, request.wf_run_id), otherwise=None)
     has_failed = before is not None and before.status == ERROR
-    pending = pending_cleanup(connection.call, request.wf_run_id) if has_failed and not request.cleanup else []
+    pending = (
+        cancelling.pending_cleanup(connection.call, request.wf_run_id) if has_failed and not request.cleanup else []
+    )
     if pending and not request.force:
         request.cleanup = _wants_cleanup(pending)
-    reply: WfRun = connection.call_admin("CancelWfRun", request)
+    reply = cancelling.execute(connection.call_admin, request)
     notes = [f"Next: lh runs describe {arguments.wf_run}"]
     if reply.status != EXCEPTION:
         notes[:0] = ["The run will end after its `finally` blocks. With --force, it ends immediately."]
     elif pending and not request.cleanup:
-        notes[:0] = [f"{skipped_cleanup(pending)} For other runs, pass --cleanup to execute them."]
+        notes[:0] = [f"{cancelling.skipped_cleanup(pending)} For other runs, pass --cleanup to execute them."]
     if arguments.output != "json":
         notes[:0] = if_permitted(lambda: _work_of_children(connection, reply.id), otherwise=list[str]())
     return CommandResult(
@@ -224,79 +224,82 @@ def _work_of_children(connection: Connection, wf_run_id: WfRunId) -> list[str]:
 
 
 def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls RescueThreadRun.
-
-    A first thread that failed because of another one would fail again at once, so the original failure is rescued.
-    `--skip` skips the step of the given thread.
-
-    `--dry-run`, `--dismiss` and `--result` have routes of their own. Otherwise a `RescuePlan` says where the failure
-    began. The request is sent as it was typed if `--thread` names another thread, or if the caller may not read the
-    run and therefore has no plan.
-    """
-    wf_run_id, note = parse_wf_run_id(arguments.wf_run), f"Next: lh runs describe {arguments.wf_run}"
-    if arguments.dry_run:
+    """Retries or skips a failed step, supplies its result, or dismisses failed handlers."""
+    wf_run_id = parse_wf_run_id(arguments.wf_run)
+    skip = _skip_of(arguments)
+    if arguments.dry_run and (skip is None or arguments.migrate):
         return _preview(connection, wf_run_id, arguments)
-    if arguments.dismiss or arguments.result is not None:
-        if arguments.dismiss:
-            _dismiss(connection, wf_run_id)
-            note = f"{_DISMISSED}\n{note}"
-        else:
-            followed = _supply_result(connection, wf_run_id, arguments)
-            if has_unretried_handlers(connection.call, wf_run_id, followed):
-                note = f"{UNRETRIED_HANDLERS}\n{note}"
-        run: WfRun = connection.call("GetWfRun", wf_run_id)
-        return CommandResult(
-            run, run_status(connection, run, arguments.output, obstacle(connection, run, arguments)), note
-        )
-    request = RescueThreadRunRequest(
-        wf_run_id=wf_run_id, thread_run_number=arguments.thread, skip_current_node=arguments.skip
-    )
-    choices = {"force": arguments.force, "migrate": arguments.migrate}
-    plan = if_permitted(lambda: rescue_plan(connection.call, wf_run_id, **choices), otherwise=None)
-    if arguments.migrate and (plan is None or arguments.thread):
+    if arguments.dismiss:
+        execution.dismiss_handlers(connection.call, wf_run_id)
+        return _rescued(connection, connection.call("GetWfRun", wf_run_id), arguments, [_DISMISSED])
+    if arguments.thread and skip == "origin":
+        raise CliError("--skip-origin finds the thread by itself, and excludes --thread.", exit_code=2)
+    if arguments.thread and arguments.migrate and arguments.result is None:
         raise CliError("--migrate needs the right to read the run, and excludes --thread.")
-    refusal = "" if plan is None or arguments.force else refusal_of_request(plan, request)
-    if refusal and not _is_handler(connection, request):
-        raise CliError(refusal)
-    if (plan := None if arguments.thread else plan) is not None:
-        # A retry goes to the original failure. A skip keeps its request, and only gets a note on what it has skipped.
-        origin = planned_request(plan, arguments.skip)
-        if not arguments.skip:
-            request = origin
-        elif not plan.node_name and _has_failed_handlers(connection, wf_run_id):
-            note = f"{_DISMISSED}\n{note}"
-        elif origin == request:
-            note = f"The skipped step has no result; in those of `gather` and `each`, it is None\n{note}"
-        else:
-            is_own = origin.wf_run_id == wf_run_id
-            where = f"thread {origin.thread_run_number}" if is_own else f"child run {run_name(origin.wf_run_id)}"
-            note = f"The step of thread 0 was skipped. The failure began in {where}, which remains failed\n{note}"
-    plan = plan or RescuePlan()
-    replays: list[ReplayStatus] = []
-    try:
-        reply = execute_rescue(connection.call, plan, request, on_replay=replays.append, **choices)
-    except Conflict as error:
-        raise CliError(error.message) from error
-    note = "\n".join([*(line for replay in replays for line in lines_of(replay)), note])
-    if request.wf_run_id != wf_run_id or plan.further or arguments.migrate:
-        reply = connection.call("GetWfRun", wf_run_id)
-    if has_unretried_handlers(connection.call, wf_run_id, plan):
-        note = f"{UNRETRIED_HANDLERS}\n{note}"
-    if not arguments.migrate and (versions := staying_runs(plan)):
-        note = f"{versions} If it fails again: lh runs rescue {arguments.wf_run} --migrate\n{note}"
-    return CommandResult(
-        reply, run_status(connection, reply, arguments.output, obstacle(connection, reply, arguments)), note
+    options = planning.Options(
+        skip=skip,
+        result=None if arguments.result is None else _result_writer(connection, arguments),
+        force=arguments.force,
+        migrate=arguments.migrate,
+        thread=arguments.thread,
+        allows_unread_run=True,
     )
+    plan = planning.plan(connection.call, wf_run_id, options)
+    if plan.refusal:
+        raise CliError(plan.refusal)
+    if arguments.dry_run:
+        skipped = skipped_steps(connection.call, plan)
+        content = struct_of({"skipped_steps": list(skipped.titles)})
+        return CommandResult(content, [], f"{skipped.sentence()}\nNothing has been changed.".lstrip())
+    notes = [] if skip is None else _announce_skip(connection, plan, arguments)
+    try:
+        outcome = execution.execute(connection.call, plan)
+    except InvalidRequest as error:
+        raise CliError(error.message) from error
+    notes[:0] = [line for status in outcome.replay_statuses for line in lines_of(status)]
+    if outcome.has_unretried_handlers:
+        notes.insert(0, execution.UNRETRIED_HANDLERS)
+    if outcome.newer_versions:
+        notes.insert(0, f"{outcome.newer_versions} If it fails again: lh runs rescue {arguments.wf_run} --migrate")
+    return _rescued(connection, outcome.run, arguments, notes)
+
+
+def _skip_of(arguments: argparse.Namespace) -> planning.Skip | None:
+    if arguments.skip_origin:
+        return "origin"
+    return "own" if arguments.skip_own or arguments.skip else None
+
+
+def _announce_skip(connection: Connection, plan: planning.Plan, arguments: argparse.Namespace) -> list[str]:
+    """Says beforehand if more than the failed step will not run, and asks at a terminal. Returns the later notes."""
+    if not plan.failure.HasField("origin_wf_run_id"):  # the caller may not read the run
+        return []
+    if not plan.failure.node_name and _has_failed_handlers(connection, plan.wf_run_id):
+        return [_DISMISSED]
+    if not plan.leaves_origin_failed:
+        return ["The skipped step has no result; in those of `gather` and `each`, it is None"]
+    skipped = skipped_steps(connection.call, plan)
+    alternative = f"To skip only the step that has failed: lh runs rescue {arguments.wf_run} --skip-origin"
+    print(one_line(skipped.sentence()), alternative, sep="\n", file=sys.stderr)
+    if can_ask() and not agrees("Continue without them?"):
+        raise CliError("Nothing has been changed.")
+    return [
+        f"The step of thread {arguments.thread} was skipped. "
+        f"The failure began in {skipped.abandoned}, which remains failed"
+    ]
+
+
+def _rescued(connection: Connection, run: WfRun, arguments: argparse.Namespace, notes: list[str]) -> CommandResult:
+    status = run_status(connection, run, arguments.output, obstacle(connection, run, arguments))
+    return CommandResult(run, status, "\n".join([*notes, f"Next: lh runs describe {arguments.wf_run}"]))
 
 
 def _preview(connection: Connection, wf_run_id: WfRunId, arguments: argparse.Namespace) -> CommandResult:
-    """Shows what a rescue would do. It exits with 1 if that would be refused."""
-    if not arguments.migrate or arguments.dismiss or arguments.thread or arguments.skip or arguments.result is not None:
-        raise CliError("--dry-run needs --migrate, and takes no other option than --force.", exit_code=2)
-    try:
-        status = preview_rescue(connection.call, wf_run_id, force=arguments.force)
-    except Conflict as error:
-        raise CliError(error.message) from error
+    """Shows what a rescue with the latest version would do. It exits with 1 if that would be refused."""
+    has_others = arguments.dismiss or arguments.thread or _skip_of(arguments) or arguments.result is not None
+    if not arguments.migrate or has_others:
+        raise CliError("--dry-run needs --migrate or a skip, and takes no other option than --force.", exit_code=2)
+    status = execution.preview_rescue(connection.call, wf_run_id, force=arguments.force)
     command = f"lh runs rescue {arguments.wf_run} --migrate"
     if arguments.force:
         command += " --force"
@@ -305,25 +308,16 @@ def _preview(connection: Connection, wf_run_id: WfRunId, arguments: argparse.Nam
     return CommandResult(status, [], "\n".join(lines), exit_code=int(bool(refusal)))
 
 
-def _dismiss(connection: Connection, wf_run_id: WfRunId) -> None:
-    try:
-        dismiss_handlers(connection.call, wf_run_id)
-    except Conflict as error:
-        raise CliError(error.message) from error
+def _result_writer(connection: Connection, arguments: argparse.Namespace) -> planning.ResultWriter:
+    """Returns the function that parses `--result`."""
 
+    def parse(failure: RescuePlan, declared: TypeDefinition) -> VariableValue:
+        schema = fetch_result_schema(connection.call, failure.task_def)
+        return parse_result(
+            arguments.result, declared, task=failure.task_def, struct_defs=connection.struct_def, schema=schema
+        )
 
-def _supply_result(connection: Connection, wf_run_id: WfRunId, arguments: argparse.Namespace) -> RescuePlan:
-    """Returns the plan that it has followed."""
-    plan = rescue_plan(connection.call, wf_run_id, force=arguments.force, migrate=arguments.migrate)
-    schema = fetch_result_schema(connection.call, plan.task_def) if plan.task_def else {}
-    write = partial(
-        parse_result, arguments.result, task=plan.task_def, struct_defs=connection.struct_def, schema=schema
-    )
-    try:
-        supply_result(connection.call, plan, write, force=arguments.force, migrate=arguments.migrate)
-    except (Conflict, InvalidRequest) as error:
-        raise CliError(error.message) from error
-    return plan
+    return result_writer(connection.call, parse, None, arguments.migrate)
 
 
 def _has_failed_handlers(connection: Connection, wf_run_id: WfRunId) -> bool:
@@ -332,19 +326,13 @@ def _has_failed_handlers(connection: Connection, wf_run_id: WfRunId) -> bool:
     return False
 
 
-def _is_handler(connection: Connection, request: RescueThreadRunRequest) -> bool:
-    """Returns whether a rescue is that of a handler, which continues after the steps that it has executed."""
-    threads = connection.call("GetWfRun", request.wf_run_id).thread_runs
-    return any(it.number == request.thread_run_number and it.type in (FAILURE_HANDLER, INTERRUPT) for it in threads)
-
-
 def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls DeleteWfRun for each run; stops at the first error. A run that does not exist is no error."""
+    """Deletes each run; stops at the first error. A run that does not exist is no error."""
     deleted, lines = WfRunIdList(), []
     for wf_run_id in [parse_wf_run_id(text) for text in arguments.wf_run]:
         # DeleteWfRun responds the same in both cases, and also deletes events that were posted before a run (07/D-2).
         existed = find(connection, "GetWfRun", wf_run_id) is not None
-        connection.call("DeleteWfRun", DeleteWfRunRequest(id=wf_run_id))
+        delete_run(connection.call, wf_run_id)
         if existed:
             deleted.results.append(wf_run_id)
         name = run_name(wf_run_id)
@@ -353,22 +341,22 @@ def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> Comm
 
 
 def delete_schedule(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls DeleteScheduledWfRun, which responds the same whether the schedule exists or not (07/SC-12)."""
+    """Deletes a schedule. The server responds the same whether the schedule exists or not (07/SC-12)."""
     id = schedule.stored_id(connection, arguments)
     existed = if_permitted(lambda: find(connection, "GetScheduledWfRun", id) is not None, otherwise=True)
-    reply = connection.call("DeleteScheduledWfRun", DeleteScheduledWfRunRequest(id=id))
+    schedules.delete(connection.call, id)
     deleted = f"Deleted schedule {arguments.id}. The runs that it started continue."
-    return CommandResult(reply, [], deleted if existed else f"There was no schedule {arguments.id}")
+    return CommandResult(Empty(), [], deleted if existed else f"There was no schedule {arguments.id}")
 
 
 def delete_correlated_event(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls DeleteCorrelatedEvent, which responds the same whether the key has events or not (05/E-55, E-89)."""
+    """Deletes the events of a key. The server responds the same whether it has any or not (05/E-55, E-89)."""
     id = correlated_event_id(arguments.id)
     existed = if_permitted(lambda: find(connection, "GetCorrelatedEvent", id) is not None, otherwise=True)
-    reply = connection.call("DeleteCorrelatedEvent", DeleteCorrelatedEventRequest(id=id))
+    delete_correlated_events(connection.call, id)
     events = f"events {id.external_event_def_id.name} with key {id.key}"
     deleted = f"Deleted all {events}. Runs keep those that they have received."
-    return CommandResult(reply, [], deleted if existed else f"There were no {events}")
+    return CommandResult(Empty(), [], deleted if existed else f"There were no {events}")
 
 
 def _status(run: WfRun, number: int) -> int | None:

@@ -10,6 +10,8 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterator
 
+from littlehorse._operations.delete import delete_correlated_events
+from littlehorse._operations.schedules import delete as delete_schedule
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.erasure import PersonalData, erasure_result
 from littlehorse.cli.display.output import CommandResult
@@ -28,8 +30,6 @@ from littlehorse.connection.admin.admin_pb2 import (
 from littlehorse.connection.reads import all_results
 from littlehorse.model import (
     CorrelatedEventId,
-    DeleteCorrelatedEventRequest,
-    DeleteScheduledWfRunRequest,
     ExternalEventDefId,
     LHStatus,
     ListExternalEventsRequest,
@@ -121,7 +121,7 @@ def _delete(
 ) -> None:
     """Deletes the schedules first, so that they start no more runs. Keeps keys that have got an event meanwhile."""
     for schedule in left.schedules:
-        connection.call("DeleteScheduledWfRun", DeleteScheduledWfRunRequest(id=schedule))
+        delete_schedule(connection.call, schedule)
     events = []
     for name, event in {_event_name(id): id for id in left.correlated_events}.items():
         if (newest := find(connection, "GetCorrelatedEvent", event)) is not None:
@@ -130,7 +130,7 @@ def _delete(
                 found.shared_keys.add(name)
                 found.mentions["correlated-event", name] = "an event before its newest one"
                 continue
-            connection.call("DeleteCorrelatedEvent", DeleteCorrelatedEventRequest(id=event))
+            delete_correlated_events(connection.call, event)
         events.append(event)
     runs = list({run_name(id): id for id in left.wf_runs}.values())
     # There is always one call, because the server may have other records with the value.

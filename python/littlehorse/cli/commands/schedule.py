@@ -10,6 +10,7 @@ from datetime import date
 
 import grpc
 
+from littlehorse._operations import schedules
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.run import INPUT_HELP, add_input_arguments, declaring_inputs, read_inputs
 from littlehorse.cli.display import show
@@ -126,7 +127,7 @@ def stored_id(connection: Connection, arguments: argparse.Namespace) -> Schedule
 
 
 def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls ScheduleWf, or ChangeSchedule for what the contract lacks."""
+    """Creates a schedule, or replaces it with `--update`."""
     id = arguments.id and stored_id(connection, arguments).id
     change = _change_request(id or uuid.uuid4().hex, arguments.cron, arguments)
     is_plain = not arguments.update and change == ChangeScheduleRequest(id=change.id, cron=change.cron)
@@ -147,14 +148,14 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         _keep_inputs_without_notes(request, existing)
     try:
         if is_plain:
-            reply: ScheduledWfRun = connection.call("ScheduleWf", request)
+            reply = schedules.create(connection.call, request)
         else:
             # Options that the command does not give are reset to their defaults.
             whole = ChangeScheduleRequest(target=request, time_zone="", keeps_existing=not arguments.update)
             set_policies(whole, "allow", "all")
             set_dates(whole, dict.fromkeys(DATE_OPTIONS))
             whole.MergeFrom(change)
-            reply = connection.call_admin("ChangeSchedule", whole).schedule
+            reply = schedules.change(connection.call_admin, whole).schedule
     except grpc.RpcError as error:
         if refusal_reason(error).code == "INVALID_CRON":
             raise CliError(f"{error.details()} A valid expression is {EXAMPLE}.") from error
@@ -194,7 +195,7 @@ def _change_request(id: str, when: list[str], arguments: argparse.Namespace) -> 
 
 
 def update(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls ChangeSchedule with the parts that are given."""
+    """Changes the parts of a schedule that are given."""
     id = stored_id(connection, arguments)
     request = _change_request(id.id, [] if arguments.when is None else [arguments.when], arguments)
     if arguments.var or arguments.input is not None:
@@ -206,14 +207,14 @@ def update(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     if request == ChangeScheduleRequest(id=id.id):
         flags = "--when, --time-zone, --first-date, --last-date, --overlap, --catch-up or --var"
         raise CliError(f"Name what to change: {flags}.", exit_code=2)
-    reply: Schedule = connection.call_admin("ChangeSchedule", request)
+    reply = schedules.change(connection.call_admin, request)
     return CommandResult(reply, _blocks(reply.schedule, reply))
 
 
 def pause(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Pauses or resumes a schedule."""
     request = ChangeScheduleRequest(id=stored_id(connection, arguments).id, is_paused=arguments.is_paused)
-    reply: Schedule = connection.call_admin("ChangeSchedule", request)
+    reply = schedules.change(connection.call_admin, request)
     state = f"starts next at {_next_text(reply)}" if reply.next_ms else "has no start left until its last date"
     if arguments.is_paused:
         state = f"is paused. To continue: lh schedules resume {arguments.id}"

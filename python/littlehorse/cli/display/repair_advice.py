@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from littlehorse.client.repairs import staying_runs
+from littlehorse._operations.rescue.execution import staying_runs
+from littlehorse._operations.rescue.requests import plan_in, replayed_runs
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
 from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse.runs.replays import AWAITS_WORKER
-from littlehorse.runs.story.rescue_target import plan_in, replayed_runs
 
 
 def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_python: bool) -> str:

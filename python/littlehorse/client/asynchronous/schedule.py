@@ -7,6 +7,7 @@ from datetime import date, timedelta
 from typing import Any
 from zoneinfo import ZoneInfo
 
+from littlehorse._operations import schedules
 from littlehorse.client.asynchronous.named_inputs import scheduled_inputs
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, InvalidRequest
@@ -19,7 +20,7 @@ from littlehorse.connection.admin.admin_pb2 import Schedule as StoredSchedule
 from littlehorse.connection.admin.schedules import CatchUp, Overlap, find_schedule_id, set_dates, start_now
 from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.deploying.job_workflow import register_if_missing
-from littlehorse.model import DeleteScheduledWfRunRequest, GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
+from littlehorse.model import GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
 
 
 class AsyncSchedule:
@@ -45,7 +46,7 @@ class AsyncSchedule:
 
     async def status(self) -> ScheduleStatus:
         """Returns its options, its next start, and what has become of the latest ones."""
-        return await self._call("GetSchedule", self._id)
+        return self._status(await self._connection.fetch_with(lambda call: call("GetSchedule", self._id)))
 
     async def update(
         self,
@@ -74,15 +75,15 @@ class AsyncSchedule:
                 unnamed = ", ".join(inputs.keys() - declared.keys())
                 raise InvalidRequest(f"To change {unnamed}, pass all keywords to client.schedule(..., update=True)")
             request.MergeFrom(ChangeScheduleRequest(inputs={name: declared[name] for name in inputs}))
-        return await self._call("ChangeSchedule", request)
+        return await self._change(request)
 
     async def pause(self) -> ScheduleStatus:
         """Starts no more runs until `resume`. The times in between are not made up for."""
-        return await self._call("ChangeSchedule", ChangeScheduleRequest(id=self.id, is_paused=True))
+        return await self._change(ChangeScheduleRequest(id=self.id, is_paused=True))
 
     async def resume(self) -> ScheduleStatus:
         """Ends a pause."""
-        return await self._call("ChangeSchedule", ChangeScheduleRequest(id=self.id, is_paused=False))
+        return await self._change(ChangeScheduleRequest(id=self.id, is_paused=False))
 
     async def run_now(self, *, key: Key | None = None) -> ScheduleStart:
         """Starts a run now, also during a pause. The policy for overlaps applies, so look at the `outcome`.
@@ -96,13 +97,14 @@ class AsyncSchedule:
 
     async def delete(self) -> None:
         """Ends the schedule. The runs that it has started continue."""
-        request = DeleteScheduledWfRunRequest(id=self._id)
-        await self._connection.call(self._connection.rpcs.DeleteScheduledWfRun, request)
+        await self._connection.fetch_with(lambda call: schedules.delete(call, self._id))
 
-    async def _call(self, rpc: str, request: Any) -> ScheduleStatus:
-        found = await self._connection.call(getattr(self._connection.rpcs, rpc), request)
-        if isinstance(request, ChangeScheduleRequest):
-            _require_dates(request, found)
+    async def _change(self, request: ChangeScheduleRequest) -> ScheduleStatus:
+        changed = await self._connection.fetch_with(lambda call: schedules.change(call, request))
+        _require_dates(request, changed)
+        return self._status(changed)
+
+    def _status(self, found: StoredSchedule) -> ScheduleStatus:
         self.workflow, self.cron = found.schedule.wf_spec_id.name, found.schedule.cron_expression
         return ScheduleStatus.from_message(found)
 
@@ -138,18 +140,16 @@ async def _store(
     connection: AsyncConnection, request: ScheduleWfRequest, options: ChangeScheduleRequest | None
 ) -> ScheduledWfRun:
     """Without options, uses the RPC of the contract, which older servers and rights for certain names allow."""
-    rpc = "ScheduleWf" if options is None else "ChangeSchedule"
-    if options is not None:
-        options.target.CopyFrom(request)
     try:
-        reply = await connection.call(getattr(connection.rpcs, rpc), options or request)
+        if options is None:
+            return await connection.fetch_with(lambda call: schedules.create(call, request))
+        options.target.CopyFrom(request)
+        stored = await connection.fetch_with(lambda call: schedules.change(call, options))
     except Conflict as conflict:
         hint = "Note that inputs differ if they have a generated default. To change it, pass update=True."
         raise Conflict(f"{conflict.message} {hint}") from conflict.__cause__
-    if options is not None:
-        _require_dates(options, reply)
-    stored: ScheduledWfRun = reply if options is None else reply.schedule
-    return stored
+    _require_dates(options, stored)
+    return stored.schedule
 
 
 def _require_dates(request: ChangeScheduleRequest, stored: StoredSchedule) -> None:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
+from littlehorse._operations import queues
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.connection.admin import backoffs, purges
 from littlehorse.connection.admin.admin_pb2 import ListLimitsRequest
-from littlehorse.connection.admin.task_queue_pb2 import PauseTaskRequest, ResumeTaskRequest
 from littlehorse.definitions.limit_numbers import is_pause
 
 
@@ -22,11 +21,11 @@ class AsyncTaskQueue:
 
     async def pause(self) -> None:
         """Gives the task to no worker until `resume`. Its jobs and calls wait, and running attempts finish."""
-        await self._connection.call_admin("PauseTask", PauseTaskRequest(task=self.task))
+        await self._connection.fetch_with(lambda call: queues.pause(call, self.task))
 
     async def resume(self) -> None:
         """Ends a pause, if there is one."""
-        await self._connection.call_admin("ResumeTask", ResumeTaskRequest(task=self.task))
+        await self._connection.fetch_with(lambda call: queues.resume(call, self.task))
 
     async def is_paused(self) -> bool:
         """Returns whether the task is paused."""
@@ -38,7 +37,7 @@ class AsyncTaskQueue:
 
         Each attempt counts as a retry. Limits and a pause still apply, and stopped runs are not affected.
         """
-        return await self._connection.fetch_with(lambda call: backoffs.retry_task_now(call, self.task))
+        return await self._connection.fetch_with(lambda call: queues.retry_task_now(call, self.task))
 
     async def purge(self, *, delayed: bool = False) -> int:
         """Cancels the jobs that wait for a worker or a retry, and returns their number.
@@ -48,4 +47,4 @@ class AsyncTaskQueue:
         Args:
             delayed: Whether to also cancel the jobs whose `delay` has not ended.
         """
-        return await self._connection.fetch_with(lambda call: purges.purge(call, self.task, delayed))
+        return await self._connection.fetch_with(lambda call: queues.purge(call, self.task, delayed))

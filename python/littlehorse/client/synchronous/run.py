@@ -10,8 +10,14 @@ import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, cast, overload
 
+from littlehorse._operations import correct, rerun, stop
+from littlehorse._operations.delete import delete_run
+from littlehorse._operations.migrate import stored_plans
+from littlehorse._operations.migrate.planning import fetch_migration, version_text
+from littlehorse._operations.queues import retry_run_now
+from littlehorse._operations.rescue.execution import is_being_rescued
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import (
     ClientError,
@@ -25,9 +31,8 @@ from littlehorse.client.events import Event, SentEvent, read_reply, require_sent
 from littlehorse.client.failures import failure_of, failure_of_deleted, reasons
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, new_id
-from littlehorse.client.migration import fetch_migration, version_text
 from littlehorse.client.other_versions import record_type
-from littlehorse.client.repairs import cancel_run, is_being_rescued, report_version_of_rerun, rescue_run, start_rerun
+from littlehorse.client.repairs import cancel_run, report_version_of_rerun, rescue_run, start_rerun
 from littlehorse.client.synchronous.follower import RunFollower
 from littlehorse.client.synchronous.named_inputs import corrections
 from littlehorse.client.synchronous.run_end import read_at_end, read_result
@@ -49,25 +54,19 @@ from littlehorse.client.waiting import (
 from littlehorse.connection.admin.admin_pb2 import (
     CancelWfRunRequest,
     ExceptionDetails,
-    RerunWfRunRequest,
     SetVariableRequest,
 )
-from littlehorse.connection.admin.backoffs import retry_run_now
 from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS, REPLY_PREFIX, REQUEST_PREFIX, is_resumable
 from littlehorse.model import (
     COMPLETED,
     ERROR,
     EXCEPTION,
-    ApplyWorkflowMigrationPlanRequest,
     AwaitWorkflowEventRequest,
-    DeleteWfRunRequest,
     ExternalEventDefId,
     ExternalEventId,
     GetLatestWfSpecRequest,
     LHStatus,
     ListUserTaskRunRequest,
-    ResumeWfRunRequest,
-    StopWfRunRequest,
     VariableId,
     VariableValue,
     WfRun,
@@ -75,7 +74,6 @@ from littlehorse.model import (
     WfSpec,
     WorkflowEventDefId,
     WorkflowEventId,
-    WorkflowMigrationPlanId,
 )
 from littlehorse.runs.fallback.names import is_python, with_titles
 from littlehorse.runs.story import Story, WaitReason, describe_run, fetch_run_data, wait_reasons
@@ -395,13 +393,11 @@ class Run(Generic[R]):
         No task of the run begins meanwhile. A running task is cancelled, and starts again when the run resumes; one
         that cannot be cancelled finishes first. Child runs continue.
         """
-        request = StopWfRunRequest(wf_run_id=self.wf_run_id)
-        self._connection.call(self._connection.rpcs.StopWfRun, request)
+        self._connection.fetch_with(partial(stop.stop, id=self.wf_run_id))
 
     def resume(self) -> None:
         """Lets a stopped run continue. Has no effect if it was not stopped; raises Conflict if it was cancelled."""
-        request = ResumeWfRunRequest(wf_run_id=self.wf_run_id)
-        self._connection.call(self._connection.rpcs.ResumeWfRun, request)
+        self._connection.fetch_with(partial(stop.resume, id=self.wf_run_id))
 
     def retry_now(self) -> int:
         """Ends the backoff of the tasks of the run and its child runs, and returns their number. Limits still apply."""
@@ -427,16 +423,25 @@ class Run(Generic[R]):
 
         Its child runs remain and continue, unless `cancel` has already ended them.
         """
-        self._connection.call(self._connection.rpcs.DeleteWfRun, DeleteWfRunRequest(id=self.wf_run_id))
+        self._connection.fetch_with(partial(delete_run, id=self.wf_run_id))
 
-    def rescue(self, *, skip: bool = False, result: Any = ..., force: bool = False, migrate: bool = False) -> None:
+    def rescue(
+        self,
+        *,
+        skip: bool | Literal["origin", "own"] = False,
+        result: Any = ...,
+        force: bool = False,
+        migrate: bool = False,
+    ) -> None:
         """Retries the failed step of a run, once you have fixed the cause. All results so far are kept.
 
         The step may belong to a child thread or a child run; those that wait for it continue, too. Raises Conflict if
         the run has not failed, has ended with a business exception, or has executed steps since its failure.
 
         Args:
-            skip: Whether to continue after the failed step instead. In `gather` and `each`, its result is None.
+            skip: Continues after the failed step instead; in `gather` and `each`, its result is None. `"origin"` or
+                True skips the step where the failure began, even in a child run, which then continues. `"own"` skips
+                this run's own step, so a failed child stays failed, and a warning names the steps that will not run.
             result: The result with which the run continues after its failed task instead.
             force: Whether to rescue it despite those steps, or an exception that it has raised because of an error.
                 After a signed form, `skip` and `result` need it too, and the right `override-signatures`.
@@ -462,7 +467,7 @@ class Run(Generic[R]):
         """
         typed = corrections(self._connection, self.wf_run_id, {name: value})
         request = SetVariableRequest(wf_run_id=self.wf_run_id, name=name, value=typed[name], is_forced=force)
-        self._connection.fetch_with(lambda call: call("SetVariable", request))
+        self._connection.fetch_with(partial(correct.execute, request=request))
         return self._connection.fetch_with(partial(report_correction, wf_run_id=self.wf_run_id, name=name))
 
     def rerun(
@@ -485,15 +490,8 @@ class Run(Generic[R]):
             node = self._connection.fetch_with(partial(find_step, wf_run_id=self.wf_run_id, step=str(step)))
         except ValueError as error:
             raise InvalidRequest(str(error)) from error
-        request = RerunWfRunRequest(
-            wf_run_id=self.wf_run_id,
-            thread_run_number=node.thread_run_number,
-            position=node.position,
-            avoids_repeats=not force,
-            is_forced=force,
-            uses_latest=migrate,
-            variables=corrections(self._connection, self.wf_run_id, variables, migrate) if variables else None,
-        )
+        values = corrections(self._connection, self.wf_run_id, variables, migrate) if variables else {}
+        request = rerun.plan(self.wf_run_id, node, rerun.Options(variables=values, force=force, migrate=migrate))
         run = self._connection.fetch_with(partial(start_rerun, request=request))
         self._connection.fetch_with(partial(report_rerun, run=run, names=variables or ()))
         if not migrate:
@@ -517,11 +515,9 @@ class Run(Generic[R]):
         new = self._connection.call(rpcs.GetLatestWfSpec, GetLatestWfSpecRequest(name=old.id.name))
         if old.id != new.id:
             fetch = partial(fetch_migration, old=old, new=new, renamed=renamed)
-            plan = (self._connection.fetch_with(fetch)).request
-            request = ApplyWorkflowMigrationPlanRequest(id=WorkflowMigrationPlanId(name=plan.name), wfRun_id=run.id)
+            migration = self._connection.fetch_with(fetch)
             try:
-                self._connection.call(rpcs.PutWorkflowMigrationPlan, plan)
-                run = self._connection.call(rpcs.ApplyWorkflowMigrationPlan, request)
+                run = self._connection.fetch_with(partial(stored_plans.execute, id=run.id, migration=migration))
             except Conflict as error:
                 raise Conflict(with_titles(error.message) if is_python(old) else error.message) from error.__cause__
         if rescue and run.status == LHStatus.ERROR:

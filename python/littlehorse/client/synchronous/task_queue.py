@@ -5,10 +5,9 @@ Made of `asynchronous/task_queue.py` by `python -m tests.client.make_twin`: chan
 
 from __future__ import annotations
 
+from littlehorse._operations import queues
 from littlehorse.client.connection import Connection
-from littlehorse.connection.admin import backoffs, purges
 from littlehorse.connection.admin.admin_pb2 import ListLimitsRequest
-from littlehorse.connection.admin.task_queue_pb2 import PauseTaskRequest, ResumeTaskRequest
 from littlehorse.definitions.limit_numbers import is_pause
 
 
@@ -25,11 +24,11 @@ class TaskQueue:
 
     def pause(self) -> None:
         """Gives the task to no worker until `resume`. Its jobs and calls wait, and running attempts finish."""
-        self._connection.call_admin("PauseTask", PauseTaskRequest(task=self.task))
+        self._connection.fetch_with(lambda call: queues.pause(call, self.task))
 
     def resume(self) -> None:
         """Ends a pause, if there is one."""
-        self._connection.call_admin("ResumeTask", ResumeTaskRequest(task=self.task))
+        self._connection.fetch_with(lambda call: queues.resume(call, self.task))
 
     def is_paused(self) -> bool:
         """Returns whether the task is paused."""
@@ -41,7 +40,7 @@ class TaskQueue:
 
         Each attempt counts as a retry. Limits and a pause still apply, and stopped runs are not affected.
         """
-        return self._connection.fetch_with(lambda call: backoffs.retry_task_now(call, self.task))
+        return self._connection.fetch_with(lambda call: queues.retry_task_now(call, self.task))
 
     def purge(self, *, delayed: bool = False) -> int:
         """Cancels the jobs that wait for a worker or a retry, and returns their number.
@@ -51,4 +50,4 @@ class TaskQueue:
         Args:
             delayed: Whether to also cancel the jobs whose `delay` has not ended.
         """
-        return self._connection.fetch_with(lambda call: purges.purge(call, self.task, delayed))
+        return self._connection.fetch_with(lambda call: queues.purge(call, self.task, delayed))

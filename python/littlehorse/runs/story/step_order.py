@@ -50,6 +50,19 @@ def drawn_edges(node: Node) -> list[str]:
     return [it.sink_node_name for it in edges if is_start or it.condition.literal_value.HasField("bool")]
 
 
+def steps_after(thread: ThreadSpec, start: str) -> list[str]:
+    """Returns the steps that may follow a node in the source, in the order of the program."""
+    found: set[str] = set()
+    pending = [start]
+    while pending:
+        node = thread.nodes[pending.pop()]
+        is_drawn = ACTIVATION_NODE in thread.nodes
+        sinks = drawn_edges(node) if is_drawn else [edge.sink_node_name for edge in node.outgoing_edges]
+        pending += set(sinks) - found
+        found.update(sinks)
+    return [step for step in steps_of(thread) if step in found]
+
+
 def reachable(thread: ThreadSpec, start: str, ends: Container[str] = ()) -> set[str]:
     """Returns the nodes that a thread can reach from `start` without leaving one of `ends`."""
     found, pending = {start}, [start]

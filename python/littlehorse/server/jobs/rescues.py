@@ -5,20 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from littlehorse._operations.migrate.names import plan_request
+from littlehorse._operations.rescue import planning
+from littlehorse._operations.rescue.requests import (
+    further_requests,
+    plan_in,
+    with_options,
+)
 from littlehorse.connection.admin.admin_pb2 import RescueOptions, RescuePlan
 from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import ERROR, RescueThreadRunRequest, WfRun, WfRunId
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.replays import next_calls, summary_of
-from littlehorse.runs.story.rescue_target import (
-    further_requests,
-    plan_in,
-    plan_request,
-    planned_request,
-    refusal_of_request,
-    with_options,
-)
 from littlehorse.server.internal.command_pb2 import Command
 from littlehorse.server.jobs.bulk_jobs import conditional_command
 from littlehorse.server.jobs.repair_job import RepairJob
@@ -47,14 +46,17 @@ class Rescue:
     @property
     def refusal(self) -> str:
         """Why the run must not be rescued; nothing if it may."""
-        if self.repair.force and self.plan.reason == RescuePlan.LATER_STEPS:
-            return ""  # the server itself refuses a Python workflow that cannot be forced
-        return refusal_of_request(self.plan, self.request)
+        return self._decided().refusal
 
     @property
     def request(self) -> RescueThreadRunRequest:
         """The rescue itself, which may name a child run."""
-        return planned_request(self.plan, self.repair.skips)
+        return self._decided().request
+
+    def _decided(self) -> planning.Plan:
+        skip: planning.Skip | None = "origin" if self.repair.skips else None
+        options = planning.Options(skip=skip, force=self.repair.force, forces_only_later_steps=True)
+        return planning.decide(self.run.id, self.plan, options)
 
     def command(self) -> Command:
         """Returns the command for `request`."""

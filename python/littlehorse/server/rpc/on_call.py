@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from google.protobuf.message import Message
 
+from littlehorse._operations.migrate.names import plan_name
 from littlehorse.connection.admin.admin_pb2 import CreateRepairRequest, GetWfSpecSourceRequest
 from littlehorse.connection.admin.definition_owners_pb2 import Ownership
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX, companions
@@ -20,7 +21,6 @@ from littlehorse.model import (
     SearchWfRunRequest,
     WfSpecId,
 )
-from littlehorse.runs.story.rescue_target import plan_name
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import Code, RpcError

@@ -89,6 +89,7 @@ def run_schema(result: Schema, **others: Schema) -> Schema:
             ),
             "key": described(TEXT, "In a list, the id of the key with which it was started"),
             "reasons": described(array_of(reason), "What the run waits for, or why it has failed"),
+            "skipped_steps": described(array_of(TEXT), "After a rescue with `skip`, the steps that will not run"),
             "omitted_reasons": {"type": "integer"},
             "failure": reference("Failure"),
             "problem": described(TEXT, "Why the state of a run that was started could not be read"),

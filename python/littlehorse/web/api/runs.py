@@ -11,12 +11,16 @@ from typing import Any
 
 from starlette.responses import Response, StreamingResponse
 
+from littlehorse._operations import cancel
+from littlehorse._operations.rescue import execution, planning
+from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_end import read_at_end
 from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.catalog.descriptions import failure_content, outcome, summary, time_text
+from littlehorse.client.errors import Conflict
 from littlehorse.client.failures import failure_of
-from littlehorse.client.repairs import rescue_run
+from littlehorse.client.repairs import report_rescue, skip_named
 from littlehorse.client.run_events import ENDED_ID, STREAM_HEADERS, event_stream
 from littlehorse.client.waiting import ENDS, poll_delay
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest
@@ -128,13 +132,25 @@ async def _follow(call: Call) -> Response:
 
 async def _cancel(call: Call) -> Response:
     request = CancelWfRunRequest(wf_run_id=await call.run_id(), **await call.fields())
-    return json_response(summary(await call.connection.call_admin("CancelWfRun", request)))
+    return json_response(summary(await call.connection.fetch_with(partial(cancel.execute, request=request))))
 
 
 async def _rescue(call: Call) -> Response:
-    id = await call.run_id()
-    await call.connection.fetch_with(partial(rescue_run, id=id, **await call.fields()))
-    return json_response(summary(await call.connection.call(call.connection.rpcs.GetWfRun, id)))
+    id, fields = await call.run_id(), await call.fields()
+    is_dry = fields.pop("dry_run", False)
+    options = planning.Options(skip=skip_named(fields.pop("skip", False)), **fields)
+    if is_dry and options.skip is None:
+        raise Problem(422, "dry_run needs skip")
+    connection = call.connection
+    plan = await connection.fetch_with(partial(planning.plan, id=id, options=options))
+    if plan.refusal:
+        raise Conflict(plan.refusal)
+    skipped = {}
+    if options.skip is not None:
+        skipped["skipped_steps"] = list((await connection.fetch_with(partial(skipped_steps, plan=plan))).titles)
+    if not is_dry:
+        report_rescue(await connection.fetch_with(partial(execution.execute, plan=plan)))
+    return json_response(summary(await connection.call(connection.rpcs.GetWfRun, id)) | skipped)
 
 
 OPERATIONS = [
@@ -193,7 +209,12 @@ OPERATIONS = [
         {200: ("The run", _RUN)},
         body=record_schema(
             {
-                "skip": schemas.described(schemas.BOOLEAN, "Continues after the failed step instead"),
+                "skip": schemas.described(
+                    {"anyOf": [schemas.BOOLEAN, {"type": "string", "enum": ["origin", "own"]}]},
+                    "Continues after the failed step instead. `origin` and true skip the step where the failure began; "
+                    "`own` skips this run's own step, so that a failed child run stays failed",
+                ),
+                "dry_run": schemas.described(schemas.BOOLEAN, "With `skip`: only returns the `skipped_steps`"),
                 "force": schemas.described(schemas.BOOLEAN, "Even if the run has reacted to its failure"),
                 "migrate": schemas.described(schemas.BOOLEAN, "Continues with the latest version of the workflow"),
             }

@@ -9,6 +9,7 @@ from typing import Any
 
 from starlette.responses import Response
 
+from littlehorse._operations import schedules
 from littlehorse.client.keys import new_id
 from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, ListSchedulesRequest, Schedule
@@ -23,7 +24,7 @@ from littlehorse.connection.admin.schedules import (
     start_now,
 )
 from littlehorse.durable.deploying.job_workflow import register_if_missing
-from littlehorse.model import DeleteScheduledWfRunRequest, ScheduledWfRunId, ScheduleWfRequest
+from littlehorse.model import ScheduledWfRunId, ScheduleWfRequest
 from littlehorse.runs.fallback.names import named_task
 from littlehorse.values.converter.json_schema import Schema, record_schema, text_schema
 from littlehorse.web.api import response_schemas as schemas
@@ -95,7 +96,8 @@ async def _request(call: Call, fields: dict[str, Any]) -> ChangeScheduleRequest:
 
 async def _change(call: Call, request: ChangeScheduleRequest) -> Response:
     with refusals_at("inputs"):
-        return json_response(_schedule_json(await call.connection.call_admin("ChangeSchedule", request)))
+        changed = await call.connection.fetch_with(lambda rpc: schedules.change(rpc, request))
+    return json_response(_schedule_json(changed))
 
 
 async def _put(call: Call) -> Response:
@@ -144,7 +146,7 @@ async def _run_now(call: Call) -> Response:
 async def _delete(call: Call) -> Response:
     id, rpcs = ScheduledWfRunId(id=await _id(call)), call.connection.rpcs
     await call.connection.call(rpcs.GetScheduledWfRun, id)  # a mistyped key must not look like a deletion
-    await call.connection.call(rpcs.DeleteScheduledWfRun, DeleteScheduledWfRunRequest(id=id))
+    await call.connection.fetch_with(lambda rpc: schedules.delete(rpc, id))
     return Response(status_code=204)
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from littlehorse._operations.rescue.requests import plan_in, rescue_plan
 from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, ignoring
 from littlehorse.model import ERROR, WfRun, WfRunId
-from littlehorse.runs.story.rescue_target import plan_in, rescue_plan
 
 _PREVIEWED = (RescuePlan.POSSIBLE, RescuePlan.LATER_STEPS)
 """The plans whose runs a replay may continue."""

@@ -1,24 +1,29 @@
-"""Executes changes: forwards requests of the contract, which the page sends in protobuf's JSON format."""
+"""Executes changes: requests of the contract, which the page sends in protobuf's JSON format."""
 
 from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Any
 
 from google.protobuf import json_format
 from google.protobuf.json_format import MessageToDict
+from google.protobuf.message import Message
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse.client.errors import Conflict
-from littlehorse.client.repairs import dismiss_handlers, execute_rescue, preview_rescue, put_plans_of_failed_runs
+from littlehorse._operations import cancel, delete, queues, schedules, stop
+from littlehorse._operations.migrate.stored_plans import put_plans_of_failed_runs
+from littlehorse._operations.refusal import OperationRefused
+from littlehorse._operations.rescue import execution, planning
+from littlehorse._operations.rescue.requests import rescue_plan
 from littlehorse.connection.admin.client import request_class
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, to_struct
+from littlehorse.connection.reads import Call
 from littlehorse.model import STR, TIMESTAMP, RescueThreadRunRequest, VariableDef, VariableValue, WfSpec
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.replays import lines_of, refusal_of
-from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
 from littlehorse.web.dashboard.forms import FORMS, FormInput, bulk_corrections, changed_values, switch_view
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.query import Query
@@ -29,35 +34,38 @@ from littlehorse.web.dashboard.views.repairs import search_of
 
 logger = logging.getLogger(__name__)
 
-# The RPCs that pages use. A page that needs another one must add it here.
-RPCS = (
+# The operations that pages ask for, by the RPC whose request they send. The rescue has a body of its own.
+_OPERATIONS: dict[str, Callable[[Call, Any], Message | None]] = {
+    "CancelWfRun": cancel.execute,
+    "DeleteCorrelatedEvent": lambda call, request: delete.delete_correlated_events(call, request.id),
+    "DeleteScheduledWfRun": lambda call, request: schedules.delete(call, request.id),
+    "PauseTask": lambda call, request: queues.pause(call, request.task),
+    "PurgeTask": queues.purge_part,
+    "ResumeTask": lambda call, request: queues.resume(call, request.task),
+    "ResumeWfRun": lambda call, request: stop.resume(call, request.wf_run_id, request.thread_run_number),
+    "RetryTaskNow": queues.retry_part,
+    "RetryWfRunNow": queues.retry_part,
+    "ScheduleWf": schedules.create,
+    "StopWfRun": lambda call, request: stop.stop(call, request.wf_run_id, request.thread_run_number),
+}
+# The requests of pages that are forwarded as they are. A page that needs another one must add it here.
+FORWARDED_RPCS = (
     "AcknowledgeCause",
     "AssignUserTaskRun",
-    "CancelWfRun",
     "ChangeInboxTask",
     "CompleteUserTaskRun",
-    "DeleteCorrelatedEvent",
     "DeleteNotificationChannel",
     "DeleteSavedView",
-    "DeleteScheduledWfRun",
-    "PauseTask",
-    "PurgeTask",
     "PutCorrelatedEvent",
     "PutExternalEvent",
     "PutNotificationChannel",
     "PutSavedView",
     "PutUserTaskRunComment",
-    "RescueThreadRun",
-    "ResumeTask",
-    "ResumeWfRun",
-    "RetryTaskNow",
-    "RetryWfRunNow",
     "RunWf",
     "SaveUserTaskRunProgress",
-    "ScheduleWf",
-    "StopWfRun",
     "TestNotificationChannel",
 )
+RPCS = (*FORWARDED_RPCS, *_OPERATIONS, "RescueThreadRun")
 # The log contains the ids of changed objects, but no contents.
 _LOG_LENGTH_MAX = 200
 # Fields of repairs, which have no message in the contract.
@@ -84,45 +92,46 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
     if rpc not in RPCS:
         raise RequestError(404, "not found", f"The dashboard cannot call {rpc[:50]!r}.")
     if rpc == "RescueThreadRun":
-        return as_json(MessageToDict(_rescue(client, body, user)))
+        try:
+            return as_json(MessageToDict(_rescue(client, body, user)))
+        except OperationRefused as refusal:
+            raise RequestError(409, "FAILED_PRECONDITION", str(refusal)) from refusal
     request = _parse(body, request_class(rpc)())
     logger.info("%s asks for %s of %s", user, rpc, _object_of(request))
-    return as_json(MessageToDict(client.call(rpc, request)))
+    response = _OPERATIONS[rpc](client.call, request) if rpc in _OPERATIONS else client.call(rpc, request)
+    return as_json({} if response is None else MessageToDict(response))
 
 
 def _rescue(client: ServerClient, body: bytes, user: str) -> Any:
-    """Refuses a rescue that its plan forbids, and redirects a retry to the child run in which the failure began.
+    """Retries the step at which the failure of a run began, or skips the step of the thread that the request names.
 
-    Beside the fields of the contract's request, the body may have `force` and `migrate`, or `dismiss`. With
-    `preview`, the response has the `lines` that say what the latest version would do, and its `refusal`.
+    Beside the fields of the contract's request, the body may have `force`, `migrate` and `skipsOrigin`, or `dismiss`.
+    With `preview`, the response has the `lines` that say what the latest version would do, and its `refusal`.
     """
     fields = MessageToDict(_parse(body, Struct()))
     force = fields.pop("force", False) is True
     migrate = fields.pop("migrate", False) is True
+    skips_origin = fields.pop("skipsOrigin", False) is True
     dismiss = fields.pop("dismiss", False) is True
     preview = fields.pop("preview", False) is True
     request = _parse(json.dumps(fields).encode(), RescueThreadRunRequest())
     logger.info("%s asks for RescueThreadRun of %s", user, _object_of(request))
-    if dismiss or preview:
-        try:
-            return _preview(client, request) if preview else dismiss_handlers(client.call, request.wf_run_id)
-        except Conflict as error:
-            raise RequestError(409, "FAILED_PRECONDITION", error.message) from error
-    plan = rescue_plan(client.call, request.wf_run_id, force=force, migrate=migrate)
-    if not force and (refusal := refusal_of_request(plan, request)):
-        raise RequestError(409, "FAILED_PRECONDITION", refusal)
-    if not request.skip_current_node and plan.wf_run_id != request.wf_run_id:
-        request = planned_request(plan, skips=False)
-    try:
-        return execute_rescue(client.call, plan, request, force=force, migrate=migrate)
-    except Conflict as error:
-        raise RequestError(409, "FAILED_PRECONDITION", error.message) from error
+    if preview:
+        return _preview(client, request)
+    if dismiss:
+        return execution.dismiss_handlers(client.call, request.wf_run_id)
+    options = planning.Options(force=force, migrate=migrate)
+    if skips_origin:
+        options = replace(options, skip="origin")
+    elif request.skip_current_node:
+        options = replace(options, skip="own", thread=request.thread_run_number)
+    return execution.execute(client.call, planning.plan(client.call, request.wf_run_id, options)).run
 
 
 def _preview(client: ServerClient, request: RescueThreadRunRequest) -> Struct:
     refusal = rescue_plan(client.call, request.wf_run_id, migrate=True).refusal
     force = bool(refusal)
-    status = preview_rescue(client.call, request.wf_run_id, force=force)
+    status = execution.preview_rescue(client.call, request.wf_run_id, force=force)
     needs_force = status.reports[0].needs_force if refusal_of(status) else force
     preview = Struct()
     preview.update({"lines": lines_of(status), "refusal": refusal_of(status) or refusal, "needsForce": needs_force})

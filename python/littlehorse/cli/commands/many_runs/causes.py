@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from littlehorse._operations.refusal import OperationRefused
+from littlehorse._operations.rescue.execution import preview_rescue
+from littlehorse._operations.rescue.requests import replayed_runs, rescue_plan
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.lookup import find, if_permitted
-from littlehorse.client.errors import Conflict
-from littlehorse.client.repairs import preview_rescue
 from littlehorse.connection.admin.admin_pb2 import (
     CountWfRunsRequest,
     CountWfRunsResponse,
@@ -15,7 +16,6 @@ from littlehorse.connection.admin.admin_pb2 import (
 from littlehorse.connection.reads import ABSENT_CODES, ignoring
 from littlehorse.model import ERROR, GetLatestWfSpecRequest, LHStatus, SearchWfRunRequest, WfSpec
 from littlehorse.runs.replays import lines_of, refusal_of
-from littlehorse.runs.story.rescue_target import replayed_runs, rescue_plan
 from littlehorse.runs.story.run_data import fetch_history
 from littlehorse.runs.versions import NO_FIX_IN_RERUN, counted
 from littlehorse.text.run_ids import run_id_of
@@ -79,8 +79,8 @@ def replay_of_trial(connection: Connection, repair: Repair) -> list[str]:
                 return []
             try:
                 status = preview_rescue(connection.call, id, force=repair.force)
-            except Conflict as error:
-                return [error.message]
+            except OperationRefused as refusal:
+                return [str(refusal)]
             return list(filter(None, [*lines_of(status), refusal_of(status)]))
     return []
 

@@ -17,7 +17,7 @@ from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import PutWorkflowMigrationPlanRequest, WfSpec
 
 if TYPE_CHECKING:
-    from littlehorse.client.migration import Migration
+    from littlehorse._operations.migrate.planning import Migration
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -45,7 +45,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Stores a migration plan, and creates a repair that applies it."""
-    from littlehorse.client.migration import fetch_migration  # slow to import
+    from littlehorse._operations.migrate.planning import fetch_migration  # slow to import
+    from littlehorse._operations.migrate.stored_plans import store
     from littlehorse.runs.fallback.names import is_python
 
     old = get_wf_spec(connection, arguments.wf_spec, *arguments.old)
@@ -57,7 +58,7 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
         migration = fetch_migration(connection.call, old, new, dict(arguments.step))
     except ValueError as error:
         raise CliError(f"{error}. See --step in `lh runs migrate --help`.") from error
-    plan = connection.call("PutWorkflowMigrationPlan", migration.request)
+    plan = store(connection.call, migration)
     table = (
         _python_table(old, migration) if is_python(old) or is_python(new) else _plan_table(old, new, migration.request)
     )

@@ -19,6 +19,7 @@ import argparse
 import time
 from dataclasses import replace
 
+from littlehorse._operations.migrate.stored_plans import put_plans_of_failed_runs
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.many_runs import task_filter
 from littlehorse.cli.commands.many_runs.causes import (
@@ -34,7 +35,6 @@ from littlehorse.cli.display.output import Block, CommandResult, FieldList, Tabl
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, add_command, whole_number
-from littlehorse.client.repairs import put_plans_of_failed_runs
 from littlehorse.connection.admin.admin_pb2 import (
     ChangeRepairRequest,
     CreateRepairRequest,
@@ -140,7 +140,9 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
             help="only runs that failed or ended since this time, whenever they started",
         )
     if does == "rescue":
-        parser.add_argument("--skip", action="store_true", help="continue after the failed step")
+        parser.add_argument(
+            "--skip", "--skip-origin", action="store_true", help="skip the step where the failure began"
+        )
         parser.add_argument("--migrate", action="store_true", help="continue with the latest version of the workflow")
         parser.add_argument(
             "--force",

@@ -103,7 +103,8 @@ def migrate_all(connection: Connection, workflows: Sequence[str]) -> tuple[Table
 
 def _start(connection: Connection, old: WfSpec, new: WfSpec) -> Repair | str:
     """Creates the repair that moves the runs of a version. Returns the reason if there can be none."""
-    from littlehorse.client.migration import fetch_migration  # slow to import
+    from littlehorse._operations.migrate.planning import fetch_migration  # slow to import
+    from littlehorse._operations.migrate.stored_plans import store
 
     before, after = (schemas_of(each).get("events", {}) for each in (old, new))
     for name in sorted(before.keys() & after.keys()):  # a run may hold an event that the new code misreads (03/E-1394)
@@ -111,15 +112,17 @@ def _start(connection: Connection, old: WfSpec, new: WfSpec) -> Repair | str:
             text = each.sentence(name, "the old code", "the new code")
             return f"they may hold an event of the old form: {text}. `lh runs migrate` moves those that have none"
     try:
-        plan = fetch_migration(connection.call, old, new).request
-        connection.call("PutWorkflowMigrationPlan", plan)
+        migration = fetch_migration(connection.call, old, new)
+        store(connection.call, migration)
     except ValueError as error:
         return f"{error}. See --step in `lh runs migrate --help`"
     except grpc.RpcError as error:
         if error.code() not in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.FAILED_PRECONDITION):
             raise
         return str(error.details())
-    request = CreateRepairRequest(wf_spec=old.id.name, does="migrate", plan=plan.name, rate=_RUNS_PER_SECOND)
+    request = CreateRepairRequest(
+        wf_spec=old.id.name, does="migrate", plan=migration.request.name, rate=_RUNS_PER_SECOND
+    )
     repair: Repair = connection.call_admin("CreateRepair", request)
     return repair
 

@@ -5,6 +5,9 @@ from __future__ import annotations
 import argparse
 from itertools import islice
 
+from littlehorse._operations import correct
+from littlehorse._operations import rerun as reruns
+from littlehorse._operations.rescue.requests import rescue_plan
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.run import split_assignment
 from littlehorse.cli.display import show
@@ -15,16 +18,12 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import find_variable, parse_annotated, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, add_command, whole_number
-from littlehorse.client.errors import Conflict
-from littlehorse.client.repairs import start_rerun
-from littlehorse.connection.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
-from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
+from littlehorse.connection.admin.admin_pb2 import SetVariableRequest
 from littlehorse.model import (
     ERROR,
     EXCEPTION,
     HALTED,
     RUNNING,
-    Variable,
     VariableDef,
     VariableValue,
     WfRun,
@@ -40,8 +39,7 @@ from littlehorse.runs.story.event_schema import fetch_variable_schema, variable_
 from littlehorse.runs.story.find_step import find_step
 from littlehorse.runs.story.kept_values import kept_values
 from littlehorse.runs.story.repeated_steps import describe_repeats, repeated_steps
-from littlehorse.runs.story.rescue_target import rescue_plan
-from littlehorse.runs.story.run_data import fetch_history, fetch_program, list_node_runs
+from littlehorse.runs.story.run_data import fetch_program, list_node_runs
 from littlehorse.runs.versions import version_of_rerun
 from littlehorse.text.run_ids import run_name
 
@@ -94,7 +92,7 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls RerunWfRun. The new run has the results of all earlier steps."""
+    """Starts a new run that has the results of all steps before the chosen one."""
     wf_run_id = parse_wf_run_id(arguments.wf_run)
     try:
         step = find_step(connection.call, wf_run_id, arguments.step)
@@ -105,30 +103,21 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     status = None if original is None else original.status
     version = "" if original is None or arguments.migrate else version_of_rerun(connection.call, original.wf_spec_id)
     repeats = describe_repeats(nodes, step.thread_run_number, step.position, has_failed=status in (ERROR, EXCEPTION))
-    request = RerunWfRunRequest(wf_run_id=wf_run_id, thread_run_number=step.thread_run_number, position=step.position)
-    request.avoids_repeats = not arguments.force
-    request.is_forced = arguments.force
-    request.uses_latest = arguments.migrate
-    declared = declared_variables(connection.call, wf_run_id, step.thread_run_number) if arguments.var else {}
-    if arguments.var and step.thread_run_number:
-        declared = declared_variables(connection.call, wf_run_id) | declared
-    for text in arguments.var:
-        name, mark, value = text.partition("=")
-        if not mark:
-            raise CliError(f"--var {text} has no value: write --var {name}=VALUE.", exit_code=2)
-        request.variables[name].CopyFrom(_parse(connection, wf_run_id, declared, name, value))
+    variables = _rerun_values(connection, wf_run_id, step.thread_run_number, arguments.var)
+    options = reruns.Options(variables=variables, force=arguments.force, migrate=arguments.migrate)
+    request = reruns.plan(wf_run_id, step, options)
     if arguments.dry_run:
         names = repeated_steps(nodes, step.thread_run_number, step.position)
         content = struct_of({"repeats": [node_title(name) for name in names]})
         repeated = "\n".join(repeats) or "The rerun would repeat no task, form or event."
-        unchecked = if_permitted(lambda: _check_rerun(connection, request), otherwise="You may not start this rerun.")
+        unchecked = if_permitted(
+            lambda: reruns.check(connection.call, request), otherwise="You may not start this rerun."
+        )
         return CommandResult(content, [], f"{version}\n{repeated}\n{unchecked}".strip())
-    replays: list[ReplayStatus] = []
-    try:
-        wf_run = start_rerun(connection.call, request, replays.append)
-    except Conflict as error:
-        raise CliError(error.message) from error
-    repeats = [*repeats, *(line for replay in replays for line in lines_of(replay))]
+    outcome = reruns.execute(connection.call, request)
+    wf_run = outcome.run
+    if outcome.replay_status is not None:
+        repeats = [*repeats, *lines_of(outcome.replay_status)]
     note = f"Next: lh runs describe {run_name(wf_run.id)}"
     if status in (RUNNING, HALTED):
         note = (
@@ -143,26 +132,27 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     )
 
 
-def _check_rerun(connection: Connection, request: RerunWfRunRequest) -> str:
-    """Raises the refusal that a rerun would get. Returns what could not be checked."""
-    if not fetch_history(connection.call, request.wf_run_id).has_dry_reruns:
-        return "The rerun may still be refused: a server of an earlier release cannot check that in advance."
-    request.is_dry = True
-    connection.call("RerunWfRun", request)
-    return (
-        "A worker checks the new code only when the rerun starts, and may still refuse it."
-        if request.uses_latest
-        else ""
-    )
+def _rerun_values(connection: Connection, id: WfRunId, thread: int, texts: list[str]) -> dict[str, VariableValue]:
+    """Parses the arguments of `--var`, which name variables of the step's thread or of the first one."""
+    declared = declared_variables(connection.call, id, thread) if texts else {}
+    if texts and thread:
+        declared = declared_variables(connection.call, id) | declared
+    values = {}
+    for text in texts:
+        name, mark, value = text.partition("=")
+        if not mark:
+            raise CliError(f"--var {text} has no value: write --var {name}=VALUE.", exit_code=2)
+        values[name] = _parse(connection, id, declared, name, value)
+    return values
 
 
 def set_variable(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls SetVariable, and says which tasks get the value, and how the run continues."""
+    """Corrects a variable, and says which tasks get the value, and how the run continues."""
     wf_run: WfRun = connection.call("GetWfRun", parse_wf_run_id(arguments.wf_run))
     request = SetVariableRequest(wf_run_id=wf_run.id, thread_run_number=arguments.thread, name=arguments.name)
     request.is_forced = arguments.force
     request.value.CopyFrom(VariableValue() if arguments.null else _value(connection, wf_run, arguments))
-    variable: Variable = connection.call_admin("SetVariable", request)
+    variable = correct.execute(connection.call_admin, request)
     note = "Steps that start from now on use the new value"
     if wf_run.status == ERROR:
         note = rescue_plan(connection.call, wf_run.id).refusal or f"Next: lh runs rescue {arguments.wf_run}"

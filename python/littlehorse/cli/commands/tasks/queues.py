@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import argparse
 
+from littlehorse._operations import queues
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input import questions
-from littlehorse.connection.admin import purges
-from littlehorse.connection.admin.task_queue_pb2 import PauseTaskRequest, PurgeTaskResponse, ResumeTaskRequest
+from littlehorse.connection.admin.task_queue_pb2 import PurgeTaskResponse
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -29,14 +29,14 @@ def add_purge_arguments(parser: argparse.ArgumentParser) -> None:
 
 def pause(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls PauseTask."""
-    reply = connection.call_admin("PauseTask", PauseTaskRequest(task=arguments.task))
+    reply = queues.pause(connection.call_admin, arguments.task)
     note = f"Paused {arguments.task}. Running attempts finish, and the rest waits for: lh tasks resume {arguments.task}"
     return CommandResult(reply, [], note)
 
 
 def resume(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls ResumeTask."""
-    reply = connection.call_admin("ResumeTask", ResumeTaskRequest(task=arguments.task))
+    reply = queues.resume(connection.call_admin, arguments.task)
     return CommandResult(reply, [], f"Resumed {arguments.task}.")
 
 
@@ -47,6 +47,6 @@ def purge(connection: Connection, arguments: argparse.Namespace) -> CommandResul
             raise CliError("A purge cannot be undone: confirm it with --yes.", exit_code=2)
         if not questions.agrees(f"Cancel all waiting jobs of {arguments.task}?"):
             raise CliError("No job was cancelled.")
-    cancelled = purges.purge(connection.call_admin, arguments.task, arguments.delayed)
+    cancelled = queues.purge(connection.call_admin, arguments.task, arguments.delayed)
     note = f"Cancelled {cancelled:,} waiting {'job' if cancelled == 1 else 'jobs'} of {arguments.task}."
     return CommandResult(PurgeTaskResponse(cancelled=cancelled), [], note)

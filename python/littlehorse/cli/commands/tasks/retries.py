@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import argparse
 
+from littlehorse._operations.queues import retry_run_now, retry_task_now
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.input.values import parse_wf_run_id
-from littlehorse.connection.admin.backoffs import retry_run_now, retry_task_now
 from littlehorse.connection.admin.task_queue_pb2 import RetryNowResponse
 
 

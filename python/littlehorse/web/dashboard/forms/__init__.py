@@ -24,8 +24,8 @@ from typing import Any
 
 import grpc
 
-from littlehorse.client.errors import Conflict
-from littlehorse.client.repairs import start_rerun
+from littlehorse._operations import correct, rerun, schedules
+from littlehorse._operations.refusal import OperationRefused
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
 from littlehorse.connection.admin.schedules import find_schedule_id, is_problem, start_now
 from littlehorse.model import (
@@ -125,11 +125,17 @@ def _earlier_inputs(client: ServerClient, like: str) -> RunInputs:
 
 
 def _start(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
-    """Starts a run, or creates a schedule. The inputs of the run `like` apply to all unchanged fields."""
-    if rpc == "ScheduleWf" and request.id:
-        request.id = find_schedule_id(client.call, request.id, request.id)
+    """Starts a run. The inputs of the run `like` apply to all unchanged fields."""
     with _add_inputs(client, request, given).refusals():
         return client.call(rpc, request)
+
+
+def _schedule(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Creates a schedule, with inputs like `_start`."""
+    if request.id:
+        request.id = find_schedule_id(client.call, request.id, request.id)
+    with _add_inputs(client, request, given).refusals():
+        return schedules.create(client.call, request)
 
 
 def _change_schedule(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
@@ -146,9 +152,9 @@ def _change_schedule(client: ServerClient, rpc: str, request: Any, given: FormIn
     except ValueError as error:
         raise RequestError(400, "INVALID_ARGUMENT", f"{error}.") from error
     if not request.HasField("target"):
-        return client.call_admin(rpc, request)
+        return schedules.change(client.call, request)
     with _add_inputs(client, request.target, given).refusals():
-        return client.call_admin(rpc, request)
+        return schedules.change(client.call, request)
 
 
 def _add_inputs(client: ServerClient, request: Any, given: FormInput) -> Reading:
@@ -191,7 +197,7 @@ def _set_variable(client: ServerClient, rpc: str, request: Any, given: FormInput
     reading = Reading(correction_form(client, declared.values(), version, given.texts), given, {})
     request.value.CopyFrom(reading.values.get(request.name, VariableValue()))
     with reading.refusals():
-        return client.call_admin(rpc, request)
+        return correct.execute(client.call, request)
 
 
 def _rerun(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
@@ -204,9 +210,9 @@ def _rerun(client: ServerClient, rpc: str, request: Any, given: FormInput) -> An
         request.variables[name].CopyFrom(reading.values.get(name, VariableValue()))
     with reading.refusals():
         try:
-            return start_rerun(client.call, request)
-        except Conflict as error:
-            raise RequestError(409, "FAILED_PRECONDITION", error.message) from error
+            return rerun.execute(client.call, request).run
+        except OperationRefused as error:
+            raise RequestError(409, "FAILED_PRECONDITION", str(error)) from error
 
 
 def changed_values(client: ServerClient, declared: Iterable[VariableDef], given: FormInput) -> dict[str, VariableValue]:
@@ -270,7 +276,7 @@ def _require_available(task: UserTaskRun, user: str) -> None:
 
 FORMS: dict[str, Callable[[ServerClient, str, Any, FormInput], Any]] = {
     "RunWf": _start,
-    "ScheduleWf": _start,
+    "ScheduleWf": _schedule,
     "ChangeSchedule": _change_schedule,
     "PutExternalEvent": _post_event,
     "PutCorrelatedEvent": _post_event,

@@ -5,13 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from littlehorse.client.repairs import pending_cleanup
+from littlehorse._operations.cancel import pending_cleanup
+from littlehorse._operations.rescue import planning
+from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse.model import (
     DONE,
     ERROR,
     NodeRun,
     NodeRunId,
-    RescueThreadRunRequest,
     SearchWfRunRequest,
     WfRun,
 )
@@ -27,7 +28,6 @@ from littlehorse.runs.story.model import NamedValue, Problem, Step, Task, Thread
 from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.positions import positions
 from littlehorse.runs.story.program import Program
-from littlehorse.runs.story.rescue_target import refusal_of_request
 from littlehorse.runs.story.run_data import archived_thread, count_steps, with_programs
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
@@ -101,10 +101,14 @@ def _rescue(client: ServerClient, run: WfRun) -> dict[str, Any] | None:
     choices = rescue_choices(client.call, run)
     if choices is None:
         return None
-    thread = outcome_of(run).failed_thread
-    skip = RescueThreadRunRequest(wf_run_id=run.id, thread_run_number=thread, skip_current_node=True)
+    own = planning.Options(skip="own", thread=outcome_of(run).failed_thread)
+    origin_skip = planning.decide(run.id, choices.plan, planning.Options(skip="origin"))
+    own_skip = planning.decide(run.id, choices.plan, own)
+    is_own_offered = own_skip.leaves_origin_failed and not own_skip.refusal
     return choices.to_json() | {
-        "canSkip": not refusal_of_request(choices.plan, skip),
+        "canSkip": not origin_skip.refusal,
+        "skipped": skipped_steps(client.call, origin_skip).sentence(),
+        "ownSkip": skipped_steps(client.call, own_skip).sentence() if is_own_offered else "",
         "pendingCleanup": pending_cleanup(client.call, run.id) if run.status == ERROR else [],
     }
 

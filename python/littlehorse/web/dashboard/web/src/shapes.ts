@@ -56,7 +56,7 @@ export interface FailedHandlers { workflow: string; event: string; isHeld: boole
 export interface Runs { rows: Row[]; parents: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }
 
 /** `isOutdated`: a rescue could take a newer version. `pendingCleanup`: the finally blocks that a cancellation may execute. */
-export interface Rescue { refusal: string; canSkip: boolean; canForce: boolean; canPreview: boolean; isOutdated: boolean; pendingCleanup: string[] }
+export interface Rescue { refusal: string; canSkip: boolean; skipped: string; ownSkip: string; canForce: boolean; canPreview: boolean; isOutdated: boolean; pendingCleanup: string[] }
 export interface Repair {
   /** `choices`: its further options in words. `preview`: what it has found before its trial, if it begins with that. */
   choices: string[]; preview: { isComplete: boolean; runs: number; repeats: { step: string; runs: number }[] } | null;

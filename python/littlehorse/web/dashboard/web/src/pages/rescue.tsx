@@ -52,7 +52,8 @@ export function RescueActions({ run }: { run: Run }) {
       {rescue.canPreview && <FixPreview key={run.id} run={run} title="Rescue the run with the latest version" done={done} />}
       {isOffered && rescue.isOutdated && !rescue.canPreview && <Action isMain={!force} act={send({ force, migrate: true })} done={done} {...question}>{`${title} with the latest version`}</Action>}
       {isOffered && <Action isMain={!force && !rescue.isOutdated} act={send({ force })} done={done} {...question}>{title}</Action>}
-      {rescue.canSkip && <Action act={send({ skipCurrentNode: true })} ask={`Continue ${run.id} without ${failure?.subject ?? "this step"}?`}>Skip the step</Action>}
+      {rescue.canSkip && <Action act={send({ skipsOrigin: true })} ask={`Continue ${run.id}? ${rescue.skipped}`}>Skip the step</Action>}
+      {rescue.ownSkip && <Action act={send({ skipCurrentNode: true })} ask={`Continue ${run.id}? ${rescue.ownSkip}`}>{`Skip all of ${failure?.subject ?? "the child run"}`}</Action>}
     </>
   );
 }

@@ -13,7 +13,7 @@ from collections.abc import Hashable, Iterator, Mapping
 
 from google.protobuf.message import Message
 
-from littlehorse.client.python_migration.version import NodeKey, Version, started_thread
+from littlehorse._operations.migrate.python.version import NodeKey, Version, started_thread
 from littlehorse.definitions.spec_extensions import FUNCTION_TAG, cancel_by, stored_variable
 from littlehorse.model import Node, VariableMutation, VariableMutationType
 from littlehorse.runs.fallback.names import is_generated, is_internal, without_internal_nodes

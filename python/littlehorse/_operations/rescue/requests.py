@@ -1,6 +1,6 @@
-"""Finds the thread to rescue in a failed run. It may belong to a child thread or a child run.
+"""Reads what the server knows of a failure, and builds the requests that name its run and thread.
 
-The server computes a plan for the rescue, and this module turns the plan into requests. A rescue must be forced if the
+The server computes a `RescuePlan`, which may lead to a child thread or a child run. A rescue must be forced if the
 workflow has already reacted to the failure, for example with later steps that the rescue cannot undo.
 """
 
@@ -9,11 +9,12 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
+from littlehorse._operations.migrate.names import plan_name as plan_name
+from littlehorse._operations.migrate.names import plan_request as plan_request
 from littlehorse.connection.admin.admin_pb2 import OutdatedRun, RescueOptions, RescuePlan, SuppliedResult, WfRunHistory
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, find, ignoring
 from littlehorse.model import (
     ERROR,
-    ApplyWorkflowMigrationPlanRequest,
     GetLatestWfSpecRequest,
     RescueThreadRunRequest,
     TaskDef,
@@ -22,8 +23,6 @@ from littlehorse.model import (
     VariableValue,
     WfRun,
     WfRunId,
-    WfSpecId,
-    WorkflowMigrationPlanId,
 )
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.outcome import outcome_of
@@ -120,17 +119,6 @@ def with_options(
     """Returns a request with the choices that the contract lacks. Older servers ignore them."""
     options = RescueOptions(is_forced=force, uses_latest=migrate, is_dry=is_dry, own_workflows=" ".join(own_workflows))
     return RescueThreadRunRequest.FromString(request.SerializeToString() + options.SerializeToString())
-
-
-def plan_name(old: WfSpecId, new: WfSpecId) -> str:
-    """Returns the name under which the migration plan between two versions is stored."""
-    return f"{old.name}-{old.major_version}.{old.revision}-to-{new.major_version}.{new.revision}"
-
-
-def plan_request(run: OutdatedRun) -> ApplyWorkflowMigrationPlanRequest:
-    """Returns the request that has a run move to the latest version."""
-    plan = WorkflowMigrationPlanId(name=plan_name(run.wf_spec_id, run.latest))
-    return ApplyWorkflowMigrationPlanRequest(id=plan, wfRun_id=run.wf_run_id)
 
 
 def planned_request(plan: RescuePlan, skips: bool) -> RescueThreadRunRequest:

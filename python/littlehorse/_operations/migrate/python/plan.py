@@ -13,9 +13,9 @@ from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
-from littlehorse.client.python_migration.values import OUTPUT, Values, action_of, equal_values, failure_variables
-from littlehorse.client.python_migration.version import NodeKey, Version, started_thread
-from littlehorse.client.step_matcher import StepMatcher, purpose_of
+from littlehorse._operations.migrate.python.values import OUTPUT, Values, action_of, equal_values, failure_variables
+from littlehorse._operations.migrate.python.version import NodeKey, Version, started_thread
+from littlehorse._operations.migrate.step_matcher import StepMatcher, purpose_of
 from littlehorse.definitions.spec_extensions import NOW, is_resumable
 from littlehorse.runs.fallback.names import is_generated, is_internal, node_title
 

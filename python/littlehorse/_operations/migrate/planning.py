@@ -7,14 +7,14 @@ from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 
-from littlehorse.client.python_migration.plan import StepPair, pair_steps
-from littlehorse.client.python_migration.version import Version
-from littlehorse.client.step_matcher import StepMatcher, purpose_of
+from littlehorse._operations.migrate.names import plan_name
+from littlehorse._operations.migrate.python.plan import StepPair, pair_steps
+from littlehorse._operations.migrate.python.version import Version
+from littlehorse._operations.migrate.step_matcher import StepMatcher, purpose_of
 from littlehorse.connection.reads import PERMISSION_DENIED, find
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import Node, NodeMigrationPlan, PutWorkflowMigrationPlanRequest, ThreadSpec, WfSpec
 from littlehorse.runs.fallback.names import is_python
-from littlehorse.runs.story.rescue_target import plan_name
 from littlehorse.runs.story.run_data import Call, fetch_program
 from littlehorse.runs.story.step_order import steps_of
 

@@ -1,0 +1,17 @@
+"""Replaces the value of a variable of a run (03/E-750)."""
+
+from __future__ import annotations
+
+from littlehorse.connection.admin.admin_pb2 import (
+    SetVariableRequest,
+)
+from littlehorse.connection.reads import Call
+from littlehorse.model import (
+    Variable,
+)
+
+
+def execute(call: Call, request: SetVariableRequest) -> Variable:
+    """Corrects a variable, and returns it with its new value."""
+    variable: Variable = call("SetVariable", request)
+    return variable

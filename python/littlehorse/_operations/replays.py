@@ -1,0 +1,54 @@
+"""Waits for the replay with which a rescue or a rerun moves a run to the latest version.
+
+A worker *replays* a run of a Python workflow: it executes the new code against the run's recorded steps (03/E-3000).
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+from littlehorse._operations.refusal import OperationRefused
+from littlehorse.connection._polling import poll_delay
+from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
+from littlehorse.connection.reads import ABSENT_CODES, Call, ignoring
+from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS
+from littlehorse.model import (
+    WfRunId,
+)
+from littlehorse.runs.replays import lines_of, refusal_of
+from littlehorse.runs.story.run_data import fetch_history
+
+Listener = Callable[[ReplayStatus], None]
+"""Gets the status of a replay that has been applied, or still waits for a worker."""
+
+
+def require_support(call: Call, id: WfRunId) -> None:
+    """Raises OperationRefused unless all servers can replay a run."""
+    if not fetch_history(call, id).has_replays:
+        raise OperationRefused(
+            "A server of an earlier release could continue the run with its old code: upgrade all servers."
+        )
+
+
+def require_applied(status: ReplayStatus, advice: list[str]) -> None:
+    """Raises OperationRefused, with this advice, if a replay was refused."""
+    if refusal := refusal_of(status):
+        raise OperationRefused("\n".join([refusal, *lines_of(status), *advice]))
+
+
+def latest_status(call: Call, id: WfRunId) -> ReplayStatus:
+    """Returns an empty status if the run has had no replay, or cannot be read."""
+    with ignoring(*ABSENT_CODES):
+        return fetch_history(call, id).replay
+    return ReplayStatus()
+
+
+def await_end(call: Call, id: WfRunId) -> ReplayStatus:
+    """Waits a moment for the end of the latest replay of a run."""
+    began = time.monotonic()
+    while (status := latest_status(call, id)).number and status.state == ReplayStatus.PENDING:
+        if time.monotonic() > began + MIGRATION_SECONDS:
+            break
+        time.sleep(poll_delay(began))
+    return status
