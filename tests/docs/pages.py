@@ -1,6 +1,5 @@
 """Executes a page: writes its programs, runs its commands, and compares their output."""
 
-import difflib
 import os
 import re
 import shlex
@@ -19,8 +18,10 @@ from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 # A code block with the paragraph above it.
 _BLOCK = re.compile(r"((?:[^\n]+\n)*)\n```(\w+)\n(.*?)\n```", re.DOTALL)
 _FILE = re.compile(r"\b(write|add to)\b[^`]*`(\w+\.py)`[^`]*:\n$", re.IGNORECASE)
-# The block is a new version of one line of the file.
-_CHANGE = re.compile(r"\bchange the line\b[^`]*`(\w+\.py)`:\n$", re.IGNORECASE)
+# A `diff` changes the file that the paragraph names last.
+_CHANGED_FILE = re.compile(r"`(\w+\.py)`[^`]*:\n$")
+# A comment above a block, which readers do not see, has the beginning of a command that must fail.
+_FAILING = re.compile(r"<!-- fails: (.+?) -->")
 # The reader replaces this number with the one in the server's log.
 _KILL = "kill -9 12345"
 # Commands that run until they are stopped: the page has a separate terminal for each.
@@ -63,6 +64,15 @@ def _is_shown_as(printed: str, shown: str) -> bool:
     return re.fullmatch(pattern, printed) is not None
 
 
+def _with_expected_failures(block: Block) -> str:
+    """Returns the commands of a block, in which those that the page expects to fail stop the script if they succeed."""
+    lines = block.text.splitlines()
+    for beginning in _FAILING.findall(block.above):
+        at = max(at for at, line in enumerate(lines) if line.startswith(beginning))
+        lines[at] = f"if {lines[at]}; then exit 1; fi"
+    return "\n".join(lines)
+
+
 class Reader:
     """Follows a page in an empty directory, with the programs of a folder `bin`."""
 
@@ -79,6 +89,8 @@ class Reader:
         """Executes a block. Raises AssertionError if a command fails or its output differs."""
         if block.language == "python":
             self._write(block)
+        elif block.language == "diff":
+            self._change(block)
         elif block.language == "text":
             self._compare(block.text)
         elif block.text == _SERVER:
@@ -92,7 +104,7 @@ class Reader:
         elif block.text.startswith(_BOTH):
             self._develop(block.text)
         else:
-            self.type(block.text)
+            self.type(_with_expected_failures(block))
 
     def dashboard(self) -> str:
         """Returns the address that the server has printed for its dashboard."""
@@ -112,9 +124,6 @@ class Reader:
         self.server.kill()
 
     def _write(self, block: Block) -> None:
-        if change := _CHANGE.search(block.above):
-            self._change_line(self.folder / change[1], block.text)
-            return
         match = _FILE.search(block.above)
         assert match, f"the page does not say which file this is: {block.above!r}"
         path = self.folder / match[2]
@@ -126,11 +135,13 @@ class Reader:
         if must_reload:
             self._await_workers(development, starts)
 
-    def _change_line(self, path: Path, new_line: str) -> None:
-        """Replaces the line of a file that is most like the new line."""
-        program = path.read_text()
-        [old_line] = difflib.get_close_matches(new_line, program.splitlines(), n=1, cutoff=0.4)
-        path.write_text(program.replace(old_line, new_line))
+    def _change(self, block: Block) -> None:
+        match = _CHANGED_FILE.search(block.above)
+        assert match, f"the page does not say which file it changes: {block.above!r}"
+        path, lines = self.folder / match[1], block.text.splitlines()
+        old, new = ("".join(f"{line[1:]}\n" for line in lines if line[:1] != other) for other in "+-")
+        assert path.read_text().count(old) == 1, f"{match[1]} does not have these lines once: {old}"
+        path.write_text(path.read_text().replace(old, new))
 
     def _kill_server(self) -> None:
         """Types the command with the process id that the server has logged, and waits until the server is dead."""

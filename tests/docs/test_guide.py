@@ -33,3 +33,9 @@ def test_a_wrong_page_is_noticed(tmp_path: Path) -> None:
         reader.follow(wrong)
     with pytest.raises(AssertionError):
         reader.follow(failing)
+    expected, unexpected = blocks(
+        "<!-- fails: false -->\n\n```sh\nfalse\n```\n\n<!-- fails: true -->\n\n```sh\ntrue\n:\n```\n"
+    )
+    reader.follow(expected)
+    with pytest.raises(AssertionError):
+        reader.follow(unexpected)
