@@ -1,8 +1,11 @@
 """PEP 517 backend: builds the package without the server, a wheel for every system that needs no compiler.
 
-The wheel has the name of the whole package, and its version with the label `+sdk` instead of `+server`. So an
-installer replaces one by the other, and two packages never share the folder `littlehorse`. The build runs on Windows
-too, and leaves the checkout unchanged.
+The wheel has the name of the whole package, and its version with the label `+sdk`. So an installer replaces one by the
+other, and two packages never share the folder `littlehorse`. The build runs on Windows too, and leaves the checkout
+unchanged.
+
+With `--config-settings for-index=true`, it has the version and the metadata of the whole package. Installers prefer a
+wheel with a more specific tag, so they take this one only where no wheel with the server fits.
 """
 
 import base64
@@ -45,14 +48,17 @@ def build_sdist(sdist_directory: str, config_settings: Settings = None) -> str:
 def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata_directory: str | None = None) -> str:
     """Builds the wheel; returns its file name."""
     project, sdk = _read(ROOT)["project"], _read(HERE)["tool"]["sdk"]
-    version = f"{project['version'].removesuffix('+server')}+sdk"
+    if (config_settings or {}).get("for-index") != "true":
+        project = _without_server(project, sdk)
+    version = project["version"]
     stem = f"{project['name'].replace('-', '_')}-{version}"
     files = _modules(sdk["omitted-folders"])
     # Installers cache a wheel for all Pythons that its tag allows, but older ones may have older runtimes.
-    is_ordinary = all(_is_stated(bound, project["dependencies"]) for bound in _runtime_bounds(files))
+    unconditional = [each for each in project["dependencies"] if ";" not in each]
+    is_ordinary = all(_is_stated(bound, unconditional) for bound in _runtime_bounds(files))
     tag = "py3-none-any" if is_ordinary else f"py3{sys.version_info.minor}-none-any"
     information = {
-        "METADATA": _metadata(project, sdk, version, files).encode(),
+        "METADATA": _metadata(project, files).encode(),
         "WHEEL": f"Wheel-Version: 1.0\nGenerator: sdk_backend\nRoot-Is-Purelib: true\nTag: {tag}\n".encode(),
         "entry_points.txt": _entry_points(project).encode(),
     } | {f"licenses/{name}": (ROOT / name).read_bytes() for name in project["license-files"]}
@@ -84,25 +90,35 @@ def _files(folder: Path, prefix: str, ignored: tuple[str, ...] = ()) -> Files:
     return {prefix + path.relative_to(folder).as_posix(): path.read_bytes() for path in paths}
 
 
-def _metadata(project: Table, sdk: Table, version: str, files: Files) -> str:
-    """Returns the core metadata, with the README as its description."""
-    extras = {
-        name: each for name, each in project["optional-dependencies"].items() if name not in sdk["omitted-extras"]
+def _without_server(project: Table, sdk: Table) -> Table:
+    """Returns the project with the label `+sdk`, and without what only the server needs."""
+    omitted, extras = sdk["omitted-dependencies"], project["optional-dependencies"]
+    return project | {
+        "version": f"{project['version']}+sdk",
+        "description": sdk["description"],
+        "classifiers": [each for each in project["classifiers"] if not each.endswith(":: Rust")],
+        "dependencies": [each for each in project["dependencies"] if re.split(r"[^\w.-]", each)[0] not in omitted],
+        "optional-dependencies": {name: each for name, each in extras.items() if name not in sdk["omitted-extras"]},
     }
+
+
+def _metadata(project: Table, files: Files) -> str:
+    """Returns the core metadata, with the README as its description."""
+    extras = project["optional-dependencies"]
     fields = {
         "Metadata-Version": ["2.4"],
         "Name": [project["name"]],
-        "Version": [version],
-        "Summary": [sdk["description"]],
+        "Version": [project["version"]],
+        "Summary": [project["description"]],
         "Author": [author["name"] for author in project["authors"]],
         "Keywords": [",".join(project["keywords"])],
-        "Classifier": [each for each in project["classifiers"] if not each.endswith(":: Rust")],
+        "Classifier": project["classifiers"],
         "License-Expression": [project["license"]],
         "License-File": project["license-files"],
         "Project-URL": [f"{label}, {url}" for label, url in project["urls"].items()],
-        "Requires-Python": [sdk["requires-python"]],
+        "Requires-Python": [project["requires-python"]],
         "Requires-Dist": [
-            *_dependencies(project, sdk, files),
+            *_dependencies(project["dependencies"], files),
             *(_for_extra(requirement, name) for name, requirements in extras.items() for requirement in requirements),
         ],
         "Provides-Extra": list(extras),
@@ -112,12 +128,8 @@ def _metadata(project: Table, sdk: Table, version: str, files: Files) -> str:
     return f"{header}\n{(ROOT / project['readme']).read_text('utf-8')}"
 
 
-def _dependencies(project: Table, sdk: Table, files: Files) -> Iterator[str]:
+def _dependencies(stated: list[str], files: Files) -> Iterator[str]:
     """Yields the requirements. Installers reuse them for other versions of Python, so they hold for older ones too."""
-    needed = [
-        each for each in project["dependencies"] if re.split(r"[^\w.-]", each)[0] not in sdk["omitted-dependencies"]
-    ]
-    stated = needed + sdk["added-dependencies"]
     yield from stated
     for bound in _runtime_bounds(files):
         if not _is_stated(bound, stated):

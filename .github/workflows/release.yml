@@ -31,10 +31,10 @@ jobs:
           python-version: "3.11"
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: pipx run build --sdist --outdir dist .
-      - run: python -m pip wheel --no-deps --wheel-dir dist ./sdk
+      - run: python -m pip wheel --no-deps --wheel-dir dist --config-settings for-index=true ./sdk
       - name: Compare the tag with the version
         if: github.ref_type == 'tag'
-        run: test -f "dist/littlehorse_engine-${GITHUB_REF_NAME#v}+server.tar.gz"
+        run: test -f "dist/littlehorse_engine-${GITHUB_REF_NAME#v}.tar.gz"
       - name: Check that `make pin` has recorded this version
         if: github.ref_type == 'tag'
         run: |

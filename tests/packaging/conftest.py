@@ -110,3 +110,11 @@ def sdk_wheel(clone: Path, outside: dict[str, str], tmp_path_factory: pytest.Tem
     (programs / "git").symlink_to(shutil.which("git") or "git")
     checked([*PIP_WHEEL, f"git+{clone.as_uri()}#subdirectory=sdk"], folder, outside | {"PATH": str(programs)})
     return next(folder.glob("*.whl"))
+
+
+@pytest.fixture(scope="session")
+def index_wheel(clone: Path, outside: dict[str, str], tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The wheel without the server as a release has it."""
+    folder = tmp_path_factory.mktemp("index")
+    checked([*PIP_WHEEL, "--config-settings", "for-index=true", str(clone / "sdk")], folder, outside)
+    return next(folder.glob("*.whl"))

@@ -2,24 +2,31 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import sys
 import tarfile
+import tomllib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from email import message_from_bytes
+from itertools import product
 from pathlib import Path
 from zipfile import ZipFile
 
 import pytest
+from packaging.metadata import Metadata
+from packaging.utils import parse_wheel_filename
 
 from tests.docs.readme import following_readme
 from tests.packaging.environment import Environment, checked, read_line
+from tests.support.driver import ROOT
 from tests.web.dashboard.chromium import chromium
 from tests.web.dashboard.demo import follow_suggestions, running_demo
 
 # Installs all dependencies, and compiles what differs from the last `make build`.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
 
 
 @pytest.fixture(scope="module")
@@ -107,27 +114,73 @@ def test_the_sdk_is_the_package_without_the_server(wheel: Path, sdk_wheel: Path)
     )
     ours, theirs = (message_from_bytes(files[".dist-info/METADATA"]) for files in (sdk, whole))
     assert set(ours) == set(theirs)
-    own = {"Classifier", "Provides-Extra", "Requires-Dist", "Requires-Python", "Summary", "Version"}
+    own = {"Classifier", "Provides-Extra", "Requires-Dist", "Summary", "Version"}
     assert {name for name in ours if ours.get_all(name) != theirs.get_all(name)} - {"Description-Content-Type"} == own
 
 
-def test_pip_prefers_the_whole_package(wheel: Path, sdk_wheel: Path, outside: dict[str, str], tmp_path: Path) -> None:
-    """It finds both wheels, as in a folder with the files of a release."""
-    links = [f"--find-links={file.parent}" for file in (wheel, sdk_wheel)]
-    command = [sys.executable, "-m", "pip", "download", "--no-index", "--no-deps", *links, "littlehorse-engine==0.4.0"]
-    checked(command, tmp_path, outside)
-    assert [file.name for file in tmp_path.iterdir()] == [wheel.name]
+def test_a_release_has_one_version_and_one_set_of_requirements(wheel: Path, index_wheel: Path, sdist: Path) -> None:
+    """PyPI refuses local versions and plain `linux` tags, and lock files read the metadata of any one wheel."""
+    assert sdist.name == f"littlehorse_engine-{VERSION}.tar.gz"
+    for file in (wheel, index_wheel):
+        _, version, _, tags = parse_wheel_filename(file.name)
+        assert (str(version), version.local, [it for it in tags if it.platform.startswith("linux")]) == (
+            VERSION,
+            None,
+            [],
+        )
+    whole, sdk = (Metadata.from_email(files_of(file)[".dist-info/METADATA"]) for file in (wheel, index_wheel))
+    assert (whole.requires_python, set(whole.provides_extra or ())) == (
+        sdk.requires_python,
+        set(sdk.provides_extra or ()),
+    )
+    for python, system, extra in product(("3.11", "3.15"), ("linux", "darwin", "win32"), ("", "s3", "dev")):
+        environment = {
+            "python_version": python,
+            "python_full_version": f"{python}.0",
+            "sys_platform": system,
+            "extra": extra,
+        }
+        assert _needed(whole, environment) == _needed(sdk, environment)
+        assert ("rocksdict" in _needed(sdk, environment)) == (python == "3.11" and system != "win32")
+
+
+def _needed(metadata: Metadata, environment: dict[str, str]) -> dict[str, str]:
+    applying = (it for it in metadata.requires_dist or () if it.marker is None or it.marker.evaluate(environment))
+    return {it.name: str(it.specifier) for it in applying}
+
+
+@pytest.mark.parametrize(
+    ("target", "has_server"),
+    [
+        ("", True),
+        ("--python-version=3.14", True),
+        ("--platform=win_amd64", False),
+        ("--platform=musllinux_1_2_x86_64", False),
+        ("--platform=win_amd64 --python-version=3.15", False),
+    ],
+)
+def test_pip_takes_the_server_wherever_it_fits(
+    wheel: Path, index_wheel: Path, sdist: Path, outside: dict[str, str], tmp_path: Path, target: str, has_server: bool
+) -> None:
+    """A folder with the files of a release is the index."""
+    project = tmp_path / "index" / "littlehorse-engine"
+    project.mkdir(parents=True)
+    names = [Path(shutil.copy(file, project)).name for file in (wheel, index_wheel, sdist)]
+    (project / "index.html").write_text("<!DOCTYPE html>" + "".join(f'<a href="{it}">{it}</a>' for it in names))
+    options = ["--isolated", "--no-deps", f"--index-url={project.parent.as_uri()}", "--dest=chosen", *target.split()]
+    checked([sys.executable, "-m", "pip", "download", *options, "littlehorse-engine"], tmp_path, outside)
+    assert [file.name for file in (tmp_path / "chosen").iterdir()] == [(wheel if has_server else index_wheel).name]
 
 
 def test_one_package_replaces_the_other(installed: Environment, wheel: Path, sdk_wheel: Path, commit: str) -> None:
     """No file of the replaced one stays behind, and neither needs --force-reinstall."""
     installed.pip("install", "--no-compile", str(sdk_wheel))
-    assert installed.run("lh", "--version") == f"lh 0.4.0+sdk (commit {commit})\n"
+    assert installed.run("lh", "--version") == f"lh {VERSION}+sdk (commit {commit})\n"
     assert "only the SDK" in installed.run("lh", "server", "start", "--help", exit_code=1)
     assert list(installed.folder.glob("lib/*/site-packages/littlehorse/_core*.so")) == []
 
     installed.pip("install", "--no-compile", str(wheel))
-    assert installed.run("lh", "--version") == f"lh 0.4.0 (commit {commit})\n"
+    assert installed.run("lh", "--version") == f"lh {VERSION} (commit {commit})\n"
     assert "--data-dir" in installed.run("lh", "server", "start", "--help")
 
 
@@ -136,7 +189,7 @@ def test_the_published_client_in_the_same_environment(
 ) -> None:
     """Both have a folder `littlehorse`: the last installation wins; removing it removes the folder. `lh` reports it."""
     environment = installed
-    assert environment.run("lh", "--version") == f"lh 0.4.0 (commit {commit})\n"
+    assert environment.run("lh", "--version") == f"lh {VERSION} (commit {commit})\n"
 
     locked = (repository / "requirements" / "wire.txt").read_text("utf-8")
     published = next(line for line in locked.splitlines() if line.startswith("littlehorse-client=="))
@@ -149,4 +202,4 @@ def test_the_published_client_in_the_same_environment(
     assert environment.run("lh", "get", "wf-run", "--help", exit_code=1) == explanation
 
     environment.pip("install", "--no-deps", "--no-compile", "--force-reinstall", str(wheel))
-    assert environment.run("lh", "--version") == f"lh 0.4.0 (commit {commit})\n"
+    assert environment.run("lh", "--version") == f"lh {VERSION} (commit {commit})\n"

@@ -18,7 +18,7 @@ from tests.support.driver import ROOT
 
 def main() -> None:
     """Writes the files of the version in pyproject.toml."""
-    version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"].removesuffix("+server")
+    version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
     commit = copies.PINNED_RELEASES.get(version)
     if commit is None:
         sys.exit(f"Add {version} and the present commit to PINNED_RELEASES in tests/released/copies.py.")

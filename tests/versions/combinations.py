@@ -112,7 +112,11 @@ def combinations(repository: Path) -> list[Combination]:
     """Returns both ends with the server, the newest one without it, and both ends of the integrations."""
     project: dict[str, Any] = tomllib.loads((repository / "pyproject.toml").read_text("utf-8"))["project"]
     allowed = SpecifierSet(project["requires-python"])
-    pythons = [f"python3.{minor}" for minor in range(NEWEST_MINOR + 1) if f"3.{minor}" in allowed]
+    # The server runs wherever its store is installed.
+    (store,) = (Requirement(line).marker for line in project["dependencies"] if line.startswith("rocksdict"))
+    assert store is not None
+    versions = [f"3.{minor}" for minor in range(NEWEST_MINOR + 1)]
+    pythons = [f"python{it}" for it in versions if it in allowed and store.evaluate({"python_version": it})]
     ranges = project["dependencies"] + [line for extra in EXTRAS for line in project["optional-dependencies"][extra]]
     libraries = tuple(library.requirement for library in LIBRARIES.values() if library.distribution)
     of_libraries = partial(

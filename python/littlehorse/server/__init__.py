@@ -21,3 +21,8 @@ settings/, data_services.py, definitions.py, engine.py, ports.py
 
 Code below `services.py` gets `DataServices`: the metadata and the stores, without cluster and backups.
 """
+
+import sys
+
+if sys.version_info >= (3, 15):  # the wheel is installed there for its SDK
+    raise ImportError("This needs the server, which runs only on Python 3.11 to 3.14.", name=__name__)
