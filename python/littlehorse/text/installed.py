@@ -7,7 +7,7 @@ import functools
 import os
 import site
 import sysconfig
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 _FOLDERS = (os.path.dirname(os.__file__), sysconfig.get_path("stdlib"), *site.getsitepackages())
 _INSTALLED = ("<frozen", *(folder + os.sep for folder in _FOLDERS))
@@ -40,8 +40,8 @@ def _distributions(folder: Path) -> list[frozenset[str]]:
     for record in folder.glob("*.dist-info/RECORD"):
         try:
             lines = record.read_text("utf-8-sig").splitlines()
-            paths = [PurePosixPath(row[0]) for row in csv.reader(lines) if row and row[0].endswith(".py")]
+            paths = [row[0] for row in csv.reader(lines) if row and row[0].endswith(".py")]
         except (OSError, ValueError, csv.Error):  # its packages then count as the program's own
             continue
-        distributions.append(frozenset(path.parts[0].removesuffix(".py") for path in paths))
+        distributions.append(frozenset(path.partition("/")[0].removesuffix(".py") for path in paths))
     return distributions

@@ -12,8 +12,10 @@ Workers take the functions that they execute from `task_functions`.
 
 from __future__ import annotations
 
+import contextlib
 import logging
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextvars import ContextVar
 
 import grpc
 
@@ -23,6 +25,7 @@ from littlehorse.connection.trouble import is_connection_failure
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.workflow_release import release_of_environment
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK
+from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import (
     AnyDefinition,
     AnyTask,
@@ -61,6 +64,27 @@ from littlehorse.worker.task_definition import task_methods
 __all__ = ["Deployment", "DeploymentError", "deploy"]
 
 _log = logging.getLogger("littlehorse.workflow")
+
+_compiled: ContextVar[dict[AnyWorkflow, CompiledWorkflow] | None] = ContextVar("compiled workflows", default=None)
+
+
+@contextlib.contextmanager
+def compiling_once() -> Iterator[None]:
+    """Lets the deployments of a block share their compiled workflows. The program must not change during the block."""
+    token = _compiled.set({})
+    try:
+        yield
+    finally:
+        _compiled.reset(token)
+
+
+def _compile(definition: AnyWorkflow) -> CompiledWorkflow:
+    known = _compiled.get()
+    if known is None:
+        return definition.compile()
+    if definition not in known:
+        known[definition] = definition.compile()
+    return known[definition]
 
 
 class Deployment:
@@ -118,7 +142,7 @@ class Deployment:
         if definition.name in self._workflows:
             _require_same(self._workflows[definition.name].definition, definition)
             return
-        compiled = definition.compile()
+        compiled = _compile(definition)
         ancestors = ancestors | {definition.name: definition}
         for called in compiled.children:
             child = self._listed_workflows.get(called.name, called) if called.is_external else called

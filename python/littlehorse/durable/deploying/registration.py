@@ -162,12 +162,14 @@ class Registration(Workflow):
         if code is None:
             return
         self._check_awaits(code.bundle, config)
-        _ = self._named_classes  # loads the code
+        stored = None
+        with ignoring(PERMISSION_DENIED):
+            stored = self._stored(config)
+        # Loading takes half as long as compiling, and the deployment of the stored version has loaded the same code.
+        if stored is None or not is_resumable(stored) or activation_header(stored) != code.bundle.header:
+            _ = self._named_classes
         place = self.compiled.worker_location
-        if place is None:
-            return
-        stored = self._stored(config)
-        if stored is not None and not needs_worker(stored):
+        if place is not None and stored is not None and not needs_worker(stored):
             self.warn(
                 f"Workflow {self.name} now needs a Python worker, because the server cannot execute "
                 f"{shown_path(place.file)}:{place.line} by itself. Its new runs wait until `lh work` serves it"

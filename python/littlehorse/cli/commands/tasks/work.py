@@ -238,11 +238,13 @@ def _work_once(
 ) -> bool:
     """Runs the present code; returns whether the process must start again."""
     from littlehorse.durable.debugging import without_shortcuts_if
+    from littlehorse.durable.deploying.deployment import compiling_once
 
     try:
         with (
             without_exit(arguments.source) if arguments.reload else contextlib.nullcontext(),
             without_shortcuts_if(arguments.deploy and is_debugged()),
+            compiling_once(),
         ):
             module = _import_and_deploy(connection, arguments)
             functions = _functions(module, arguments.source)
