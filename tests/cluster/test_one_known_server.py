@@ -140,6 +140,33 @@ def test_declined_tasks_reach_a_worker_at_another_server(tmp_path: Path) -> None
             assert unfit.delivered == []
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(240)
+def test_a_step_through_a_follower_takes_one_log_entry(tmp_path: Path) -> None:
+    """04/E-6101: a waiting poll travels with the report, so one entry has the report and the next claim."""
+    length = 40
+
+    def chain(thread: WorkflowThread) -> None:
+        for _ in range(length):
+            thread.execute(TASK_DEF)
+
+    with cluster(tmp_path) as servers:
+        servers.start_first()
+        servers.grow()
+        follower = servers.servers[servers.leader() - 1]
+        with grpc.insecure_channel(follower.address, options=[*CHANNEL_OPTIONS, *ALONE]) as channel:
+            stub = LittleHorseStub(channel)
+            stub.PutTaskDef(PutTaskDefRequest(name=TASK_DEF))
+            stub.PutWfSpec(specs.wf_spec("steps", chain))
+            with Worker(stub) as first, Worker(stub) as second, Worker(stub) as third:
+                before = int(servers.shards()["0"]["applied"])
+                _start(stub, "chain")
+                eventually(lambda: stub.GetWfRun(WfRunId(id="chain")).status == LHStatus.COMPLETED, "the run ends")
+                entries = int(servers.shards()["0"]["applied"]) - before
+            assert len(first.delivered + second.delivered + third.delivered) == length
+            assert length < entries < 1.5 * length
+
+
 def _spread(servers: Cluster) -> None:
     """Makes each server lead the shard whose number is the server's index."""
     for shard in range(SHARDS):

@@ -29,8 +29,8 @@ class ViewOpener(Protocol):
 def open_stores(services: DataServices, *, is_exact: bool, without: Collection[int] = ()) -> Iterator[dict[int, View]]:
     """Opens the stores of all run shards, except those in `without`, at their present state.
 
-    With `is_exact`, they are flushed first. Otherwise acknowledged writes of about the last second may be missing, and
-    the shards have no work, however many readers there are.
+    With `is_exact`, they are flushed first. Otherwise acknowledged writes of about the last second may be missing (two
+    on a busy follower), and the shards have no work, however many readers there are.
 
     Raises DEADLINE_EXCEEDED if reading takes longer than SEARCH_SECONDS, when the client no longer waits for the
     response, and UNAVAILABLE if the server stops or a shard has stopped. The error names the shards that are missing.

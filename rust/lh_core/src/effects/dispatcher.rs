@@ -117,6 +117,8 @@ struct PollQueue {
     has_local_worker: bool,
     /// How recently local shards have taken polls, which decides whether new polls are kept or forwarded.
     local_use: LocalUse,
+    /// Shards of other servers that have answered the latest forwarded poll with a task.
+    remote_consumers: BTreeSet<u32>,
     /// Shards that have tasks but no polls for them.
     waiting_shards: WaitingShards,
     /// Shards that must be notified of the next poll.

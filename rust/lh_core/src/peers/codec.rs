@@ -66,6 +66,7 @@ pub fn encode_request(message: &ShardMessage) -> Option<Vec<u8>> {
             poll: Some(poll.clone()),
             heartbeat_timeout_ms: forwarded_poll.heartbeat_timeout_ms,
             origin: forwarded_poll.origin,
+            precedes_report: forwarded_poll.precedes_report,
         }),
         ShardMessage::Watch { request, .. } => Kind::Watch((**request).clone()),
         _ => return None,
@@ -126,12 +127,13 @@ pub fn decode_request(request: &[u8], sender: u64) -> Option<(ShardMessage, Pend
             };
             Some((ShardMessage::RemoteBacklog(queues.into_iter().map(backlog).collect()), PendingResponse::None))
         }
-        Kind::ForwardPoll(internal::ForwardPoll { tenant, poll, heartbeat_timeout_ms, origin }) => {
+        Kind::ForwardPoll(internal::ForwardPoll { tenant, poll, heartbeat_timeout_ms, origin, precedes_report }) => {
             let (result_sender, results) = unbounded_channel();
             // Shard and number are 0 here, because only the server that has forwarded the poll needs them.
             let mut forwarded_poll = ForwardedPoll::new(0, 0, result_sender);
             forwarded_poll.heartbeat_timeout_ms = heartbeat_timeout_ms;
             forwarded_poll.origin = origin;
+            forwarded_poll.precedes_report = precedes_report;
             forwarded_poll.supplier = std::num::NonZero::new(sender);
             Some((
                 ShardMessage::ForwardPoll { tenant, poll: poll?, forwarded_poll },

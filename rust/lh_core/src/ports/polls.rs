@@ -99,6 +99,8 @@ pub struct ForwardedPoll {
     pub origin: Option<PollOrigin>,
     /// The server that has sent the poll, until the leader has noted it.
     pub supplier: Option<NonZeroU64>,
+    /// Whether the report that will add its task follows it, until the leader has noted that.
+    pub precedes_report: bool,
     shard: u32,
     number: u64,
     is_uncertain: bool,
@@ -125,6 +127,7 @@ impl ForwardedPoll {
             heartbeat_timeout_ms: 0,
             origin: None,
             supplier: None,
+            precedes_report: false,
             shard,
             number,
             is_uncertain: false,
@@ -177,6 +180,14 @@ pub trait ClaimSource: Send + Sync {
     fn has_waiting_polls(&self) -> bool;
     /// Forwards waiting polls to the leader of this shard, another server that has tasks but no polls for them.
     fn on_remote_backlog(&self, shard: u32, backlogs: Vec<TaskBacklog>);
+    /// Reserves a poll that travels with a report to the leader of a shard. Returns `None` unless that leader has used
+    /// this server's latest poll for the queue, and no local task waits.
+    fn take_accompanying_poll(
+        &self,
+        shard: u32,
+        tenant: &str,
+        task_def: &str,
+    ) -> Option<(pb::PollTaskRequest, ForwardedPoll)>;
     /// Queues a poll of another server for a shard with this demand, behind the polls of local workers.
     fn accept_forwarded_poll(&self, demand: PollDemand<'_>, poll: pb::PollTaskRequest, forwarded_poll: ForwardedPoll);
 }

@@ -10,7 +10,7 @@
 //! An ordinary flush makes changes readable in the store, but need not make them durable. Only after a flush with
 //! `persist` is the log compacted.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::oneshot, time::Instant};
 
@@ -29,6 +29,8 @@ type FlushWaiter = oneshot::Sender<Result<(), ShardError>>;
 pub struct FlushScheduler {
     /// Time of the oldest change that is in no flush set.
     dirty_since: Option<Instant>,
+    /// Number of the entries that have been applied since then.
+    dirty_entries: u32,
     /// The current flush.
     flushing: Option<RunningFlush>,
     /// The set of the current flush is in the store.
@@ -62,6 +64,7 @@ impl FlushScheduler {
     pub fn new(compacted_to: u64) -> Self {
         Self {
             dirty_since: None,
+            dirty_entries: 0,
             flushing: None,
             is_written: false,
             is_disk_full: false,
@@ -75,6 +78,7 @@ impl FlushScheduler {
     /// Records that an entry was applied.
     pub fn mark_dirty(&mut self) {
         self.dirty_since.get_or_insert_with(Instant::now);
+        self.dirty_entries = self.dirty_entries.saturating_add(1);
     }
 
     /// Adds a caller that needs a flush before it scans the store.
@@ -180,9 +184,16 @@ impl<C: Consensus> ReplicaCore<C> {
         compactable_to.index > self.flushes.compacted_to
     }
 
+    /// Returns how long a change may stay out of the store. A busy follower waits longer (decision 009).
+    pub(super) fn flush_delay(&self) -> Duration {
+        let is_busy = self.flushes.dirty_entries >= limits::BUSY_FOLLOWER_ENTRIES;
+        let factor = if is_busy && !self.parts.consensus.is_leader() { limits::FOLLOWER_FLUSH_FACTOR } else { 1 };
+        self.parts.flush_after * factor
+    }
+
     fn is_flush_due(&self) -> bool {
         self.flushes.dirty_since.is_some_and(|since| {
-            since.elapsed() >= self.parts.flush_after || self.exceeds_memory_by(limits::OVERSIZE_FLUSH_DIVISOR)
+            since.elapsed() >= self.flush_delay() || self.exceeds_memory_by(limits::OVERSIZE_FLUSH_DIVISOR)
         })
     }
 
@@ -207,6 +218,7 @@ impl<C: Consensus> ReplicaCore<C> {
     fn flush(&mut self, persist: bool) {
         self.parts.state.begin_flush();
         self.flushes.dirty_since = None;
+        self.flushes.dirty_entries = 0;
         let waiters = std::mem::take(&mut self.flushes.waiters);
         let entry_id = applied_entry(&self.parts.state);
         let removes_entries = self.parts.log.has_expired_entries(self.parts.shard);

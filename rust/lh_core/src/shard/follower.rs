@@ -28,6 +28,7 @@ use prost::Message;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
+    batching::accompanying_polls,
     commit::{BatchEffects, InFlightBatch},
     fetch::{FetchExtent, FetchReply},
     limits,
@@ -250,7 +251,12 @@ impl Follower {
                 message.reject(ShardError::NotLeader)
             }
             0 => self.hold_request(message),
-            leader => core.parts.network.forward_request(core.parts.shard, leader, message),
+            leader => {
+                if let ShardMessage::Propose { command, .. } = &message {
+                    accompanying_polls::forward_before(core, leader, command);
+                }
+                core.parts.network.forward_request(core.parts.shard, leader, message)
+            }
         }
     }
 

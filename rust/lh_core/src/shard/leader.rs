@@ -38,6 +38,7 @@ use super::{
 use crate::ports::{ForwardedPoll, PollDemand, ReplySender, ShardActivity, ShardError, ShardMessage};
 use crate::shard::{
     batching::{
+        accompanying_polls::{AccompanyingPoll, AccompanyingPolls},
         admission::{CALLER_DISCONNECTED, PendingCommand, QueueLoad, admission_class, check_admission},
         batch_pacer::BatchPacer,
         claims::{ClaimPlanner, QueueKey},
@@ -91,6 +92,7 @@ pub struct Leader {
     /// Records that were fetched for the claims of the next batch.
     pub(super) claim_pins: Vec<Vec<u8>>,
     pub(super) remote_polls: RemotePolls,
+    pub(super) accompanying_polls: AccompanyingPolls,
     pub(super) timers: TimerWindow,
     /// Whether the shard stops once its queued commands are done.
     pub(super) is_stopping: bool,
@@ -140,6 +142,7 @@ impl Leader {
             claims,
             claim_pins: Vec::new(),
             remote_polls: RemotePolls::default(),
+            accompanying_polls: AccompanyingPolls::default(),
             pacer: BatchPacer::default(),
             expected_reports: ExpectedReports::default(),
             has_awaited_reports: false,
@@ -173,7 +176,8 @@ impl Leader {
         let (shard, effector) = (core.parts.shard, core.parts.effector.clone());
         effector.on_leadership_lost(shard);
         let mut unfinished = self.read_index.drain();
-        let ready = self.heavy.abandon_split().into_iter().chain(self.ready.drain(..)).chain(self.unfetched.drain(..));
+        let ready =
+            self.heavy.large.abandon_split().into_iter().chain(self.ready.drain(..)).chain(self.unfetched.drain(..));
         let mut commands: Vec<PendingCommand> = ready.chain(self.heavy.drain()).collect();
         for fetch in std::mem::take(&mut self.fetching).into_values() {
             match fetch.purpose {
@@ -197,6 +201,7 @@ impl Leader {
     pub fn handle_message<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, message: ShardMessage) {
         if let ShardMessage::Propose { command, .. } = &message {
             self.timers.on_proposed(command);
+            self.accompanying_polls.on_command();
         }
         let Some(message) = moving_trees::keep_or_send_on(core, message) else { return };
         match message {
@@ -206,8 +211,12 @@ impl Leader {
             }
             ShardMessage::Propose { command, reply } => self.admit(core, command, reply),
             ShardMessage::PollWaiting { tenant, task_def } => self.claims.on_poll_waiting((tenant, task_def)),
-            ShardMessage::ForwardPoll { tenant, poll, forwarded_poll } => {
-                self.accept_forwarded_poll(core, tenant, poll, forwarded_poll)
+            ShardMessage::ForwardPoll { tenant, poll, mut forwarded_poll } => {
+                if std::mem::take(&mut forwarded_poll.precedes_report) {
+                    self.accompanying_polls.hold(AccompanyingPoll { tenant, poll, forwarded_poll });
+                } else {
+                    self.accept_forwarded_poll(core, tenant, poll, forwarded_poll, &[]);
+                }
             }
             ShardMessage::Watch { request, reply } => {
                 core.parts.effector.watch_run(core.parts.shard, *request, reply);
@@ -237,17 +246,34 @@ impl Leader {
         }
     }
 
-    /// Accepts a forwarded poll if there is a task for it; otherwise the poll returns at once.
+    /// Offers the polls that have come with reports to the batch with these commands.
+    pub(super) fn offer_accompanying_polls<C>(&mut self, core: &ReplicaCore<C>, commands: &[Command]) {
+        let polls = self.accompanying_polls.take();
+        if polls.is_empty() {
+            return;
+        }
+        let mut fed: Vec<_> = commands.iter().flat_map(|command| core.parts.state.feedable_queues(command)).collect();
+        fed.sort_unstable();
+        for AccompanyingPoll { tenant, poll, forwarded_poll } in polls {
+            self.accept_forwarded_poll(core, tenant, poll, forwarded_poll, &fed);
+        }
+    }
+
+    /// Accepts a forwarded poll if its queue has a task, or is among the sorted queues that the next batch feeds.
+    /// Otherwise the poll returns at once.
     fn accept_forwarded_poll<C>(
         &mut self,
         core: &ReplicaCore<C>,
         tenant: String,
         poll: pb::PollTaskRequest,
         mut forwarded_poll: ForwardedPoll,
+        fed_queues: &[(&str, &str)],
     ) {
         let queue = (tenant, poll.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default());
         self.remote_polls.on_poll_arrived(&queue, forwarded_poll.supplier.take().map(u64::from));
-        if let Some(since_ms) = core.parts.state.queued_since_ms(&queue.0, &queue.1) {
+        let is_fed = fed_queues.binary_search(&(queue.0.as_str(), queue.1.as_str())).is_ok();
+        let queued_since_ms = core.parts.state.queued_since_ms(&queue.0, &queue.1);
+        if let Some(since_ms) = queued_since_ms.or_else(|| is_fed.then(|| core.parts.clock.wall_ms())) {
             let queued = core.parts.state.queue_length(&queue.0, &queue.1);
             let (shard, tenant, task_def) = (core.parts.shard, queue.0.as_str(), queue.1.as_str());
             let demand =
@@ -316,7 +342,7 @@ impl Leader {
 
     /// Returns whether no batch relies on records that are in memory.
     pub fn is_between_batches(&self) -> bool {
-        self.in_flight.is_none() && !self.heavy.is_splitting()
+        self.in_flight.is_none() && !self.heavy.large.is_splitting()
     }
 
     /// Returns whether a written flush must not be completed yet. Otherwise no fetch would ever succeed in a shard that

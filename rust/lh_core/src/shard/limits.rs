@@ -150,18 +150,37 @@ pub const CLAIMS_PER_START: f64 = 256.0;
 pub const BATCH_WEIGHT: f64 = 0.125;
 
 /// Encoded size in bytes above which a command is large: the log takes longer for it than for hundreds of usual ones.
-/// While other commands are active, one log entry contains at most this much of a large command.
+/// The budget of a batch for large commands is a number of such chunks.
 pub const CHUNK_BYTES: usize = 64 << 10;
+
+/// Estimated time in ns that the server needs to receive, log, apply and flush one chunk, apart from its sync.
+pub const CHUNK_WORK_NS: u64 = 500_000;
+
+/// Largest budget of a batch beside other commands, in chunks. Their work takes half as long as a sync in a cloud.
+pub const CHUNKS_BESIDE_OTHERS_MAX: usize = 4;
+
+/// Time in ns after a small command for which large ones leave room for more of its kind.
+pub const BYSTANDER_TTL_NS: u64 = 250_000_000;
+
+/// Number of small commands per large one that a WfSpec may send without slowing its large ones down: the start of a
+/// run, and its steps with small results.
+pub const OWN_COMMANDS_PER_LARGE_ONE: usize = 16;
+
+/// Time in ns for which a WfSpec keeps that allowance after its latest large command.
+pub const LARGE_SENDER_TTL_NS: u64 = 10_000_000_000;
+
+/// Number of WfSpecs of a tenant that may have such an allowance at a time.
+pub const LARGE_SENDERS_MAX: usize = 256;
 
 /// Bytes of a large command in one log entry when no other commands are active. Every request of a client is smaller,
 /// but a tree that arrives from another shard may be larger than a segment of the log.
 pub const IDLE_CHUNK_BYTES: usize = 5 << 20;
 
-/// Size of the large commands in one batch, in chunks, when no other commands are active. The last one may exceed it.
-pub const CHUNKS_PER_BATCH_MAX: usize = 4;
+/// Budget of a batch when no other commands are active, in chunks. Their work takes longer than a sync in a cloud.
+pub const CHUNKS_PER_BATCH_MAX: usize = 16;
 
-/// Pause for other commands after a batch with a chunk of a large command, as a multiple of the batch's duration: the
-/// number of its chunks, clamped to this range. Values of a megabyte raise the 99th percentile of other commands'
+/// Pause for other commands after a batch with large commands, as a multiple of their work: the number of the largest
+/// one's chunks, clamped to this range. Values of a megabyte raise the 99th percentile of other commands'
 /// latency fourfold with a factor of three, and threefold with a factor of ten. Splitting itself hardly matters, but a
 /// megabyte is also received, applied and flushed.
 pub const REST_FACTOR_AFTER_CHUNK: RangeInclusive<u64> = 3..=10;
@@ -219,6 +238,13 @@ pub const SLICES_TO_PACK: usize = 4;
 /// Longest time that a change is only in memory and in the log. Writing live records more often would encode them again
 /// and again (with 512 runs in flight on a loaded machine a third of the shard's time); searches request a flush.
 pub const FLUSH_AFTER: Duration = Duration::from_millis(500);
+
+/// Multiple of that time for which a busy follower waits. Reads that request no flush lag as much there, and a new
+/// leader has as many more changes to flush.
+pub const FOLLOWER_FLUSH_FACTOR: u32 = 4;
+
+/// Number of unflushed entries from which a follower counts as busy. With fewer, its flushes cost little.
+pub const BUSY_FOLLOWER_ENTRIES: u32 = 32;
 
 /// Delay in ms before a flush that found the disk full is retried.
 pub const FLUSH_RETRY_MS: u64 = 250;

@@ -256,7 +256,7 @@ impl<C: Consensus> Replica<C> {
             }
         }
         let pending_since = self.core.flushes.pending_since().filter(|_| self.core.can_flush());
-        let flush_at = pending_since.map(|since| since + self.core.parts.flush_after);
+        let flush_at = pending_since.map(|since| since + self.core.flush_delay());
         let wake_at = flush_at.into_iter().chain(poll_search_at).fold(self.next_tick, Instant::min);
         // Work that proceeds in slices remains, or the leader spins for its sync. No event would wake the loop for it.
         let stays_runnable = self.core.flushes.is_encoding()
@@ -313,6 +313,7 @@ impl<C: Consensus> Replica<C> {
                     leader.scan_timers_if_needed(&mut self.core);
                     leader.read_index.retry(&mut self.core);
                     leader.remote_polls.on_tick(&self.core);
+                    leader.accompanying_polls.on_tick();
                     leader.expire_silent_attempts(&mut self.core);
                 }
                 Role::Follower(follower) => follower.retry_held(&mut self.core),

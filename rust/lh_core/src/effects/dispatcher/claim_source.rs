@@ -116,6 +116,17 @@ impl ClaimSource for Dispatcher {
         self.record_remote_backlog(shard, backlogs);
     }
 
+    fn take_accompanying_poll(
+        &self,
+        shard: u32,
+        tenant: &str,
+        task_def: &str,
+    ) -> Option<(pb::PollTaskRequest, ForwardedPoll)> {
+        let (poll, mut forwarded_poll) = self.to_forwarded(shard, self.reserve_for_consumer(shard, tenant, task_def)?);
+        forwarded_poll.precedes_report = true;
+        Some((poll, forwarded_poll))
+    }
+
     fn accept_forwarded_poll(&self, demand: PollDemand<'_>, poll: pb::PollTaskRequest, forwarded_poll: ForwardedPoll) {
         // This is no recursion: Rust prefers the inherent method of the same name, which is in `forwarding.rs`.
         self.accept_forwarded_poll(demand, poll, forwarded_poll);

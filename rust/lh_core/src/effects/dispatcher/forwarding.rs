@@ -126,6 +126,17 @@ impl RemoteBacklogs {
 }
 
 impl DispatcherState {
+    /// Records whether a remote shard had a task for the reserved poll with this number.
+    fn record_consumer(&mut self, number: u64, shard: u32, has_task: bool) {
+        let Some(ReservedPoll { tenant, task_def, .. }) = self.reserved.get(&number) else { return };
+        let Some(queue) = self.queues.get_mut(tenant).and_then(|queues| queues.get_mut(task_def)) else { return };
+        if has_task {
+            queue.remote_consumers.insert(shard);
+        } else {
+            queue.remote_consumers.remove(&shard);
+        }
+    }
+
     /// Sends the selected forwarded polls back to their servers by dropping them, in the order of arrival. Returns
     /// their number.
     pub fn return_forwarded(&mut self, is_selected: impl Fn(u64, &ForwardOrigin) -> bool) -> usize {
@@ -220,6 +231,28 @@ impl Dispatcher {
 
     /// Sends a reserved poll to the leader of a shard.
     fn send_poll(&self, shard: u32, tenant: &str, claim: ClaimTask) {
+        let (poll, forwarded_poll) = self.to_forwarded(shard, claim);
+        // The local replica of the shard knows its leader. If the replica has stopped, the poll is returned.
+        self.shards.send(shard, ShardMessage::ForwardPoll { tenant: tenant.to_owned(), poll, forwarded_poll });
+    }
+
+    /// Reserves a poll for a task that a remote shard is about to get, if that shard uses this server's polls.
+    pub(super) fn reserve_for_consumer(&self, shard: u32, tenant: &str, task_def: &str) -> Option<ClaimTask> {
+        let mut guard = self.lock();
+        let (tenant, task_def) = guard.interned_names(tenant, task_def)?;
+        let DispatcherState { queues, streams, reserved, close_reason: None, .. } = &mut *guard else { return None };
+        let queue = queues.get_mut(&tenant)?.get_mut(&task_def)?;
+        if !queue.remote_consumers.contains(&shard) || queue.local_demand_ms().is_some() {
+            return None;
+        }
+        let mut reservation = PollReservation { streams, reserved, tenant: &tenant, task_def: &task_def };
+        let (mut claims, skipped) = reservation.reserve(1, || queue.polls.pop_first());
+        self.waiting.fetch_sub(claims.len() + skipped, Ordering::Relaxed);
+        claims.pop()
+    }
+
+    /// Converts a reserved poll to its request, and the way back for its result.
+    pub(super) fn to_forwarded(&self, shard: u32, claim: ClaimTask) -> (pb::PollTaskRequest, ForwardedPoll) {
         let ClaimTask { task_def_name, poll_id, client_id, task_worker_version, takes_preview, fit, .. } = claim;
         let task_def_id = Some(pb::TaskDefId { name: task_def_name });
         let poll = pb::PollTaskRequest {
@@ -233,13 +266,13 @@ impl Dispatcher {
         let mut forwarded_poll = ForwardedPoll::new(shard, poll_id, self.forward_results.sender.clone());
         forwarded_poll.heartbeat_timeout_ms = claim.heartbeat_timeout_ms;
         forwarded_poll.origin = claim.origin;
-        // The local replica of the shard knows its leader. If the replica has stopped, the poll is returned.
-        self.shards.send(shard, ShardMessage::ForwardPoll { tenant: tenant.to_owned(), poll, forwarded_poll });
+        (poll, forwarded_poll)
     }
 
     /// Handles the result of a forwarded poll: its stream gets the task, or the poll waits again.
     pub(super) fn on_forward_result(&self, result: ForwardedPollResult) {
         let ForwardedPollResult { forwarded_to, number, task, is_uncertain } = result;
+        self.lock().record_consumer(number, forwarded_to, task.is_some());
         if let Some((shard, task)) = task {
             return self.deliver_tasks(shard, vec![TaskDispatch { poll_id: number, task: *task }]);
         }
@@ -331,10 +364,17 @@ impl Dispatcher {
     /// Offers a poll of another server to its shard again, because its claim found no task. The shard returns the poll
     /// if it has no other task.
     pub(super) fn reoffer_forwarded(&self, reserved: ReservedPoll, origin: ForwardOrigin) {
-        let ReservedPoll { poll: WaitingPoll { client_id, task_worker_version, fit, .. }, tenant, task_def, .. } =
-            reserved;
+        let ReservedPoll { poll, tenant, task_def, .. } = reserved;
+        let WaitingPoll { client_id, task_worker_version, takes_preview, fit, .. } = poll;
         let task_def_id = Some(pb::TaskDefId { name: task_def.to_string() });
-        let poll = pb::PollTaskRequest { task_def_id, client_id, task_worker_version, fit, ..Default::default() };
+        let poll = pb::PollTaskRequest {
+            task_def_id,
+            client_id,
+            task_worker_version,
+            takes_preview,
+            fit,
+            ..Default::default()
+        };
         let message = ShardMessage::ForwardPoll { tenant: tenant.to_string(), poll, forwarded_poll: origin.poll };
         self.shards.send(origin.shard, message);
     }

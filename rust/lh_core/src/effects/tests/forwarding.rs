@@ -395,3 +395,23 @@ async fn a_returned_poll_does_not_cancel_a_newer_request() {
     assert_eq!(sender.handle_results(), 1);
     assert_eq!(sender.forwarded().len(), 1);
 }
+
+/// 04/E-6101: polls travel with reports for as long as their leader has tasks for them.
+#[test]
+fn a_poll_accompanies_a_report_only_to_a_shard_that_has_used_the_previous_one() {
+    let mut sender = Server::new();
+    let (stream, _deliveries) = sender.open();
+    ["a", "b", "c"].into_iter().for_each(|client| sender.poll(stream, client));
+    let take = |sender: &Server, shard| sender.dispatcher.take_accompanying_poll(shard, "default", "charge");
+    assert!(take(&sender, REMOTE_SHARD).is_none());
+    sender.report_backlog(1, 0);
+    sender.forwarded().remove(0).1.complete(REMOTE_SHARD, Box::new(task("far"))).unwrap();
+    sender.handle_results();
+    assert!(take(&sender, LOCAL_SHARD).is_none());
+    let (poll, forwarded_poll) = take(&sender, REMOTE_SHARD).unwrap();
+    assert_eq!((poll.client_id.as_str(), forwarded_poll.precedes_report), ("b", true));
+    drop(forwarded_poll);
+    sender.handle_results();
+    assert!(take(&sender, REMOTE_SHARD).is_none(), "the leader had no task");
+    assert_eq!(sender.take(LOCAL_SHARD, 9, 0).len(), 2, "the returned poll waits again");
+}

@@ -56,6 +56,7 @@ impl Leader {
         }
         let mut draft = self.select_commands(core, now_ns);
         let count = draft.commands.len();
+        self.offer_accompanying_polls(core, &draft.commands);
         self.append_claims(core, now_ns, &mut draft.commands);
         draft.pins.append(&mut self.claim_pins);
         if draft.commands.is_empty() && draft.chunk.is_none() {
@@ -87,17 +88,20 @@ impl Leader {
             self.reject(core, pending, CALLER_DISCONNECTED);
         }
         for pending in self.heavy.take(now_ns, !draft.commands.is_empty()) {
-            self.add_to_batch(core, pending, &mut draft);
+            let bytes = pending.bytes;
+            if self.add_to_batch(core, pending, &mut draft) == 0 {
+                self.heavy.large.refund(bytes);
+            }
         }
-        while let Some(mut pending) = self.heavy.take_to_split(now_ns) {
+        while let Some(mut pending) = self.heavy.large.take_to_split(now_ns) {
             if is_ready(core, &pending) {
                 complete_command(core, &mut pending.command);
-                self.heavy.split(pending);
+                self.heavy.large.split(pending);
             } else {
                 self.unfetched.push_back(pending);
             }
         }
-        draft.chunk = self.heavy.next_chunk(now_ns);
+        draft.chunk = self.heavy.large.next_chunk(now_ns);
         self.fetch_next(core);
         draft
     }

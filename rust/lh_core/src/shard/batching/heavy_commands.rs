@@ -1,28 +1,21 @@
-//! Schedules heavy commands, which would delay all others: large ones, slices of long computations, and those that
-//! advance runs of looping WfSpecs (03/E-307). They have queues of their own, and get a share of the shard's time while
-//! other commands are active. Large commands are then split into chunks.
+//! Schedules heavy commands, which would delay all others: large ones (`large_commands.rs`), slices of long
+//! computations, and those that advance runs of looping WfSpecs (03/E-307). They have queues of their own, and get a
+//! share of the shard's time while other commands are active.
 //!
-//! After a batch with a heavy command, the queue of that command *rests* for a multiple of the batch's duration: with a
-//! factor of 2, a batch of 1 ms is followed by 2 ms that belong to other commands. A shard is *idle* if it has had no
-//! other commands for a while. Then no queue rests, and only commands that exceed a log entry are split.
-//!
-//! For each batch, `batch_builder.rs` calls `take` for whole commands, `take_to_split` and `split` to begin the next
-//! large command, and `next_chunk` for one chunk of it. `on_batch_applied` then starts the rests.
+//! After a batch with a slice or a looping run, the queue of that command *rests* for a multiple of the batch's
+//! duration: with a factor of 2, a batch of 1 ms is followed by 2 ms that belong to other commands. A shard is *idle*
+//! if it has had no other commands for a while. Then no queue rests.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use lh_machine::{Command, State, advanced_wf_spec, continues_computation, internal::CommandChunk, properties};
-use prost::Message;
+use lh_machine::{Command, State, advanced_wf_spec, continues_computation, properties};
 
-use crate::shard::{batching::admission::PendingCommand, limits};
+use super::{admission::PendingCommand, large_commands::LargeCommands};
+use crate::shard::limits;
 
 /// Queues of heavy commands.
 pub struct HeavyCommands {
-    large: HeavyQueue,
-    /// Large command of which some chunks are in the log.
-    split: Option<SplitCommand>,
-    /// See [`limits::CHUNK_BYTES`].
-    chunk_bytes: usize,
+    pub large: LargeCommands,
     /// Commands that execute the next slice of a long computation. A batch has only one such command, however many runs
     /// compute.
     slices: HeavyQueue,
@@ -45,21 +38,11 @@ struct HeavyQueue {
     is_in_flight: bool,
 }
 
-struct SplitCommand {
-    pending: PendingCommand,
-    /// The encoded command.
-    bytes: Vec<u8>,
-    /// Number of bytes that have been proposed.
-    proposed_bytes: usize,
-}
-
 impl HeavyCommands {
     /// Creates empty queues. A command counts as large if it takes more than `chunk_bytes`.
     pub fn new(chunk_bytes: usize) -> Self {
         Self {
-            large: HeavyQueue::new(*limits::REST_FACTOR_AFTER_CHUNK.start()),
-            split: None,
-            chunk_bytes,
+            large: LargeCommands::new(chunk_bytes),
             slices: HeavyQueue::new(limits::REST_FACTOR_AFTER_SLICE),
             looping_runs: HeavyQueue::new(limits::REST_FACTOR_AFTER_LOOPING),
             looping_specs: BTreeMap::new(),
@@ -81,12 +64,9 @@ impl HeavyCommands {
         }
         if self.is_looping(state, &pending.command) {
             self.looping_runs.pending.push_back(pending);
-        } else if pending.bytes > self.chunk_bytes {
-            self.large.pending.push_back(pending);
-        } else {
-            return Some(pending);
+            return None;
         }
-        None
+        self.large.enqueue(pending, state)
     }
 
     fn is_looping(&self, state: &State, command: &Command) -> bool {
@@ -108,10 +88,9 @@ impl HeavyCommands {
     pub fn due_ns(&self, now_ns: u64) -> Option<u64> {
         let is_idle = self.is_otherwise_idle(now_ns);
         let due = |queue: &HeavyQueue| if is_idle { 0 } else { queue.next_ns };
-        let large = (self.split.is_some() || !self.large.pending.is_empty()).then(|| due(&self.large));
         let looping = (!self.looping_runs.pending.is_empty()).then(|| due(&self.looping_runs));
         let slice = (!self.slices.pending.is_empty()).then(|| due(&self.slices));
-        large.into_iter().chain(looping).chain(slice).min()
+        self.large.due_ns().into_iter().chain(looping).chain(slice).min()
     }
 
     /// Takes the unsplit commands that may join a batch that is closed now. `has_others`: the batch has other commands.
@@ -120,57 +99,10 @@ impl HeavyCommands {
             self.last_other_command_ns = Some(now_ns);
         }
         let is_idle = self.is_otherwise_idle(now_ns);
-        // A capacity of one byte takes exactly one command.
-        let mut taken = self.looping_runs.take(now_ns, is_idle, 1);
-        taken.extend(self.slices.take(now_ns, is_idle, 1));
-        if is_idle && self.split.is_none() {
-            taken.extend(self.large.take(now_ns, is_idle, limits::CHUNKS_PER_BATCH_MAX * self.chunk_bytes));
-        }
+        let mut taken = self.large.take(now_ns);
+        taken.extend(self.looping_runs.take(now_ns, is_idle));
+        taken.extend(self.slices.take(now_ns, is_idle));
         taken
-    }
-
-    /// Takes a command that must be split. The caller passes it to [`HeavyCommands::split`].
-    pub fn take_to_split(&mut self, now_ns: u64) -> Option<PendingCommand> {
-        let is_due =
-            if self.is_otherwise_idle(now_ns) { self.large.must_split() } else { now_ns >= self.large.next_ns };
-        let may_go = self.split.is_none() && is_due;
-        if may_go { self.large.pending.pop_front() } else { None }
-    }
-
-    /// Starts to split a command. Its records must stay in memory until its last chunk is applied.
-    pub fn split(&mut self, pending: PendingCommand) {
-        let bytes = pending.command.encode_to_vec();
-        let chunks = bytes.len() / self.chunk_bytes;
-        self.large.rest_factor =
-            (chunks as u64).clamp(*limits::REST_FACTOR_AFTER_CHUNK.start(), *limits::REST_FACTOR_AFTER_CHUNK.end());
-        self.split = Some(SplitCommand { pending, bytes, proposed_bytes: 0 });
-    }
-
-    /// Returns whether a command is partly proposed.
-    pub fn is_splitting(&self) -> bool {
-        self.split.is_some()
-    }
-
-    /// Returns the chunk that may join a batch that is closed now. It also returns the command with its last chunk. If
-    /// the caller has disconnected, it returns the command with a chunk that makes the previous chunks void.
-    pub fn next_chunk(&mut self, now_ns: u64) -> Option<(CommandChunk, Option<PendingCommand>)> {
-        let is_idle = self.is_otherwise_idle(now_ns);
-        if let Some(split) = self.split.take_if(|split| split.pending.is_abandoned()) {
-            return Some((CommandChunk { is_void: true, ..CommandChunk::default() }, Some(split.pending)));
-        }
-        let split = self.split.as_mut().filter(|_| is_idle || now_ns >= self.large.next_ns)?;
-        let remaining = &split.bytes[split.proposed_bytes..];
-        let data = &remaining[..remaining.len().min(if is_idle { limits::IDLE_CHUNK_BYTES } else { self.chunk_bytes })];
-        let chunk = CommandChunk { data: data.to_vec(), is_last: data.len() == remaining.len(), is_void: false };
-        split.proposed_bytes += data.len();
-        self.large.is_in_flight = true;
-        let finished = if chunk.is_last { self.split.take() } else { None };
-        Some((chunk, finished.map(|split| split.pending)))
-    }
-
-    /// Stops splitting, and returns the command whose chunks in the log are void now.
-    pub fn abandon_split(&mut self) -> Option<PendingCommand> {
-        self.split.take().map(|split| split.pending)
     }
 
     /// Returns whether no other commands have been active for a while.
@@ -188,13 +120,13 @@ impl HeavyCommands {
 
     /// Returns whether no heavy command is queued or being split.
     pub fn is_empty(&self) -> bool {
-        self.split.is_none() && [&self.large, &self.looping_runs, &self.slices].iter().all(|it| it.pending.is_empty())
+        self.large.is_empty() && self.looping_runs.pending.is_empty() && self.slices.pending.is_empty()
     }
 
     /// Removes and returns all queued commands that have not been started, because the shard stops.
     pub fn drain(&mut self) -> Vec<PendingCommand> {
         self.large
-            .pending
+            .queue_mut()
             .drain(..)
             .chain(self.looping_runs.pending.drain(..))
             .chain(self.slices.pending.drain(..))
@@ -204,7 +136,7 @@ impl HeavyCommands {
     /// Removes and returns commands whose callers have disconnected, see [`super::admission::CALLER_DISCONNECTED`].
     pub fn take_abandoned(&mut self) -> Vec<PendingCommand> {
         let mut abandoned = Vec::new();
-        for queue in [&mut self.large.pending, &mut self.looping_runs.pending] {
+        for queue in [self.large.queue_mut(), &mut self.looping_runs.pending] {
             if queue.iter().any(PendingCommand::is_abandoned) {
                 let (disconnected, remaining): (Vec<_>, Vec<_>) =
                     queue.drain(..).partition(PendingCommand::is_abandoned);
@@ -221,22 +153,9 @@ impl HeavyQueue {
         Self { pending: VecDeque::new(), rest_factor, next_ns: 0, is_in_flight: false }
     }
 
-    /// Returns whether the next command is too large for one log entry.
-    fn must_split(&self) -> bool {
-        self.pending.front().is_some_and(|pending| pending.bytes > limits::IDLE_CHUNK_BYTES)
-    }
-
-    fn take(&mut self, now_ns: u64, is_idle: bool, bytes: usize) -> Vec<PendingCommand> {
-        let mut taken = Vec::new();
-        let mut capacity = if is_idle || now_ns >= self.next_ns { bytes } else { 0 };
-        while capacity > 0
-            && !self.must_split()
-            && let Some(pending) = self.pending.pop_front()
-        {
-            capacity = capacity.saturating_sub(pending.bytes);
-            taken.push(pending);
-        }
-        self.is_in_flight |= !taken.is_empty();
+    fn take(&mut self, now_ns: u64, is_idle: bool) -> Option<PendingCommand> {
+        let taken = if is_idle || now_ns >= self.next_ns { self.pending.pop_front() } else { None };
+        self.is_in_flight |= taken.is_some();
         taken
     }
 
@@ -250,7 +169,7 @@ impl HeavyQueue {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     #![allow(clippy::unwrap_used)]
 
     use lh_machine::{
@@ -262,15 +181,15 @@ mod tests {
 
     use super::*;
 
-    const MS: u64 = 1_000_000;
+    pub const MS: u64 = 1_000_000;
     /// A time at which all earlier events have expired.
-    const LATER: u64 = 3_600_000 * MS;
+    pub const LATER: u64 = 3_600_000 * MS;
 
-    fn state() -> State {
+    pub fn state() -> State {
         State::new(MachineConfig { shard: 0, run_shards: 1 })
     }
 
-    fn start(wf_spec: &str, bytes: usize) -> PendingCommand {
+    pub fn start(wf_spec: &str, bytes: usize) -> PendingCommand {
         let value = VariableValue { value: Some(Value::Str("x".repeat(bytes))), type_notes: Vec::new() };
         let request = RunWfRequest {
             wf_spec_name: wf_spec.to_owned(),
@@ -283,63 +202,6 @@ mod tests {
         // The receiver must live as long as the test, or the command would count as abandoned.
         std::mem::forget(receiver);
         PendingCommand::new(Box::new(command), Some(reply.into()))
-    }
-
-    /// While other commands are active, a large command is split: one chunk per batch, then a pause.
-    #[test]
-    fn other_commands_get_time_after_a_chunk() {
-        let (mut heavy, state) = (HeavyCommands::new(limits::CHUNK_BYTES), state());
-        for _ in 0..2 {
-            assert!(heavy.enqueue(start("any", 2 * limits::CHUNK_BYTES), &state).is_none());
-        }
-        assert!(heavy.enqueue(start("any", 10), &state).is_some(), "a small one is not heavy");
-        assert!(heavy.take(LATER, true).is_empty(), "not unsplit");
-        let pending = heavy.take_to_split(LATER).unwrap();
-        let encoded = pending.command.encode_to_vec();
-        heavy.split(pending);
-        assert!(heavy.take_to_split(LATER).is_none(), "one command at a time");
-        let (first, command) = heavy.next_chunk(LATER).unwrap();
-        assert_eq!((first.data.len(), first.is_last, command.is_some()), (limits::CHUNK_BYTES, false, false));
-        heavy.on_batch_applied(LATER + 5 * MS, 5 * MS);
-        let next = LATER + 5 * MS + 5 * MS * limits::REST_FACTOR_AFTER_CHUNK.start();
-        assert_eq!(heavy.due_ns(LATER + 6 * MS), Some(next));
-        assert!(heavy.next_chunk(next - 1).is_none());
-        let (second, _) = heavy.next_chunk(next).unwrap();
-        let (third, command) = heavy.next_chunk(next).unwrap();
-        assert_eq!([first.data, second.data, third.data].concat(), encoded);
-        assert!(third.is_last && command.is_some() && !heavy.is_splitting());
-        assert!(!heavy.is_empty(), "the next one waits");
-    }
-
-    /// Nothing is flushed while a command is split, so a single disk stall must not cause a pause of a minute.
-    #[test]
-    fn the_pause_after_a_stall_is_limited() {
-        let (mut heavy, state) = (HeavyCommands::new(limits::CHUNK_BYTES), state());
-        assert!(heavy.enqueue(start("any", 2 * limits::CHUNK_BYTES), &state).is_none());
-        heavy.take(LATER, true);
-        let pending = heavy.take_to_split(LATER).unwrap();
-        heavy.split(pending);
-        heavy.next_chunk(LATER).unwrap();
-        let after = LATER + 6_000 * MS;
-        heavy.on_batch_applied(after, 6_000 * MS);
-        // Others are still active.
-        heavy.take(after, true);
-        assert!(heavy.due_ns(after).unwrap() <= after + limits::REST_MAX_NS * limits::REST_FACTOR_AFTER_CHUNK.end());
-    }
-
-    /// Heavy commands do not pause when no other commands are active.
-    #[test]
-    fn an_idle_shard_has_no_pauses() {
-        let (mut heavy, state) = (HeavyCommands::new(limits::CHUNK_BYTES), state());
-        for _ in 0..3 {
-            assert!(heavy.enqueue(start("any", limits::CHUNKS_PER_BATCH_MAX * limits::CHUNK_BYTES), &state).is_none());
-        }
-        for at in [LATER, LATER + MS, LATER + 2 * MS] {
-            assert_eq!(heavy.due_ns(at), Some(0));
-            assert_eq!(heavy.take(at, false).len(), 1);
-            heavy.on_batch_applied(at + MS, MS);
-        }
-        assert_eq!(heavy.due_ns(LATER), None);
     }
 
     /// A WfSpec with a looping run (03/E-307) gets a hundredth of the time, until it has not looped for a while.
@@ -374,13 +236,8 @@ mod tests {
             assert!(heavy.enqueue(pending, &state).is_none());
         }
         assert_eq!(heavy.take_abandoned().len(), 2);
-        heavy.last_other_command_ns = Some(LATER);
-        let pending = heavy.take_to_split(LATER).unwrap();
-        heavy.split(pending);
-        assert!(!heavy.next_chunk(LATER).unwrap().0.is_void);
         drop(receiver);
-        let (chunk, command) = heavy.next_chunk(LATER).unwrap();
-        assert!(chunk.is_void && !chunk.is_last && command.is_some());
+        assert_eq!(heavy.take_abandoned().len(), 1);
         assert!(heavy.is_empty());
     }
 

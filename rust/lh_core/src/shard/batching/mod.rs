@@ -1,5 +1,6 @@
 //! Collects commands in batches and limits how many wait.
 
+pub(super) mod accompanying_polls;
 pub(super) mod admission;
 pub(super) mod batch_builder;
 pub(super) mod batch_pacer;
@@ -7,6 +8,7 @@ pub mod chunks;
 pub(super) mod claims;
 pub(super) mod expected_reports;
 pub(super) mod heavy_commands;
+mod large_commands;
 pub(super) mod missed_definitions;
 pub(super) mod overload;
 mod poll_search;

@@ -8,23 +8,30 @@ use lh_machine::{
 };
 
 use super::server::{CHUNK_BYTES, Server, Setup, report};
-use crate::ports::{ShardError, Store};
+use crate::{
+    ports::{ShardError, Store},
+    shard::limits,
+};
 
 /// Number of chunks of one large command.
 const CHUNKS: usize = 12;
 
 /// Starts a server with a claimed task and other active commands.
 async fn server() -> (Server, TaskDispatch) {
-    let server = Setup::new(1).start();
+    let mut setup = Setup::new(1);
+    setup.log.segment_bytes = 256 << 10;
+    let server = setup.start();
     server.define("chain", 2).await.unwrap();
     server.poll();
     server.run("chain", "a").await.unwrap();
     let task = server.effects.task().await;
+    server.define("other", 1).await.unwrap();
+    server.run("other", "b").await.unwrap();
     (server, task)
 }
 
 fn output() -> String {
-    "0123456789".repeat(CHUNKS * CHUNK_BYTES / 10)
+    "0123456789".repeat(CHUNKS * limits::CHUNKS_BESIDE_OTHERS_MAX * CHUNK_BYTES / 10)
 }
 
 fn large_report(task: &TaskDispatch) -> Kind {
@@ -50,7 +57,7 @@ async fn other_commands_get_replies_between_the_chunks() {
     let before = server.setup.disk.syncs();
     let mut receiver = server.send_command(0, large_report(&task));
     for number in 0..CHUNKS / 3 {
-        server.run("chain", &format!("small-{number}")).await.unwrap();
+        server.run("other", &format!("small-{number}")).await.unwrap();
     }
     assert!(receiver.try_recv().is_err(), "other commands do not wait for all chunks");
     receiver.await.unwrap().unwrap();
@@ -66,7 +73,7 @@ async fn other_commands_get_replies_between_the_chunks() {
 async fn the_store_is_never_flushed_between_two_chunks() {
     let (server, task) = server().await;
     let receiver = server.send_command(0, large_report(&task));
-    server.run("chain", "small").await.unwrap();
+    server.run("other", "small").await.unwrap();
     server.flush(0).await;
     server.setup.stores[0].persist().unwrap();
     receiver.await.unwrap().unwrap();
@@ -85,7 +92,7 @@ async fn a_command_without_its_last_chunk_is_not_applied() {
     receiver.try_recv().unwrap_err();
     let server = server.crash().start();
     assert!(!has_output(&server).await);
-    server.run("chain", "small").await.unwrap();
+    server.run("other", "small").await.unwrap();
     match server.propose(0, large_report(&task)).await {
         Err(ShardError::Rejected(rejected)) => panic!("{rejected:?}"),
         result => drop(result.unwrap()),

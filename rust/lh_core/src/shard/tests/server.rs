@@ -303,6 +303,10 @@ impl ClaimSource for FakeClaimSource {
 
     fn on_remote_backlog(&self, _shard: u32, _backlog: Vec<TaskBacklog>) {}
 
+    fn take_accompanying_poll(&self, _: u32, _: &str, _: &str) -> Option<(pb::PollTaskRequest, ForwardedPoll)> {
+        None
+    }
+
     fn accept_forwarded_poll(
         &self,
         _demand: PollDemand<'_>,
