@@ -30,7 +30,7 @@ use crate::{
     },
     state::CorruptRecord,
     value as values,
-    version::VALUE_INDEX_BY_START,
+    version::{INDEXED_TIMES, VALUE_INDEX_BY_START},
 };
 
 /// A NodeRun that was found without an index: its arrival time, its id as text and its serialized id.
@@ -333,6 +333,7 @@ fn entry(id: &impl Message, time_ms: i64, spec: Option<&pb::WfSpecId>) -> Vec<u8
 pub(crate) fn choose_value_index(run: &mut Run, version: MachineVersion) {
     run.history.indexes_values_by_start =
         version.is_at_least(VALUE_INDEX_BY_START) && !run.spec.indexed_variables.is_empty();
+    run.history.indexes_times = version.is_at_least(INDEXED_TIMES) && run.history.indexes_values_by_start;
 }
 
 /// Adds the entries of a searchable variable or of its declared JSON paths (07/V-5).
@@ -369,6 +370,13 @@ fn of_variable(run: &Run, variable: &pb::Variable, entries: &mut BTreeMap<Vec<u8
                     }
                 });
             }
+        }
+        Value::UtcTimestamp(time)
+            if definition.searchable && kind == IndexKind::RunValue && run.history.indexes_times =>
+        {
+            // Type notes may say that the time has no zone.
+            let has_notes = variable.value.as_ref().is_some_and(|value| !value.type_notes.is_empty());
+            add(&id.name, format!("time:{} {} {}", time.seconds, time.nanos, u8::from(has_notes)));
         }
         _ if definition.searchable => {
             if let Some(text) = scalar_text(value) {

@@ -5,3 +5,7 @@ use super::BehaviorChange;
 /// The values of thread 0 are indexed by the start of their run. Before version 21, they are
 /// indexed by the creation of their Variables, like those of other threads (07/E-5201).
 pub const VALUE_INDEX_BY_START: BehaviorChange = BehaviorChange::since(21);
+
+/// The searchable TIMESTAMPs of thread 0 are indexed, so that a range need not read their runs. Before version 22, they
+/// have no entries (07/E-6110).
+pub const INDEXED_TIMES: BehaviorChange = BehaviorChange::since(22);
