@@ -107,6 +107,17 @@ class Both:
         assert self._python is None or size == self._python.measure(cell, limit)
         return size
 
+    def omit_long_texts(self) -> None:
+        if self._python is not None:
+            assert self._native.long_texts == self._python.long_texts
+            self._python.omit_long_texts()
+        self._native.omit_long_texts()
+
+    def forget_text(self, number: int) -> None:
+        if self._python is not None:
+            self._python.forget_text(number)
+        self._native.forget_text(number)
+
     def encode(self, header: object) -> bytes:
         text = self._native.encode(header)
         if self._python is not None:

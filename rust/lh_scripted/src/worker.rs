@@ -129,6 +129,7 @@ pub fn early_activation(
         task_def_name: ACTIVATION_TASK.to_owned(),
         request: Some(assumed),
         result: result.encode_to_vec(),
+        packed_result: None,
     };
     Ok(early.encode_to_vec())
 }

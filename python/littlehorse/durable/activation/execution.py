@@ -353,7 +353,7 @@ class _Activation:
         if self._scope.raised and not (self._entered or result.handler_failures) and may_fail_later():
             result.has_timed_out = True
         self._shortcuts.allow(result, self._entered)
-        state.add_change(result)
+        state.add_change(result, self._request.accepts_long_texts)
         if len(self._loop.operations) > 1 and playing.player is None:  # a replay has no joins
             add_joins(result, self._request, state, self.host)
 

@@ -22,11 +22,12 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResul
 from littlehorse.durable.activation.plan import VariablePlan
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.notes import Notes
-from littlehorse.durable.format.rows import Header, Settings
+from littlehorse.durable.format.rows import Header, Settings, TextPlace
 from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import mark_changed, reads
 from littlehorse.durable.policies import renew_strategies
+from littlehorse.durable.state._long_texts import LongTexts, rows_of_texts
 from littlehorse.durable.state.aliases import RECORDS, Aliases, GlobalsByRow
 from littlehorse.durable.state.heaps import new_heap
 from littlehorse.durable.state.loading import DamagedRows, merge, reading_rows
@@ -34,10 +35,10 @@ from littlehorse.durable.state.parts import Rows
 from littlehorse.values.notes.records import add_missing_defaults
 from littlehorse.worker.calling.activations import CannotExecute
 
-STATE_VERSION = 3
-"""The latest version of the stored rows. Version 2 has added the ids of unread events, and version 3 the settings. A
-change names the lowest version that it needs, so that older workers serve the runs they can read, and hand back the
-others."""
+STATE_VERSION = 4
+"""The latest version of the stored rows. Version 2 has added the ids of unread events, version 3 the settings, and
+version 4 the long texts. A change names the lowest version that it needs, so that older workers serve the runs they can
+read, and hand back the others."""
 
 STATE_BYTES_MAX = 64 << 20
 """Maximum size of the rows of a run as JSON, which is that of about 700,000 small records (03/E-1122)."""
@@ -54,6 +55,8 @@ _PLAIN = b"j"
 _COMPRESSED = b"z"
 _PLAIN_BYTES_MAX = 6 << 10
 """Size up to which rows are not compressed, which would cost more than storing them."""
+_WINDOW_BITS_MIN = 9
+"""The smallest window that zlib supports."""
 _CHAIN_BYTES_MIN = 8 << 10
 """Size of the changes up to which a small state is not written whole again."""
 _CHANGE_BYTES = 512
@@ -86,11 +89,12 @@ class _DecodedChange(NamedTuple):
     size: int
     settings: Settings
     globals: GlobalsByRow
+    texts: Sequence[TextPlace]
 
 
 def _compressed(text: bytes) -> bytes:
     """Compresses with a window that fits the text. With its defaults, zlib would clear 256 KiB for each small state."""
-    bits = min(len(text).bit_length(), zlib.MAX_WBITS)
+    bits = min(max(len(text).bit_length(), _WINDOW_BITS_MIN), zlib.MAX_WBITS)
     compressor = zlib.compressobj(1, wbits=bits, memLevel=bits - 7)
     return compressor.compress(text) + compressor.flush()
 
@@ -100,8 +104,11 @@ def _decoded(change: StateChange) -> _DecodedChange:
     try:
         stored = change.rows
         text = stored[1:]
+        behind = b""
         if stored[:1] == _COMPRESSED:
-            text = zlib.decompressobj().decompress(text, STATE_BYTES_MAX)
+            decompressor = zlib.decompressobj()
+            text = decompressor.decompress(text, STATE_BYTES_MAX)
+            behind = decompressor.unused_data
         header: Header
         header, rows = json.loads(text)
         if header["machine"] > STATE_VERSION:
@@ -109,14 +116,17 @@ def _decoded(change: StateChange) -> _DecodedChange:
         if type(header["count"]) is not int or type(header["notes"]) is not dict:
             raise TypeError("its header is invalid")
         by_number = dict(zip(map(int, rows), rows.values(), strict=True))
+        if texts := header.get("texts", ()):
+            by_number |= rows_of_texts(texts, behind)
         return _DecodedChange(
             change.id,
             header["count"],
             header["notes"],
             by_number,
-            len(text),
+            len(text) + len(behind),
             header.get("settings", {}),
             header.get("globals", {}),
+            texts,
         )
     except (zlib.error, ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
         raise DamagedRows(f"a change cannot be read: {error}") from error
@@ -144,6 +154,8 @@ class RunState:
         self.chain_bytes = 0
         """Size of the changes since then."""
         self.must_write_whole = False
+        self._long_texts: LongTexts | None = None
+        """None as long as the run has had no long text."""
         self.aliases: Aliases | None = None
         """None as long as the run shares no object with its worker."""
         self.may_differ_from_rows = False
@@ -172,6 +184,8 @@ class RunState:
             else:
                 state.loop = state.heap.load(rows)
             state._adopt(decoded[-1])
+            if any(change.texts for change in decoded):
+                state._needed_long_texts().find_in(state.heap)
             renew_strategies(program.packages, state.heap.objects)
             if program.changing_records:
                 state._add_new_fields()
@@ -187,6 +201,8 @@ class RunState:
         for change in map(_decoded, changes):
             try:
                 changes_aliases = self.aliases is not None and not change.rows.keys().isdisjoint(self.aliases.by_row)
+                if change.texts:
+                    self._needed_long_texts().complete(change.rows, change.texts, self.heap)
                 if changes_aliases or not self.heap.update(change.rows):
                     return False
                 self._adopt(change)
@@ -206,6 +222,11 @@ class RunState:
         if self.aliases is None:
             self.aliases = Aliases(self.program, self.heap)
         return self.aliases
+
+    def _needed_long_texts(self) -> LongTexts:
+        if self._long_texts is None:
+            self._long_texts = LongTexts()
+        return self._long_texts
 
     def find_aliases(self, worker_objects: Sequence[object], is_complete: bool) -> None:
         """Records which of the worker's objects have rows after a write: see `state/aliases.py`.
@@ -262,10 +283,11 @@ class RunState:
         else:
             self.heap.write_all(self.loop)
 
-    def add_change(self, result: ActivationResult) -> None:
+    def add_change(self, result: ActivationResult, accepts_long_texts: bool = False) -> None:
         """Adds the rows of the latest write to a result as its change, and gives the state a new id. Raises Fault.
 
         If the chain of changes has grown too long, the whole state is written instead, without its garbage.
+        `accepts_long_texts` says whether the server can search the texts behind the rows when it erases a person.
         """
         # An empty `base` marks a whole state, which needs no earlier change.
         base = self.id
@@ -276,24 +298,25 @@ class RunState:
         aliases = self.aliases
         if aliases is not None:
             header["globals"] = aliases.globals_by_row()
-        text = self.heap.encode(header)
-        is_small = self.chain_bytes <= _CHAIN_BYTES_MIN and len(text) + self.whole_bytes <= STATE_BYTES_MAX
-        if base and (self.must_write_whole or (not is_small and self._is_whole_due(len(text)))):
+        rows, size = self._encode(header, accepts_long_texts)
+        is_small = self.chain_bytes <= _CHAIN_BYTES_MIN and size + self.whole_bytes <= STATE_BYTES_MAX
+        if base and (self.must_write_whole or (not is_small and self._is_whole_due(size))):
             base = b""
+            self._long_texts = None
             self.heap.write_all(self.loop)
             if aliases is not None:
                 aliases.renumber()
                 header["globals"] = aliases.globals_by_row()
-            text = self.heap.encode(header | {"count": self.heap.count})
-        if len(text) > STATE_BYTES_MAX:
+            rows, size = self._encode(header | {"count": self.heap.count}, accepts_long_texts)
+        if size > STATE_BYTES_MAX:
             raise Fault(
                 f"The variables of this run take more than {STATE_BYTES_MAX >> 20} MiB: have tasks store the data, or "
                 "split the work among child workflows"
             )
         if base:
-            self.chain_bytes += _CHANGE_BYTES + len(text)
+            self.chain_bytes += _CHANGE_BYTES + size
         else:
-            self.whole_bytes = len(text)
+            self.whole_bytes = size
             self.chain_bytes = 0
             self.must_write_whole = False
         self.id = _ids.random_bits(96).to_bytes(12)
@@ -302,13 +325,26 @@ class RunState:
         change = result.change
         change.id = self.id
         change.base = base
-        change.rows = _PLAIN + text if len(text) <= _PLAIN_BYTES_MAX else _COMPRESSED + _compressed(text)
+        change.rows = rows
+
+    def _encode(self, header: dict[str, object], accepts_long_texts: bool) -> tuple[bytes, int]:
+        """Returns the stored form of the latest write, and its size without compression."""
+        if accepts_long_texts and self.heap.long_texts:
+            places, behind = self._needed_long_texts().take_from(self.heap)
+            if places:
+                text = self.heap.encode(header | {"machine": 4, "texts": places})
+                return b"".join((_COMPRESSED, _compressed(text), behind)), len(text) + len(behind)
+        text = self.heap.encode(header)
+        return _PLAIN + text if len(text) <= _PLAIN_BYTES_MAX else _COMPRESSED + _compressed(text), len(text)
 
     def _version(self) -> int:
         """Returns the `STATE_VERSION` that the unread events need: 2 if any of them has an id as its fourth item."""
         return 2 if any(len(event) > 3 for event in self.loop.unread) else 1
 
     def _is_whole_due(self, change_bytes: int) -> bool:
-        """Returns whether the changes outweigh the state twice, or may have taken it well beyond its limit."""
+        """Returns whether the changes outweigh the state twice, or may have taken it well beyond its limit.
+
+        A few changes of the present size are no reason: they are probably most of the state.
+        """
         is_too_large = self.whole_bytes + self.chain_bytes + change_bytes > 1.25 * STATE_BYTES_MAX
-        return is_too_large or self.chain_bytes > max(2 * self.whole_bytes, _CHAIN_BYTES_MIN)
+        return is_too_large or self.chain_bytes > max(2 * self.whole_bytes, 3 * change_bytes, _CHAIN_BYTES_MIN)

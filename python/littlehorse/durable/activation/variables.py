@@ -1,8 +1,9 @@
 """Shows the locals of the workflow function as the Variables of its run, and reads what the server has written.
 
 The rows are the run's state, and the Variables only show it to people, searches and shortcuts. An activation sends the
-Variables whose data has a changed row. A large value that changes in place is *withheld*: it is only described until
-the run rests or ends, because writing it after each step would take quadratic time.
+Variables whose data has a changed row. A large value that changes in place or *grows*, as with `report += line`, is
+*withheld*: it is only described until the run rests or ends, because writing it after each step would take quadratic
+time.
 
 A run *rests* when it waits for no task, for example during a sleep. A loop may rest in every round, so showing a large
 value also adds its size to the run's *debt*, of which each activation pays off a fixed amount. While the debt is too
@@ -12,6 +13,7 @@ high, large values stay withheld.
 from __future__ import annotations
 
 import gc
+import zlib
 from datetime import datetime
 from types import CellType
 from typing import Any
@@ -34,6 +36,15 @@ from littlehorse.values.passing.passage import is_checked
 
 SMALL_PARTS_MAX = 1_000
 """Number of items and fields up to which a variable is shown after every change."""
+
+SMALL_BYTES_MAX = 16 << 10
+"""Size up to which such a variable is shown after every change. A few long texts cost as much as many items."""
+
+_BYTES_PER_PART = 16
+"""Number of bytes that count as one item in a debt."""
+
+_SAMPLE_BYTES = 1 << 10
+"""Size of the part of a large value by which the next value of its variable is recognised as its continuation."""
 
 _CREDIT = 2_000
 """Number of items and fields by which each activation reduces the debt of its run."""
@@ -119,8 +130,9 @@ class Variables:
                 value = contents[0] if contents else None
                 is_small = state.heap.measure(cells[position], SMALL_PARTS_MAX) is not None
                 # A withheld variable may have become small, and only `_add_large` takes it out of `_withheld`.
-                if is_small and not self._withheld:
-                    self._add(result, variable, value, self.serialized(variable, value))
+                shown = self.serialized(variable, value) if is_small and not self._withheld else None
+                if shown is not None and len(shown) <= SMALL_BYTES_MAX:
+                    self._add(result, variable, value, shown)
                 else:
                     self._add_large(result, variable, cells[position], value, is_last)
         if self._withheld:
@@ -147,16 +159,18 @@ class Variables:
     ) -> None:
         """Adds a variable that may be large, or withholds it.
 
-        A large value is always shown if the run ends, or if the variable is searchable or was just assigned. Otherwise
-        it is shown only if the run rests and its debt allows it.
+        A large value is always shown if the run ends, if the variable is searchable, or if it was just assigned a value
+        that does not continue its previous one. Otherwise it is shown only if the run rests and its debt allows it.
         """
         heap = self._state.heap
         withheld = self._withheld = self._withheld or set()
-        is_free = is_last or variable.is_searchable or heap.is_written(cell)
+        is_free = is_last or variable.is_searchable or (heap.is_written(cell) and not self._has_grown(variable, value))
         is_due = is_free or (self._debt < _DEBT_MAX and self._is_resting())
         if variable.name in withheld and not is_due:
             return
         size = heap.measure(cell, None if is_due else SMALL_PARTS_MAX)
+        if size is not None and (length := len(self.serialized(variable, value))) > SMALL_BYTES_MAX:
+            size = max(size, length // _BYTES_PER_PART) if is_due else None
         if size is None:
             withheld.add(variable.name)
             self._add(result, variable, value, _described(value, "shown when the run waits or ends"))
@@ -165,6 +179,20 @@ class Variables:
         if size > SMALL_PARTS_MAX and not is_free:
             self._debt += size
         self._add(result, variable, value, self.serialized(variable, value))
+
+    def _has_grown(self, variable: VariablePlan, value: Any) -> bool:
+        """Returns whether an assigned value is large, and continues the large value that was assigned before it.
+
+        It does if it is longer, and has the same bytes where the middle of that value was. A mistake only changes when
+        the value is shown.
+        """
+        shown = self.serialized(variable, value)
+        if len(shown) <= SMALL_BYTES_MAX:
+            return False
+        samples = self._state.notes.setdefault("samples", {})
+        length, checksum = samples.get(variable.name, (len(shown), 0))
+        samples[variable.name] = [len(shown), _checksum(shown, len(shown) // 2)]
+        return length < len(shown) and checksum == _checksum(shown, length // 2)
 
     def _is_resting(self) -> bool:
         """Returns whether the run waits for something else than tasks."""
@@ -241,6 +269,10 @@ def _annotation_of(value: Any) -> Any:
     except (UnsupportedAnnotation, RecursionError):
         return Any
     return annotation if is_checked(annotation) and annotation not in (bool, int, str) else Any
+
+
+def _checksum(shown: bytes, offset: int) -> int:
+    return zlib.crc32(shown[offset : offset + _SAMPLE_BYTES])
 
 
 def _described(value: Any, reason: str) -> bytes:

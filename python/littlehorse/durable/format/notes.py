@@ -56,6 +56,8 @@ class Notes(TypedDict, total=False):
     of its class, because it may hold secrets (03/E-4501)."""
     withheld: list[str]
     """The large variables that have changed, and that the server shows only when the run waits or ends."""
+    samples: dict[str, list[int]]
+    """For each variable, the size of its latest large assigned value, and a checksum of a part of that value."""
     debt: int
     """The number of items of large variables that were shown, less a credit for each activation. While it is high,
     large variables stay withheld."""

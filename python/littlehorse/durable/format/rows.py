@@ -9,7 +9,7 @@ changed or added, or from time to time a whole state without garbage. Its bytes 
 | First byte | Rest |
 |---|---|
 | `j` | the JSON `[header, rows]` |
-| `z` | that JSON, compressed by zlib |
+| `z` | that JSON, compressed by zlib, and then the UTF-8 of the `texts` that its header lists |
 | `s` | 32 bytes of HMAC-SHA256, and then one of the other two forms |
 """
 
@@ -30,6 +30,8 @@ ConstantRows = list[Row]
 
 PATCH: Final = "~"
 NAMED: Final = "@"
+EXTENDED: Final = "+"
+"""The tag of `["+", base, end]`, as which a loader reads a long text that begins with the text of an earlier row."""
 
 NAME_PREFIXES: Final = {
     "rt:": "an object of the machine: see `host.py`",
@@ -50,15 +52,22 @@ NAME_PREFIXES: Final = {
 Settings = dict[str, ConstantRows]
 """The values that a run has in place of constants of its version, taken from a worker's environment (03/E-3312)."""
 
+TextPlace = tuple[int, int, int]
+"""The row of a long text, the number of its bytes, and the row of the text that precedes these bytes, or 0."""
+
 
 class Header(TypedDict):
     """What a change says about the whole state."""
 
     machine: int
-    """The lowest version of this format that can read it: 3 with `settings`, 2 if an unread event has an id, else 1."""
+    """The lowest version of this format that can read it.
+
+    That is 4 with `texts`, 3 with `settings`, 2 if an unread event has an id, and otherwise 1.
+    """
     count: int
     """The highest row number so far."""
     settings: NotRequired[Settings]
+    texts: NotRequired[list[TextPlace]]
     globals: NotRequired[dict[str, str]]
     """By row number, the entry of the worker-supplied global that the row is a copy of.
 
@@ -70,7 +79,7 @@ class Header(TypedDict):
 TAGS: Final = {
     # Immutable values
     "int": "hexadecimal text, if it is large",
-    "str": "the text, if it is long",
+    "str": "the text, if it is long, or its pieces",
     "bytes": "hexadecimal text",
     "complex": "real, imaginary",
     "decimal": "text",

@@ -35,11 +35,12 @@ from littlehorse.connection.admin.workflow_activation_pb2 import EarlyActivation
 from littlehorse.durable.activation.execution import ProgramChanged
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH
+from littlehorse.durable.serving._packed_results import pack
 from littlehorse.durable.serving.cache import RUNS
 from littlehorse.durable.serving.states import state_for
 from littlehorse.durable.serving.versions import VERSIONS_MAX, Version
 from littlehorse.model import TaskRunSource, WfSpecId
-from littlehorse.values.compiled.wire import VARINTS, tag
+from littlehorse.values.compiled.wire import BYTES, STR, VARINTS, tag
 from littlehorse.values.passing.contents import content_of
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute, Stages
@@ -48,7 +49,16 @@ if TYPE_CHECKING:
     from littlehorse.durable.serving.worker import Activations
 
 _BYTES_MAX = 64 << 10
-"""Maximum size of an output, and of the result of an activation. With the request, they fit into a session's call."""
+"""Maximum size of an output, and of the result of an activation, if the server accepts no packed results."""
+
+_PACKED_BYTES_MAX = 5 << 19
+"""Maximum size of an output together with a packed result. They fit into a report, and the server stores the output."""
+
+_UNPACKED_BYTES_MAX = 12 << 20
+"""Maximum size of a result that the server unpacks."""
+
+_PACKED_FROM_BYTES = 16 << 10
+"""Size from which a result is packed. Below it, the search takes longer than sending and logging the repeats."""
 
 _JOINED_BYTES_MAX = 2 << 10
 """Maximum size of an output that waits for the rest of its join. The last report carries that output a second time."""
@@ -56,6 +66,12 @@ _JOINED_BYTES_MAX = 2 << 10
 _NESTING_MAX = 64
 """Maximum depth of JSON that the server accepts. The converter has already refused any other content that the server
 would refuse or round."""
+
+_LEVELS_CHECKED = 16
+"""Number of levels to which the brackets of an output are matched, which is more than real data has."""
+
+_AS_SQUARE_BRACKETS = bytes.maketrans(b"{}", b"[]")
+_OTHER_THAN_BRACKETS = bytes(set(range(256)) - set(b"[]{}"))
 
 _CLOCK_LAG_MAX = 0.05
 """Time by which the worker's clock may be behind the server's, in seconds. A timer may end early by that much."""
@@ -67,6 +83,7 @@ the server schedules an ordinary activation task, for which this worker can reus
 _NAME = tag(EarlyActivationMessage, "task_def_name")
 _REQUEST = tag(EarlyActivationMessage, "request")
 _RESULT = tag(EarlyActivationMessage, "result")
+_PACKED_RESULT = tag(EarlyActivationMessage, "packed_result")
 
 
 class _RunPreviews(dict[int, "EarlyActivation"]):
@@ -179,10 +196,9 @@ class EarlyActivation(ActivationPreview):
             return 0
         if attempt.number:  # a retry: the early activation may be what has crashed the previous attempt
             return 0
-        if len(output) > _BYTES_MAX:
+        if len(output) > _BYTES_MAX and (len(output) > _PACKED_BYTES_MAX or not self.request.accepts_long_texts):
             return 0
-        # The number of brackets is a cheap upper bound for the depth.
-        if len(output) > _NESTING_MAX and output.count(b"[") + output.count(b"{") > _NESTING_MAX:
+        if len(output) > _NESTING_MAX and not output.startswith((STR, BYTES)) and _may_be_too_deep(output):
             return 0
         now = time.monotonic()
         if now + settings.EARLY_WAIT_SECONDS >= attempt.lease_end:
@@ -260,12 +276,18 @@ class EarlyActivation(ActivationPreview):
             self._keep_for_its_task()
             return b""
         serialized = result.SerializeToString()
-        if self._is_abandoned or len(serialized) > _BYTES_MAX:
+        field, space = _RESULT, _BYTES_MAX
+        if _PACKED_FROM_BYTES <= len(serialized) <= _UNPACKED_BYTES_MAX and request.accepts_long_texts:
+            packed = pack(serialized, self._assumed.value)
+            packed.node_names.extend(step.node_name for step in result.steps)
+            serialized = packed.SerializeToString()
+            field, space = _PACKED_RESULT, max(_PACKED_BYTES_MAX - len(output), _BYTES_MAX)
+        if self._is_abandoned or len(serialized) > space:
             self._keep_for_its_task()
             return b""
         if len(self._of_run) > 1:
             self._previews.on_activated(request, state.id)
-        return encode_early_activation(self.host.task_def_name, assumed, serialized)
+        return encode_early_activation(self.host.task_def_name, assumed, serialized, field)
 
     def _keep_for_its_task(self) -> None:
         """Keeps the outcome, so that the code does not run twice if this worker gets the same activation as a task."""
@@ -290,19 +312,29 @@ class EarlyActivation(ActivationPreview):
             return self._outcome
 
 
+def _may_be_too_deep(output: bytes) -> bool:
+    """Returns whether an output may have more levels of JSON than the server accepts, judging by its brackets."""
+    brackets = output.translate(_AS_SQUARE_BRACKETS, _OTHER_THAN_BRACKETS)
+    for removed_levels in range(_LEVELS_CHECKED):
+        if removed_levels + brackets.count(b"[") <= _NESTING_MAX:
+            return False
+        brackets = brackets.replace(b"[]", b"")
+    return True
+
+
 @functools.lru_cache(VERSIONS_MAX)
 def _version_in(source: bytes) -> WfSpecId:
     """Parses the source of a preview, which is the same for all runs of a version."""
     return TaskRunSource.FromString(source).wf_spec_id
 
 
-def encode_early_activation(task_def_name: str, request: bytes, result: bytes) -> bytes:
-    """Returns the serialized `EarlyActivation` message with a serialized request and result."""
+def encode_early_activation(task_def_name: str, request: bytes, result: bytes, field: bytes = _RESULT) -> bytes:
+    """Returns the serialized `EarlyActivation` message with a serialized request, and the result in `field`."""
     name = task_def_name.encode()
     return b"".join((
         _NAME, VARINTS[len(name)], name,
         _REQUEST, VARINTS[len(request)], request,
-        _RESULT, VARINTS[len(result)], result,
+        field, VARINTS[len(result)], result,
     ))  # fmt: skip
 
 

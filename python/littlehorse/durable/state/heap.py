@@ -28,6 +28,7 @@ from littlehorse.durable.machine.tracking import Reads, Tracked, reports_receive
 from littlehorse.durable.state.loading import Entry, Loader
 from littlehorse.durable.state.parts import (
     INLINE_TEXT_MAX,
+    LONG_TEXT_MIN,
     PATCH,
     SHORT_LIVED,
     UNCHANGING_TAGS,
@@ -64,6 +65,7 @@ class Heap:
         self.by_number: dict[int, Entry] = {}
         self.count = 0
         self.lost: dict[int, str] = {}
+        self.long_texts: list[tuple[int, str]] = []
         self.has_absent = False
         self.visited_parts = 0
         self._rows: Rows = {}
@@ -87,9 +89,23 @@ class Heap:
 
     def encode(self, header: object) -> bytes:
         """See `RunHeap`."""
+        for number, _ in self.long_texts:  # they come last, as in the extension
+            self._rows[number] = self._rows.pop(number)
         text = _encode_json([header, self._rows])
         self._rows = {}
+        self.long_texts = []
         return text.encode()
+
+    def omit_long_texts(self) -> None:
+        """See `RunHeap`."""
+        for number, _ in self.long_texts:
+            del self._rows[number]
+        self.long_texts = []
+
+    def forget_text(self, number: int) -> None:
+        """See `RunHeap`."""
+        if (entry := self.by_number.pop(number, None)) is not None:
+            del self.by_id[id(entry.value)]
 
     # ---- reading
 
@@ -243,12 +259,15 @@ class Heap:
         return True
 
     def _write_new_rows(self) -> None:
+        self.long_texts = []
         while self._unwritten:
             entry = self._unwritten.pop()
             value = entry.value
             if type(value) is str:
                 entry.shape = BY_CLASS[str]
                 self._rows[entry.number] = [entry.shape.tag, value]
+                if len(value) >= LONG_TEXT_MIN:
+                    self.long_texts.append((entry.number, value))
                 continue
             try:
                 if (shape := self.table.plain_shapes.get(type(value))) is not None:

@@ -40,6 +40,16 @@ class RunHeap(Protocol):
         """The ids and descriptions of the objects that the latest write could not store."""
 
     @property
+    def long_texts(self) -> list[tuple[int, str]]:
+        """The row numbers and the texts of the latest write's long texts."""
+
+    def omit_long_texts(self) -> None:
+        """Makes `encode` leave out the rows of `long_texts`, which the caller stores itself."""
+
+    def forget_text(self, number: int, /) -> None:
+        """Drops the text of a row, whose stored row stays. If the run uses the text again, it gets another row."""
+
+    @property
     def visited_parts(self) -> int:
         """Number of the parts that it has compared or written so far."""
 
@@ -96,6 +106,7 @@ def _native_heaps() -> Callable[[Table], RunHeap] | None:
     rules = HeapRules(
         {
             "inline_text_max": parts.INLINE_TEXT_MAX,
+            "long_text_min": parts.LONG_TEXT_MIN,
             "inline_items_max": parts.INLINE_ITEMS_MAX,
             "inline_depth_max": parts.INLINE_DEPTH_MAX,
             "unchanging_tags": parts.UNCHANGING_TAGS,

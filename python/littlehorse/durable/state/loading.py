@@ -14,8 +14,9 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
+from littlehorse.durable.format.rows import EXTENDED
 from littlehorse.durable.state.instances import INSTANCE
-from littlehorse.durable.state.parts import ITERATOR_TAGS, NAME, PATCH, Rows
+from littlehorse.durable.state.parts import ITERATOR_TAGS, NAME, PATCH, Row, Rows
 from littlehorse.durable.state.placeholders import LOST, LOST_SHAPE, Absent
 from littlehorse.durable.state.shapes import Shape
 from littlehorse.durable.state.table import Table
@@ -64,9 +65,23 @@ def merge(changes: Sequence[Rows]) -> Rows:
         for number, row in change.items():
             if row[0] == PATCH:
                 rows[number][1 + row[1] : 1 + row[2]] = row[3:]
+            elif row[0] == EXTENDED:
+                rows[number] = _extended(rows[row[1]], row[2])
             else:
                 rows[number] = row
     return rows
+
+
+def _extended(base: Row, end: str) -> Row:
+    """Returns the row of a text that consists of an earlier text and an end.
+
+    Most versions of a growing text are never loaded, so they share their pieces instead of being joined. Pieces of
+    similar lengths are joined, which keeps their number logarithmic.
+    """
+    row = base[:]
+    while len(row) > 1 and len(row[-1]) <= 2 * len(end):
+        end = row.pop() + end
+    return [*row, end]
 
 
 def _references(parts: Iterable[Any]) -> list[int]:

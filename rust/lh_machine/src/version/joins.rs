@@ -9,3 +9,7 @@ pub const JOINS: BehaviorChange = BehaviorChange::since(19);
 /// An early activation ends the joins of its run, and can have their results. Before version 21, it
 /// had only the result of its own report (03/E-5080).
 pub const EARLY_JOINS: BehaviorChange = BehaviorChange::since(21);
+
+/// An early activation can have a packed result, and workers may put long texts behind the rows of a change. Before
+/// version 22, a packed result was ignored (03/E-6100).
+pub const LONG_TEXTS: BehaviorChange = BehaviorChange::since(22);

@@ -99,6 +99,22 @@ impl NativeHeap {
     }
 
     #[getter]
+    fn long_texts(&self, py: Python<'_>) -> Vec<(i64, Py<PyAny>)> {
+        self.written.long_texts.iter().map(|(number, text)| (*number, text.clone_ref(py))).collect()
+    }
+
+    fn omit_long_texts(&mut self) {
+        self.written.long_texts.clear();
+    }
+
+    #[pyo3(signature = (number, /))]
+    fn forget_text(&mut self, number: i64) {
+        if let Some(slot) = self.entries.slot_of_row(number) {
+            self.entries.remove(slot);
+        }
+    }
+
+    #[getter]
     fn visited_parts(&self) -> usize {
         self.written.visited_parts
     }
@@ -125,7 +141,7 @@ impl NativeHeap {
         start.push(b'[');
         json::write(header, &mut start, self.rules.get())?;
         start.extend_from_slice(b",{");
-        let rows = self.written.take_text();
+        let rows = self.written.take_text(header.py(), self.rules.get())?;
         Ok(PyBytes::new(header.py(), &[&start[..], &rows, b"}]"].concat()))
     }
 

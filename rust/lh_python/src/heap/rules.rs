@@ -20,6 +20,8 @@ pub struct HeapRules {
     pub(super) inline_items_max: usize,
     /// The same limit for the nesting of such tuples.
     pub(super) inline_depth_max: usize,
+    /// Length from which a text may be stored outside the JSON of its change.
+    pub(super) long_text_min: usize,
     /// Tags of the rows whose objects cannot change, and are therefore never compared.
     pub(super) unchanging_tags: Py<PyFrozenSet>,
     /// Tags of the rows of iterators, whose first part must be complete before they are built.
@@ -102,6 +104,7 @@ impl HeapRules {
         let inline_text_max = given.get_item("inline_text_max")?.extract()?;
         Ok(Self {
             inline_text_max,
+            long_text_min: given.get_item("long_text_min")?.extract()?,
             inline_items_max: given.get_item("inline_items_max")?.extract()?,
             inline_depth_max: given.get_item("inline_depth_max")?.extract()?,
             unchanging_tags: given.get_item("unchanging_tags")?.extract()?,

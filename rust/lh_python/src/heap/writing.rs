@@ -19,7 +19,7 @@ use super::{
     Object, USUAL_ROWS,
     entries::{Entries, HeapEntry, Slot},
     id_of, json,
-    rules::{Context, has_class},
+    rules::{Context, HeapRules, has_class},
     shapes::{self, Shape, ShapeKind},
 };
 
@@ -32,6 +32,8 @@ pub(super) struct WrittenRows {
     pub numbers: Vec<i64>,
     /// The ids and descriptions of the objects that could not be stored.
     pub lost: Vec<(usize, Py<PyString>)>,
+    /// The long texts with their row numbers. Their rows are written last, unless the caller stores them itself.
+    pub long_texts: Vec<(i64, Py<PyAny>)>,
     /// Number of the writes so far.
     writes: u64,
     /// Number of the parts that all writes have compared or written.
@@ -44,9 +46,17 @@ impl WrittenRows {
     }
 
     /// Returns the rows, and frees them.
-    pub fn take_text(&mut self) -> Vec<u8> {
+    pub fn take_text(&mut self, py: Python<'_>, rules: &HeapRules) -> PyResult<Vec<u8>> {
         self.numbers = Vec::new();
-        std::mem::take(&mut self.text)
+        let mut text = std::mem::take(&mut self.text);
+        for (number, long_text) in self.long_texts.drain(..) {
+            text.extend_from_slice(if text.is_empty() { b"\"" } else { b",\"" });
+            json::write_integer(number, &mut text);
+            text.extend_from_slice(b"\":[\"str\",");
+            json::write(long_text.bind(py), &mut text, rules)?;
+            text.push(b']');
+        }
+        Ok(text)
     }
 }
 
@@ -83,6 +93,7 @@ impl<'a, 'py> Writer<'a, 'py> {
         written.numbers.clear();
         written.numbers.reserve(USUAL_ROWS);
         written.lost.clear();
+        written.long_texts.clear();
         written.writes += 1;
         Self { context, entries, written, unwritten: Vec::with_capacity(USUAL_ROWS), named_classes: HashMap::default() }
     }
@@ -99,7 +110,11 @@ impl<'a, 'py> Writer<'a, 'py> {
             let value = self.entries[slot].value.bind(py).clone();
             if value.is_exact_instance_of::<PyString>() {
                 self.entries[slot].shape = rules.shapes.text.clone_ref(py);
-                self.write_text_row(slot, &value)?;
+                if value.len()? < rules.long_text_min {
+                    self.write_text_row(slot, &value)?;
+                } else {
+                    self.written.long_texts.push((self.entries[slot].number, value.unbind()));
+                }
                 continue;
             }
             match self.describe(&value, &mut parts) {

@@ -53,7 +53,7 @@ def _zone_parts(zone: zoneinfo.ZoneInfo) -> list[object]:
 
 add(int, Shape("int", lambda value: [hex(value)], lambda text: int(text, 16)))
 add(bytes, Shape("bytes", lambda value: [value.hex()], bytes.fromhex))
-add(str, Shape("str", lambda value: [value], str))
+add(str, Shape("str", lambda value: [value], lambda *pieces: "".join(pieces)))
 add(tuple, Shape("tuple", list, lambda *items: items))
 add(frozenset, Shape("frozenset", list, lambda *items: frozenset(items)))
 add(slice, Shape("slice", attributes("start", "stop", "step"), slice))

@@ -11,7 +11,7 @@
 
 use prost::Message;
 
-use super::{SPARE_BRANCH, affinity, is_awaited, is_drawn_only, node_ref_of, outcomes, request};
+use super::{SPARE_BRANCH, affinity, is_awaited, is_drawn_only, node_ref_of, outcomes, packed_result, request};
 use crate::{
     Effects, MachineVersion, Stamp, State,
     admin::{ActivationRequest, EarlyActivation, OperationOutcome, operation_outcome::Kind},
@@ -26,7 +26,7 @@ use crate::{
     state::{Definitions, metric_windows::record},
     step_queues, trace,
     value::{self, ingress},
-    version::EARLY_JOINS,
+    version::{EARLY_JOINS, LONG_TEXTS},
 };
 
 /// Maximum number of branches of a run that gets previews. With more branches, it is cheaper to give many outcomes to
@@ -87,6 +87,7 @@ pub fn preview(
     }
     request.key.clone_from(&run.history.key);
     request.accepts_small_joins = MachineVersion::from_stamp(stamp).is_at_least(EARLY_JOINS);
+    request.accepts_long_texts = MachineVersion::from_stamp(stamp).is_at_least(LONG_TEXTS);
     let header = pb::VarNameAndVal { value: Some(header.clone()), ..Default::default() };
     let mut preview = pb::ScheduledTask {
         task_run_id: Some(pb::TaskRunId { wf_run_id: Some(run.id()), ..Default::default() }),
@@ -137,6 +138,10 @@ pub fn take(
     let Some((node_ref, request)) = confirm(run, (report, reported), &mut early, stamp, &state.definitions) else {
         return;
     };
+    if let Some(packed) = early.packed_result.filter(|_| MachineVersion::from_stamp(stamp).is_at_least(LONG_TEXTS)) {
+        let Some(result) = packed_result::unpack(&packed, report) else { return };
+        early.result = result;
+    }
     let Some(mut run) = state.take_run(run_key) else { return };
     let worker = run.task(reported).and_then(|task_run| task_run.attempts.last());
     let worker = worker.map(|it| (it.task_worker_id.clone(), it.task_worker_version.clone())).unwrap_or_default();
@@ -189,6 +194,7 @@ fn confirm(
     // Only workers read these fields, and replicas of earlier releases do not compare them.
     assumed.key.clear();
     assumed.accepts_small_joins = false;
+    assumed.accepts_long_texts = false;
     let mut request = request::without_changes(run, activations, node_ref.thread, assumed.now_ms);
     let has_whole_inbox = request.outcomes.len() == activations.inbox.len();
     // The outcomes before the last are earlier results of a join. Values are compared separately from the rest of the

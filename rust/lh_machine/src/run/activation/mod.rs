@@ -49,6 +49,7 @@ pub(crate) mod joins;
 pub(crate) mod node_request;
 pub(crate) mod order;
 pub mod outcomes;
+mod packed_result;
 pub mod prediction;
 pub mod renewal;
 pub mod request;

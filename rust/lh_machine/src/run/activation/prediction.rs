@@ -25,6 +25,15 @@ struct ResultOutline {
 struct EarlyOutline {
     #[prost(message, optional, tag = "3")]
     result: Option<ResultOutline>,
+    #[prost(message, optional, tag = "5")]
+    packed_result: Option<PackedOutline>,
+}
+
+/// The nodes of a `PackedResult`.
+#[derive(Message)]
+struct PackedOutline {
+    #[prost(string, repeated, tag = "3")]
+    node_names: Vec<String>,
 }
 
 /// The only field of a `BranchStep` that the prediction needs.
@@ -61,10 +70,10 @@ pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) 
         _ if !ends_joins && only_fills_inbox(run, at) => {
             joins::of_node(run, at.node_run).and_then(next_node).into_iter().collect()
         }
-        _ => {
-            let steps = EarlyOutline::decode(report.early_activation.as_slice()).ok()?.result?.steps;
-            steps.into_iter().map(|step| step.node_name).collect::<Vec<_>>()
-        }
+        _ => match EarlyOutline::decode(report.early_activation.as_slice()).ok()? {
+            EarlyOutline { packed_result: Some(packed), .. } => packed.node_names,
+            EarlyOutline { result, .. } => result?.steps.into_iter().map(|step| step.node_name).collect(),
+        },
     };
     let nodes = names.iter().filter_map(|name| run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, name));
     Some(nodes.filter_map(next_tasks::task_def).map(|name| (&*run.tenant, name)).collect())

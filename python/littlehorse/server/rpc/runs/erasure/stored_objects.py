@@ -23,8 +23,25 @@ def text_of(activation: ActivationRecord) -> bytes:
     """Returns the change that an activation has stored, as JSON. It is cut off if its last part has not arrived."""
     stored = b"".join(part.bytes for part in activation.parts)
     with contextlib.suppress(zlib.error):  # a worker may store anything, which is then searched as it is
-        return zlib.decompressobj().decompress(stored[1:], _TEXT_BYTES_MAX) if stored[:1] == b"z" else stored[1:]
+        if stored[:1] != b"z":
+            return stored[1:]
+        decompressor = zlib.decompressobj()
+        text = decompressor.decompress(stored[1:], _TEXT_BYTES_MAX)
+        return _with_long_texts(text, decompressor.unused_data) if decompressor.unused_data else text
     return stored
+
+
+def _with_long_texts(text: bytes, behind: bytes) -> bytes:
+    """Returns the JSON of a change with rows for the long texts that are stored behind it (03/E-6103)."""
+    try:
+        header, rows = json.loads(text)
+        start = 0
+        for number, length, _ in header["texts"]:
+            rows[number] = ["str", behind[start : start + length].decode(errors="replace")]
+            start += length
+    except (ValueError, TypeError, LookupError, RecursionError):
+        return text + behind
+    return json.dumps([header, rows]).encode()
 
 
 def values_in(text: bytes) -> Iterator[tuple[str, str | int | float]]:

@@ -1,0 +1,239 @@
+"""Long values travel once per report, and a value that grows costs only its growth."""
+
+import json
+import random
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from pydantic import BaseModel
+
+from littlehorse.client import Client
+from littlehorse.connection.admin.workflow_activation_pb2 import PackedResult, StateChange
+from littlehorse.durable import receive, task, workflow
+from littlehorse.durable.activation import run_state
+from littlehorse.durable.serving import early, states
+from littlehorse.durable.serving._packed_results import pack
+from littlehorse.durable.serving.cache import RunCache
+from littlehorse.model import VariableValue
+from littlehorse.server.internal.record_pb2 import ActivationRecord
+from littlehorse.server.rpc.runs.erasure import stored_objects
+from littlehorse.testing import Server
+from littlehorse.worker.reporting import ReportSender
+from tests.durable.background_workers import served
+from tests.support.driver import DEADLINE_SECONDS, eventually
+
+
+def text_of(seed: int, size: int) -> str:
+    """Returns a text that needs escapes in JSON, and that compression does not shorten much."""
+    digits = random.Random(seed).randbytes(size // 2).hex()
+    return f'<{digits.replace("aa", chr(10)).replace("bb", "é")}">'
+
+
+class Rows(BaseModel):
+    rows: list[list[str]]
+
+
+@task
+async def fetch(seed: int, size: int) -> str:
+    return f" {text_of(seed, size)} "
+
+
+@task
+async def fetch_rows(count: int) -> Rows:
+    return Rows(rows=[[str(number)] for number in range(count)])
+
+
+@task
+async def reverse(page: str) -> str:
+    return page[::-1]
+
+
+@task
+async def length(page: str) -> int:
+    return len(page)
+
+
+@workflow
+async def ingest(size: int) -> bool:
+    page = (await fetch(1, size)).strip()
+    turned = (await reverse(page)).strip()
+    return await length(turned) == len(page) and turned[::-1] == text_of(1, size)
+
+
+@workflow
+async def tabulate(count: int) -> int:
+    return len({tuple(row) for row in (await fetch_rows(count)).rows})
+
+
+@workflow
+async def collect(kind: str, steps: int) -> bool:
+    items: list[str] = []
+    table: dict[int, str] = {}
+    report = ""
+    for step in range(steps):
+        piece = (await fetch(step, 2_000)).strip()
+        if kind == "list":
+            items.append(piece)
+        elif kind == "new list":
+            items = [*items, piece]
+        elif kind == "dict":
+            table[step] = piece
+        else:
+            report += piece
+    return "".join((*items, *table.values(), report)) == "".join([text_of(step, 2_000) for step in range(steps)])
+
+
+def edited(texts: list[str], seed: int, piece: str) -> None:
+    """Changes one of some long texts, in a way that may share its beginning with earlier ones."""
+    choice = random.Random(seed)
+    target, source = choice.randrange(len(texts)), choice.choice(texts)
+    ends = piece, piece, "", "\ud800" + piece
+    texts[target] = choice.choice((texts[target], texts[target], source, source[1:])) + choice.choice(ends)
+
+
+@workflow
+async def edit(steps: int) -> bool:
+    texts = [text_of(number, 17_000) for number in range(3)]
+    for step in range(steps):
+        edited(texts, step, await fetch(step, 300))
+    expected = [text_of(number, 17_000) for number in range(3)]
+    for step in range(steps):
+        edited(expected, step, f" {text_of(step, 300)} ")
+    return texts == expected
+
+
+@workflow
+async def draft() -> None:
+    report = ""
+    for step in range(4):
+        report += (await fetch(step, 9_000)).strip()
+    await receive("sent")
+
+
+@pytest.fixture(scope="module")
+def client(lh_server_of_session: Server) -> Iterator[Client]:
+    with served(lh_server_of_session, ingest, tabulate, collect, edit, draft) as client:
+        client.start(ingest, 10).result(timeout=DEADLINE_SECONDS)  # all connections poll after this
+        yield client
+
+
+@pytest.fixture
+def reports(client: Client, monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Collects the sizes of the reports, and keeps a slow machine from deciding whether an activation is early."""
+    monkeypatch.setattr("littlehorse.worker.PREVIEW_SECONDS", DEADLINE_SECONDS)
+    monkeypatch.setattr("littlehorse.worker.EARLY_WAIT_SECONDS", 4)
+    monkeypatch.setattr(early, "_CLOCK_LAG_MAX", float("inf"))  # the clock of this server is ahead
+    sizes: list[int] = []
+    send = ReportSender.send
+
+    def record(sender: ReportSender, attempt: Any, report: bytes) -> None:
+        sizes.append(len(report))
+        send(sender, attempt, report)
+
+    monkeypatch.setattr(ReportSender, "send", record)
+    return sizes
+
+
+@pytest.mark.parametrize("size", [20_000, 300_000])
+def test_a_report_has_a_value_once(client: Client, reports: list[int], size: int) -> None:
+    """03/E-6100: each text is an output, a row, a Variable and an argument."""
+    assert client.start(ingest, size).result(timeout=DEADLINE_SECONDS)
+    assert len(reports) == 4, "the first activation, and three tasks with their early activations"
+    assert sum(reports) < 2 * size + 10_000
+
+
+def test_a_result_with_many_brackets_has_an_early_activation(client: Client, reports: list[int]) -> None:
+    assert client.start(tabulate, 200).result(timeout=DEADLINE_SECONDS) == 200
+    assert len(reports) == 1, "a shortcut has begun the task"
+
+
+@pytest.mark.parametrize("kind", ["list", "new list", "dict", "text"])
+def test_four_times_the_steps_send_at_most_six_times_the_bytes(client: Client, reports: list[int], kind: str) -> None:
+    """03/E-1138, E-6103."""
+    totals = []
+    for steps in (20, 80):
+        assert client.start(collect, kind, steps).result(timeout=DEADLINE_SECONDS)
+        totals.append(sum(reports))
+        reports.clear()
+    assert totals[1] <= 6 * totals[0]
+
+
+class Alternating(RunCache):
+    """Stands for two workers that serve a run in turns, and sometimes lose it."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._states: list[Any] = []
+        self._random = random.Random(1)
+
+    def take(self, run_id: str) -> Any:
+        has_lost = len(self._states) < 2 or self._random.random() < 0.2
+        del self._states[:-2]
+        return None if has_lost else self._states.pop(0)
+
+    def put(self, run_id: str, state: Any) -> None:
+        self._states.append(state)
+
+
+@pytest.mark.parametrize("uses_extension", [True, False])
+def test_texts_that_share_their_beginnings_survive_any_worker(
+    client: Client, monkeypatch: pytest.MonkeyPatch, uses_extension: bool
+) -> None:
+    """03/E-6103: the workflow compares its texts with the result of plain Python."""
+    monkeypatch.setattr("littlehorse.worker.USE_EXTENSION", uses_extension)
+    monkeypatch.setattr(states, "RUNS", Alternating())
+    assert client.start(edit, 40).result(timeout=DEADLINE_SECONDS)
+
+
+def test_a_growing_text_is_shown_at_a_wait_and_found_by_an_erasure(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-1138, E-6103."""
+    changes: list[StateChange] = []
+    add_change = run_state.RunState.add_change
+
+    def record(state: run_state.RunState, result: Any, accepts_long_texts: bool) -> None:
+        add_change(state, result, accepts_long_texts)
+        changes.append(StateChange(rows=result.change.rows))
+
+    monkeypatch.setattr(run_state.RunState, "add_change", record)
+    run = client.start(draft)
+    pieces = [text_of(step, 9_000) for step in range(4)]
+    eventually(lambda: run.variable("report") == "".join(pieces), "the whole text is shown")
+    assert run_state._decoded(changes[-1]).texts
+    stored = stored_objects.text_of(ActivationRecord(parts=[VariableValue(bytes=changes[-1].rows)]))
+    assert any(str(value).endswith(pieces[-1]) for _, value in stored_objects.values_in(stored))
+    monkeypatch.setattr(run_state, "STATE_VERSION", 3)
+    with pytest.raises(run_state.CannotExecute, match="newer release"):  # type: ignore[attr-defined]
+        run_state._decoded(changes[-1])
+
+
+def unpacked(packed: PackedResult, output: bytes) -> bytes:
+    result, literals = b"", packed.literals
+    for copy in packed.copies:
+        result, literals = result + literals[: copy.preceding_literals], literals[copy.preceding_literals :]
+        source = output if copy.is_from_output else result
+        assert copy.offset + copy.length <= len(source)
+        result += source[copy.offset : copy.offset + copy.length]
+    return result + literals
+
+
+def test_any_result_can_be_unpacked() -> None:
+    copies = 0
+    for seed in range(200):
+        choice = random.Random(seed)
+        blocks = [choice.randbytes(choice.choice((1, 7, 900))) * choice.choice((1, 3, 2_000)) for _ in range(4)]
+        blocks = [block[:30_000] for block in blocks]
+        output = blocks[0] + blocks[1]
+        result = b"".join(choice.choice(blocks)[choice.randrange(3) :] for _ in range(choice.randrange(12)))
+        packed = pack(result, VariableValue(bytes=output))
+        assert unpacked(packed, output) == result, seed
+        copies += len(packed.copies)
+    assert copies > 200
+
+
+@pytest.mark.parametrize(("depth", "is_refused"), [(1, False), (60, False), (65, True), (200, True)])
+def test_the_depth_of_json_is_judged_by_its_brackets(depth: int, is_refused: bool) -> None:
+    text = json.dumps(json.loads("[" * depth + "]" * depth))
+    assert early._may_be_too_deep(text.encode()) is is_refused
