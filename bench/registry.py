@@ -161,11 +161,15 @@ CASES: dict[str, Case] = {
     "order_waiting": Case(partial(python.order_variant, "waiting"), AGAINST_RESTATE),
     "order_plain": Case(partial(python.order_variant, "plain"), AGAINST_RESTATE),
     "order_unretried": Case(partial(python.order_variant, "unretried"), AGAINST_RESTATE),
+    "order_prefetching": Case(python.prefetching, (Figure("runs_ratio_to_unprefetched", "", True), *RUNS)),
     "order_services": Case(python.services, (Figure("worker_cpu_ratio_to_one", ""), *RUNS)),
     "order_workers": Case(python.three_workers, (Figure("worker_cpu_ratio_to_one", ""), *RUNS)),
     "agent": Case(partial(python.workflow, "agent"), AGAINST_PEERS),
     "batch": Case(partial(python.workflow, "batch"), AGAINST_PEERS),
     "fan_out": Case(partial(python.workflow, "fan_out"), AGAINST_PEERS),
+    "documents_1k": Case(partial(python.against_restate, "documents_1k"), AGAINST_RESTATE),
+    "documents_30k": Case(partial(python.against_restate, "documents_30k"), AGAINST_RESTATE),
+    "documents_300k": Case(partial(python.against_restate, "documents_300k"), AGAINST_RESTATE),
     "order_replicated": Case(
         production.replicated,
         (*AGAINST_RESTATE, Figure("syncs_per_run", ""), Figure("server_cpu_ratio_to_one", ""), *DELAY),
@@ -175,7 +179,8 @@ CASES: dict[str, Case] = {
     "order_alone": Case(partial(python.alone, "order"), RUNS, is_quick=False),
     "sizing": Case(sizing.sizing, (*RUNS[1:], Figure("finished_disk_bytes", "B")), is_quick=False),
     "python_steps": Case(
-        python.steps, (Figure("steps_ratio_to_restate", "", True), Figure("steps_per_s", "steps/s", True))
+        partial(python.against_restate, "steps"),
+        (Figure("steps_ratio_to_restate", "", True), Figure("steps_per_s", "steps/s", True)),
     ),
     "python_checks": Case(python.checks, (Figure("steps_ratio_to_unchecked", "", True),), is_quick=False),
     "python_jobs": Case(

@@ -1,5 +1,6 @@
 # Runs the tests that are too long for each change: soaks, upgrades, packages, benchmarks and other versions of Python.
-# Also looks for new advisories about the locked packages, and compares the cost of a task with the last release.
+# Also looks for new advisories about the locked packages, compares the cost of a task with the last release,
+# and checks that no cost jumps when a size doubles.
 name: Nightly
 
 on:
@@ -23,7 +24,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [rest, test-bench, test-versions, advisories, check-cost]
+        part: [rest, test-bench, test-versions, advisories, check-cost, check-sweep]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:

@@ -23,21 +23,26 @@ def address_settings(addresses: Sequence[str]) -> dict[str, str]:
 @contextlib.contextmanager
 def running_workers(
     lh: Path, source: str, settings: Mapping[str, str], folder: Path, count: int = 1, flags: Sequence[str] = ()
-) -> Iterator[None]:
-    """Runs `lh work` for a module during the block, with only these `LHC_` variables. Its log is in `folder`."""
+) -> Iterator[list[int]]:
+    """Runs `lh work` for a module during the block, with only these `LHC_` variables, and yields the processes' ids.
+
+    Its log is in `folder`.
+    """
     environment = {name: value for name, value in os.environ.items() if not name.startswith("LHC_")}
     environment.update(settings)
     deployed = subprocess.run([lh, "deploy", source], cwd=ROOT, env=environment, capture_output=True, text=True)
     if deployed.returncode:
         raise BenchError(f"lh deploy failed: {deployed.stdout}{deployed.stderr}")
     log = folder / f"{source}.log"
+    process_ids = []
     with log.open("w") as output, contextlib.ExitStack() as running:
         for _ in range(count):
             command = [lh, "work", source, *flags]
             worker = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=output, stderr=output, process_group=0)
             running.callback(_stop, worker)
+            process_ids.append(worker.pid)
         wait_until(lambda: log.read_text().count("Working on") >= count, f"the workers have started; see {log}")
-        yield
+        yield process_ids
 
 
 def _stop(worker: subprocess.Popen[bytes]) -> None:

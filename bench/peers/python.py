@@ -85,10 +85,23 @@ def order_variant(name: str, setting: Setting) -> Summary:
         return compare("order", {"own": replace(own, environment=environment), "restate": restate}, setting)
 
 
+def against_restate(load: str, setting: Setting) -> Summary:
+    """Compares a load with Restate alone."""
+    with tuned_restate(load, setting) as restate, own_application(setting) as own:
+        return compare(load, {"own": own, "restate": restate}, setting)
+
+
 def three_workers(setting: Setting) -> Summary:
     """Compares the order on three worker processes with the order on one."""
     with own_application(setting) as own:
         return compare("order", {"own": replace(own, workers=[()] * 3), "one": own}, setting)
+
+
+def prefetching(setting: Setting) -> Summary:
+    """Compares the order with the same order on a worker that does not prefetch."""
+    with own_application(setting) as own:
+        without = replace(own, environment={variant.VARIABLE: "unprefetched"})
+        return compare("order", {"own": own, "unprefetched": without}, setting)
 
 
 def services(setting: Setting) -> Summary:
@@ -102,12 +115,6 @@ def alone(load: str, setting: Setting) -> Summary:
     """Measures a load on this server only."""
     with own_application(setting) as own:
         return compare(load, {"own": own}, setting)
-
-
-def steps(setting: Setting) -> Summary:
-    """Compares chains of ten steps with Restate."""
-    with tuned_restate("steps", setting) as restate, own_application(setting) as own:
-        return compare("steps", {"own": own, "restate": restate}, setting)
 
 
 def jobs(setting: Setting) -> Summary:

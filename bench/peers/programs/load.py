@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
+from bench.peers.programs import documents
 from bench.peers.programs.business import AGENT_TURNS, BATCH_RECORDS, FAN_OUT_HELPERS, new_order
 from bench.peers.programs.variant import HAS_WAITING_TASKS, WAITING_IN_FLIGHT
 from bench.percentile import percentile
@@ -39,12 +40,17 @@ class Load:
     in_flight: int = IN_FLIGHT
 
 
+def _of_documents(size: int) -> Load:
+    return Load(lambda _: size, lambda _: size)
+
+
 LOADS = {
     "steps": Load(lambda it: it, lambda it: it + LENGTH),
     "order": Load(new_order, lambda it: f"order {it}: 90.00 EUR, parcel-{it}, entry-{it}"),
     "agent": Load(lambda it: f"task {it}", lambda it: f"task {it}: answered after {2 * AGENT_TURNS + 1} messages"),
     "batch": Load(lambda it: it * BATCH_RECORDS, lambda _: 100 * BATCH_RECORDS, in_flight=2),
     "fan_out": Load(lambda it: it * FAN_OUT_HELPERS, lambda _: 100 * FAN_OUT_HELPERS, in_flight=4),
+    **{name: _of_documents(size) for name, size in documents.SIZES.items()},
 }
 
 

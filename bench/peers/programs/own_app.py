@@ -6,8 +6,9 @@ import os
 import sys
 from typing import Any, NoReturn
 
+from bench.peers.programs import documents
 from bench.peers.programs.load import LENGTH, RESULT_SECONDS_MAX, measure_jobs, measure_runs, parse_arguments
-from bench.peers.programs.own_workflows import agent, batch, checkout, fan_out
+from bench.peers.programs.own_workflows import agent, batch, checkout, fan_out, ingest
 from bench.peers.programs.variant import HAS_WAITING_TASKS, RETRIES, WAITING_CONCURRENCY
 from littlehorse.client import AsyncClient, Client
 from littlehorse.durable import deploy, task, workflow
@@ -28,6 +29,7 @@ async def chain(number: int) -> int:
 
 
 WORKFLOWS: dict[str, Any] = {"steps": chain, "order": checkout, "agent": agent, "batch": batch, "fan_out": fan_out}
+WORKFLOWS |= dict.fromkeys(documents.SIZES, ingest)
 
 
 def work(only: list[str]) -> NoReturn:

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from decimal import Decimal
 
-from bench.peers.programs import business, plain_steps, variant
+from bench.peers.programs import business, documents, plain_steps, variant
 from bench.peers.programs.business import BATCH_AT_ONCE, FAN_OUT_HELPERS, Message, Order
 from littlehorse.durable import each, task, workflow
 
@@ -22,6 +22,9 @@ call_tool = task(retries=variant.RETRIES)(business.call_tool)
 read_page = task(retries=variant.RETRIES)(business.read_page)
 read_record = task(retries=variant.RETRIES)(business.read_record)
 import_record = task(retries=variant.RETRIES)(business.import_record)
+fetch_text = task(retries=variant.RETRIES)(documents.fetch_text)
+clean_text = task(retries=variant.RETRIES)(documents.clean_text)
+store_text = task(retries=variant.RETRIES)(documents.store_text)
 
 
 @workflow
@@ -56,6 +59,14 @@ async def batch(first: int) -> int:
     """Executes a task for each record."""
     page = await read_page(first)
     return sum(await each((import_record(record) for record in page.records), at_once=BATCH_AT_ONCE))
+
+
+@workflow
+async def ingest(size: int) -> int:
+    """Passes a text from task to task, and touches it in between."""
+    page = (await fetch_text(size)).strip()
+    cleaned = (await clean_text(page)).strip()
+    return await store_text(cleaned)
 
 
 async def copy_record(number: int) -> int:

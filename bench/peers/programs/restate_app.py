@@ -1,14 +1,16 @@
-"""The application for Restate, with the web server and the client of its SDK. A worker's server is the admin API."""
+"""The application for Restate, with the web server of its SDK. A worker's server is the admin API."""
 
 import argparse
 import asyncio
+import json
 import socket
 from decimal import Decimal
 
-import httpx2
+import aiohttp
 import restate
+from pydantic import BaseModel
 
-from bench.peers.programs import business, plain_steps, variant
+from bench.peers.programs import business, documents, plain_steps, variant
 from bench.peers.programs.business import BATCH_AT_ONCE, FAN_OUT_HELPERS, Message, Order
 from bench.peers.programs.load import LENGTH, measure_runs, parse_arguments
 
@@ -82,7 +84,16 @@ async def fan_out(context: restate.Context, first: int) -> int:
     return sum([await step for step in await restate.gather(*steps)])
 
 
+@service.handler()
+async def ingest(context: restate.Context, size: int) -> int:
+    """Passes a text from step to step. Only the results travel to the server."""
+    page = (await context.run_typed("fetch_text", documents.fetch_text, size=size)).strip()
+    cleaned = (await context.run_typed("clean_text", documents.clean_text, page=page)).strip()
+    return await context.run_typed("store_text", documents.store_text, page=cleaned)
+
+
 WORKFLOWS = {"steps": chain, "order": checkout, "agent": agent, "batch": batch, "fan_out": fan_out}
+WORKFLOWS |= dict.fromkeys(documents.SIZES, ingest)
 
 
 async def work(admin: str) -> None:
@@ -91,16 +102,24 @@ async def work(admin: str) -> None:
         port = free.getsockname()[1]
     serving = asyncio.create_task(restate.serve(restate.app([service]), host="127.0.0.1", port=port))
     deployment = {"uri": f"http://127.0.0.1:{port}", "force": True}
-    async with httpx2.AsyncClient(timeout=60, trust_env=False) as client:  # Restate repeats its discovery
-        (await client.post(f"http://{admin}/deployments", json=deployment)).raise_for_status()
+    async with aiohttp.ClientSession(raise_for_status=True) as client:  # Restate repeats its discovery
+        await client.post(f"http://{admin}/deployments", json=deployment)
     print("ready", flush=True)
     await serving
 
 
 async def start_runs(arguments: argparse.Namespace) -> None:
-    """Calls the handler."""
-    async with restate.create_client(f"http://{arguments.server}") as client:
-        await measure_runs(lambda value: client.service_call(WORKFLOWS[arguments.role], arg=value), arguments)
+    """Calls the handler with aiohttp, which takes much less processor time than the client of Restate's SDK."""
+    url = f"http://{arguments.server}/{service.name}/{WORKFLOWS[arguments.role].__name__}"
+    connector = aiohttp.TCPConnector(limit=0)
+    async with aiohttp.ClientSession(connector=connector, raise_for_status=True) as client:
+
+        async def run(value: object) -> object:
+            body = value.model_dump_json() if isinstance(value, BaseModel) else json.dumps(value)
+            async with client.post(url, data=body, headers={"content-type": "application/json"}) as response:
+                return json.loads(await response.read())
+
+        await measure_runs(run, arguments)
 
 
 if __name__ == "__main__":

@@ -15,6 +15,9 @@ HAS_WAITING_TASKS = os.environ.get(VARIABLE) == "waiting"
 HAS_PLAIN_STEPS = os.environ.get(VARIABLE) == "plain"
 """Whether the order has the functions of `plain_steps.py`."""
 
+IS_UNPREFETCHED = os.environ.get(VARIABLE) == "unprefetched"
+"""Whether our worker polls only for the tasks that it can begin at once, although they have retries."""
+
 RETRIES = 0 if os.environ.get(VARIABLE) == "unretried" else 3
 """Retries of our tasks. Restate repeats its steps by default, and our workers prefetch only what may be repeated."""
 
