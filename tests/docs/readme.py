@@ -17,8 +17,9 @@ def _listed_runs(reader: Reader) -> list[tuple[str, str]]:
 @contextmanager
 def following_readme(repository: Path, folder: Path, programs: Path) -> Iterator[Reader]:
     """Checks that after three commands, the installation and two more, the dashboard shows a completed run."""
-    program, installation, develop, start, _clone = all_blocks(repository / "README.md")
+    installation, demo, program, develop, start, _clone = all_blocks(repository / "README.md")
     assert installation.text.endswith("pip install littlehorse_engine-*.whl")
+    assert demo.text == "lh dev --demo"  # tests/web/dashboard/demo.py follows it
     assert not [block for block in (installation, develop, start) if "\n" in block.text]
     reader = Reader(folder, programs)
     try:

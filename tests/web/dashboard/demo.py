@@ -77,7 +77,9 @@ def follow_suggestions(demo: Demo, page: Any) -> None:
     page.set_default_timeout(2000 * DEADLINE_SECONDS)
     diagram, inbox = re.findall(r"^ +(http\S+#\S+)$", demo.greeting, re.MULTILINE)
     page.goto(diagram)
-    page.get_by_text(re.compile(r"Slowest step: approval\. \d+ runs are waiting for legal, .* \d+(\.\d)? s")).wait_for()
+    page.get_by_text(
+        re.compile(r"Slowest step: approval\. \d+ runs are waiting for legal, .* \d+(\.\d)?\ss")
+    ).wait_for()
     page.get_by_role("button", name=re.compile(r"^approval, waits for legal, .*slowest step")).wait_for()
 
     with demo.client() as client:

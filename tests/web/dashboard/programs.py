@@ -1,4 +1,4 @@
-"""Python workflows of four common shapes, for pictures and tests: a saga, an import, an agent and a fan-out."""
+"""Python workflows of four common shapes, for the gallery and tests: a saga, an import, an agent and a fan-out."""
 
 from __future__ import annotations
 

@@ -13,8 +13,10 @@ from littlehorse.runs.fallback.names import (
     named_variables,
     node_title,
 )
+from littlehorse.runs.search.declared import DeclaredValue, declared_values
 from littlehorse.runs.story.program import Program, thread_title
 from littlehorse.runs.story.step_order import nodes_in_order, steps_of
+from littlehorse.values.schemas._annotations import annotation_text
 from littlehorse.web.dashboard.expressions import condition_of, mutation_text, text_of
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
 from littlehorse.web.dashboard.source_graph import python_nodes, source_of
@@ -71,12 +73,15 @@ def _thread(wf_spec: WfSpec, name: str, program: Program | None) -> dict[str, An
     else:
         nodes = [_node(it, spec.nodes[it]) for it in nodes_in_order(spec)]
     parameters = None if program is None else program.parameters()
+    declared = declared_values(wf_spec) if name == wf_spec.entrypoint_thread_name else {}
     return {
         "name": name,
         "title": thread_title(program, name),
         "nodes": nodes,
         "variables": [
-            _variable(it) | {"isLocal": parameters is not None and it.var_def.name not in parameters}
+            _variable(it)
+            | {"isLocal": parameters is not None and it.var_def.name not in parameters}
+            | {"annotation": _annotation(it.var_def, declared.get(it.var_def.name), is_python(wf_spec))}
             for it in named_variables(wf_spec, name)
         ],
         "interrupts": [
@@ -86,6 +91,18 @@ def _thread(wf_spec: WfSpec, name: str, program: Program | None) -> dict[str, An
     }
 
 
+def is_masked(declared: ThreadVarDef) -> bool:
+    """Returns whether readers see a mask in place of the whole variable."""
+    return declared.var_def.masked_value or declared.var_def.type_def.masked
+
+
+def _annotation(variable: VariableDef, declared: DeclaredValue | None, is_of_python: bool) -> str:
+    """Returns a type in the words of its author; empty for a local that a Python workflow has not annotated."""
+    if declared is not None and declared.schema:
+        return annotation_text(declared.schema)
+    return "" if is_of_python else type_name(variable)
+
+
 def _variable(declared: ThreadVarDef) -> dict[str, Any]:
     variable = declared.var_def
     return {
@@ -93,7 +110,7 @@ def _variable(declared: ThreadVarDef) -> dict[str, Any]:
         "type": type_name(variable),
         "isRequired": declared.required,
         "isSearchable": declared.searchable,
-        "isMasked": variable.masked_value or variable.type_def.masked,
+        "isMasked": is_masked(declared),
         "isInherited": declared.access_level == 2,  # INHERITED_VAR
         "default": to_json_value(variable.default_value, LIST_TEXT_MAX) if variable.HasField("default_value") else None,
     }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -12,6 +13,10 @@ from littlehorse.connection.trouble import is_connection_failure
 from littlehorse.runs.fallback.refusals import refusal_reason
 
 # HTTP status for each status of the server. All others become 502, because the browser did not cause them.
+_ACTIONS = {"READ": "read", "RUN": "run", "WRITE_METADATA": "write", "ALL_ACTIONS": "all"}
+_GRANT = re.compile(rf"\b({'|'.join(_ACTIONS)}) over ACL_([A-Z_]+)")
+_UNNAMED_REQUEST = re.compile(r"and \w{1,60} names no definition")
+_REQUEST_OF_RPC = re.compile(r"does not allow this request of \w+")
 _STATUS = {
     grpc.StatusCode.INVALID_ARGUMENT: 400,
     grpc.StatusCode.OUT_OF_RANGE: 400,
@@ -74,4 +79,17 @@ def server_error_response(error: grpc.RpcError) -> Response:
         message = message.replace("WfRun ", "the run ", 1)
         if code is grpc.StatusCode.FAILED_PRECONDITION:  # the page then offers to force the change
             return error_response(_STATUS[code], reason.code, message)
+    if code is grpc.StatusCode.PERMISSION_DENIED:
+        message = _with_names_of_rights(message)
     return error_response(_STATUS.get(code, 502), code.name, message)
+
+
+def _with_names_of_rights(refusal: str) -> str:
+    """Names rights as `lh principals put --acl` takes them, and leaves out the name of the RPC."""
+
+    def right(found: re.Match[str]) -> str:
+        resource = found[2].lower().replace("_", "-").removesuffix("-resources")
+        return f"the right {resource}:{_ACTIONS[found[1]]}"
+
+    refusal = _UNNAMED_REQUEST.sub("and this needs it for all", _GRANT.sub(right, refusal))
+    return _REQUEST_OF_RPC.sub("does not allow this", refusal)

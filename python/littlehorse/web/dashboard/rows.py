@@ -143,12 +143,19 @@ def key_values(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:
 def _about(client: ServerClient, run: WfRun, variables: Iterable[Variable]) -> list[dict[str, Any]]:
     own = [variable for variable in variables if variable.id.thread_run_number == 0]
     types = {variable.id.name: variable.value.WhichOneof("value") or "null" for variable in own}
+    parts = {
+        f"{part.variable}.{part.field}" if part.field else part.variable: part
+        for part in title_of(run, own, client.wf_spec)
+    }
+    # The server stores the fields of a record in alphabetical order.
+    order = [it.name for it in client.declared_values(run.wf_spec_id)] if len(parts) > 1 else []
     return [
         {
-            "name": f"{part.variable}.{part.field}" if part.field else part.variable,
+            "name": name,
             "value": {"type": "str" if part.field else types.get(part.variable, "str"), "text": part.text},
         }
-        for part in title_of(run, own, client.wf_spec)
+        for name in dict.fromkeys([*order, *parts])
+        if (part := parts.get(name)) is not None
     ]
 
 

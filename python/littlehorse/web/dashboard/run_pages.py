@@ -15,6 +15,7 @@ from littlehorse.model import GetLatestWfSpecRequest, LHStatus, SearchWfRunReque
 from littlehorse.runs.search.query import EARLIER_SERVER, extension_of, is_misunderstood
 from littlehorse.runs.story import RunData, fetch_permit_waits
 from littlehorse.runs.titles import has_title, title_in, title_of
+from littlehorse.web.dashboard._columns import cells_of
 from littlehorse.web.dashboard.gaps import note_unexamined
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.web.dashboard.response import RequestError
@@ -44,8 +45,9 @@ class ListedRun:
         return self._waits
 
     def row(self, columns: Sequence[str] = ()) -> dict[str, Any]:
-        """Returns the row of the run, with the values of the variables `columns`."""
-        values = values_of(self.found, columns) if columns else {}
+        """Returns the row of the run, with the values of the variables and searchable fields `columns`."""
+        declared = self.client.declared_values(self.found.wf_run.wf_spec_id) if columns else []
+        values = cells_of(self.found.variables, [it for it in declared if it.name in columns])
         return row_of(self.client, self.found.wf_run, self.found.variables, self.waits()) | {"values": values}
 
 

@@ -22,6 +22,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.story.program import Program
 from littlehorse.runs.story.run_data import fetch_program
+from littlehorse.web.dashboard._columns import in_declared_order
 from littlehorse.web.dashboard.json_view import to_milliseconds
 from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.response_cache import ExpiringCache
@@ -29,6 +30,7 @@ from littlehorse.web.dashboard.server_channel import ServerChannel
 from littlehorse.web_settings.address import ServerTarget
 
 if TYPE_CHECKING:
+    from littlehorse.runs.search.declared import DeclaredValue
     from littlehorse.web.dashboard.diagram._passage import Passage
     from littlehorse.web.dashboard.diagram.scene import Plan
     from littlehorse.web.dashboard.run_calls import RunCalls
@@ -86,6 +88,9 @@ class ServerClient:
             _DEFINITIONS_CACHED, _DEFINITION_SECONDS
         )
         self._programs: ExpiringCache[tuple[str, int, int], Program | None] = ExpiringCache(
+            _DEFINITIONS_CACHED, _DEFINITION_SECONDS
+        )
+        self._declared_values: ExpiringCache[tuple[str, int, int], list[DeclaredValue]] = ExpiringCache(
             _DEFINITIONS_CACHED, _DEFINITION_SECONDS
         )
         self._creation_times: ExpiringCache[tuple[str, int, int], int] = ExpiringCache(
@@ -162,6 +167,11 @@ class ServerClient:
     def program(self, id: WfSpecId) -> Program | None:
         """Returns the source of a version of a Python workflow; None for other workflows."""
         return self._programs.get((id.name, id.major_version, id.revision), lambda: fetch_program(self.call, id))
+
+    def declared_values(self, id: WfSpecId) -> list[DeclaredValue]:
+        """Returns the variables and searchable fields of a version, in the order of their declaration."""
+        key = (id.name, id.major_version, id.revision)
+        return self._declared_values.get(key, lambda: in_declared_order(self.wf_spec(id), self.program(id)))
 
     def created_ms(self, id: WfSpecId) -> int:
         """Returns when a version of a workflow was created, in ms since the epoch; 0 if it was deleted."""

@@ -62,10 +62,10 @@ def test_child_runs_are_folded(open_page: Callable[..., Any], shop: Client, monk
 
 
 def test_filters_add_up(open_page: Callable[..., Any], shop: Client) -> None:
-    """Clicks, the error text and the time range keep each other. A row is one line, however long its error is."""
+    """Clicks, the error text and the time range keep each other. A long error takes two lines at most."""
     page = open_page("runs?workflow=order&var.item=coffee&span=24", timezone_id="UTC")
     row = page.get_by_role("row").filter(has_text="order-4713").first
-    assert row.bounding_box()["height"] < 48
+    assert row.bounding_box()["height"] < 64
     row.get_by_role("link", name="failed", exact=True).click()
     row.get_by_role("link", name="charge-card", exact=True).click()
     page.get_by_role("button", name="No longer filter by failed at").wait_for()

@@ -12,7 +12,8 @@ from littlehorse.connection.admin.admin_pb2 import WfRunRow
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, VariableValue
 from littlehorse.text.csv_table import Cell, csv_table
 from littlehorse.text.run_ids import run_name
-from littlehorse.web.dashboard.json_view import to_milliseconds, value_text, version
+from littlehorse.web.dashboard._columns import cells_of
+from littlehorse.web.dashboard.json_view import FORM_TEXT_MAX, to_milliseconds, value_text, version
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rows import title_variables, wait_reason_rows
 from littlehorse.web.dashboard.run_pages import fetch_pages, run_data_of
@@ -28,8 +29,8 @@ _HEAD = ("run", "workflow", "version", "status", "started (UTC)", "ended (UTC)",
 def create_run_table(client: ServerClient, query: Query) -> str:
     """Returns the runs that match the filters of the page "Runs" as CSV, the newest first.
 
-    Each variable that is part of a title, or is one of the `columns`, has a column. If there are too many runs, the
-    last row says so.
+    Each variable that is part of a title, or is one of the `columns`, has a column, and so has each searchable field.
+    If there are too many runs, the last row says so.
     """
     search = request_of(client, query)
     names = query.names("columns")
@@ -75,7 +76,10 @@ def _cells(client: ServerClient, row: WfRunRow, query: Query, names: list[str]) 
     }
     titles = [variable.var_def.name for variable in title_variables(client.wf_spec(run.wf_spec_id))]
     values = {variable.id.name: variable.value for variable in row.variables if variable.id.thread_run_number == 0}
-    return cells | {_column(name): _value(values[name]) for name in dict.fromkeys([*titles, *names]) if name in values}
+    cells |= {_column(name): _value(values[name]) for name in dict.fromkeys([*titles, *names]) if name in values}
+    fields = [it for it in client.declared_values(run.wf_spec_id) if it.keys]
+    found = cells_of(row.variables, fields, FORM_TEXT_MAX)
+    return cells | {name: None if it["type"] == "null" else str(it["text"]) for name, it in found.items()}
 
 
 def _column(name: str) -> str:

@@ -73,6 +73,8 @@ def _describe(field: FormField) -> dict[str, Any]:
             return described
     if field.type == "FILE":
         described["bytesMax"] = FILES_BYTES_MAX
+    if field.needs_items and not field.is_nullable:
+        described["needsItems"] = True
     if field.choices:
         described["choices"] = list(field.choices)
     if field.parts is not None:

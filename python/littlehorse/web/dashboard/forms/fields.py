@@ -56,6 +56,8 @@ class FormField:
     choices: Mapping[str, Any] = field(default_factory=dict)
     """The values of a CHOICE or a TAG by their texts."""
     parts: tuple[FormField, ...] | None = None
+    needs_items: bool = False
+    """Whether a LIST or a MAP must not be empty."""
 
     @property
     def is_needed(self) -> bool:
@@ -162,7 +164,9 @@ class _FieldBuilder:
         if id(schema) in outer or self._count > _FIELDS_MAX:
             return found
         container, parts = self._parts(schema, (*outer, id(schema)))
-        return replace(found, type=container, parts=tuple(parts)) if container else found
+        bounds = schema | schema.get(BOUNDS, {})
+        needs_items = bool(bounds.get("minItems") or bounds.get("minProperties"))
+        return replace(found, type=container, parts=tuple(parts), needs_items=needs_items) if container else found
 
     def _parts(self, schema: Schema, outer: tuple[int, ...]) -> tuple[str, list[FormField]]:
         """Returns the type and the parts of a container; no type if its contents may be anything."""

@@ -62,6 +62,7 @@ _VIEWS: dict[str, View] = {
     "steps": steps.view,
     "tasks": tasks.view,
     "servers": servers.view,
+    "release": servers.view_release,
     "events": events.view,
     "me": inbox.view_profile,
     "inbox": inbox.view,

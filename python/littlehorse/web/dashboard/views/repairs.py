@@ -87,6 +87,8 @@ def search_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
         raise RequestError(400, "bad request", text)
     if query.text("title"):
         raise RequestError(400, "bad request", "A repair cannot select runs by their title. Select them in the list.")
+    if len(query.names("status")) > 1:
+        raise RequestError(400, "bad request", "A repair selects the runs of one status. Choose one in the list.")
     return request_of(client, query, ignores_case=False)
 
 

@@ -46,6 +46,7 @@ def run_history(client: ServerClient, wf_run_id: WfRunId, status: str) -> dict[s
             }
             for it in history.corrections
         ],
+        "starter": history.starter.name,
         "forcedChanges": len(history.forced_changes),
         "origin": {"run": run_name(origin.wf_run_id), "step": node_title(origin.node_name)}
         if history.HasField("origin")

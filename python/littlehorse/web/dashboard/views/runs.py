@@ -10,12 +10,14 @@ import grpc
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX
 from littlehorse.connection.admin.run_query_pb2 import RunQuery
 from littlehorse.connection.reads import if_permitted, ignoring
-from littlehorse.model import ERROR, SearchWfRunRequest, WfRunId
+from littlehorse.model import ERROR, LHStatus, SearchWfRunRequest, WfRunId
 from littlehorse.runs.search.declared import DeclaredValue, declared_values
 from littlehorse.runs.search.kinds import Kind
-from littlehorse.runs.search.query import EQUALS, with_query
+from littlehorse.runs.search.query import ANY_OF, BOUNDS_BY_WORD, EQUALS, with_query, with_statuses
 from littlehorse.runs.search.typed_filters import TypedFilter
 from littlehorse.runs.titles import with_title
+from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard.graph import is_masked
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.rows import row
@@ -30,39 +32,58 @@ from littlehorse.web.dashboard.run_pages import (
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views.limits import name_limits
 
+IS = "is"
+_COMPARISONS = {"": EQUALS, ANY_OF: ANY_OF, IS: IS, **BOUNDS_BY_WORD}
 ROWS = 50
 # The server cannot filter by error. This many runs are examined per request to find matching ones.
 LOOKED_AT_MAX = 200
 # A page whose child runs are folded is filled up to this number of lines.
 LINES_MIN = 15
+# More do not fit beside the reason on a laptop, unless the user asks for them.
+_COLUMNS_MAX = 5
 
 
 def view(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the runs that match the filters, and the position of the next page.
 
     Filters: `application`, or `workflow` and its `version`;
-    `status`, `since` and `until` (milliseconds), `parent`, `var.NAME`, `title`;
-    `step` and `cause` as on the start page; `error`, a part of the error text. `columns` has names of variables whose
-    values the rows contain. With `folded`, the page shows a run and its children as one line, and may need more rows.
+    `status` (several with commas), `since` and `until` (milliseconds), `parent`, `title`;
+    `var.NAME`, also with `:in` (a line of CSV), `:is` (null), `:ge`, `:gt`, `:le` or `:lt`, and `exact`;
+    `step` and `cause` as on the start page; `error`, a part of the error text.
+    The rows of a single workflow have its first searchable values, except those in `hidden`, and those in `columns`.
+    With `folded`, the page shows a run and its children as one line, and may need more rows.
     `before` is `next` of the previous page. `total` is the number of runs, if it is known without a search.
     """
     search = request_of(client, query)
-    rows: list[dict[str, Any]] = []
-    examined, columns = 0, query.names("columns")
+    runs: list[ListedRun] = []
+    examined = 0
     for page in fetch_pages(client, search, ROWS, query.text("before")):
         examined += page.examined
-        rows += [run.row(columns) for run in matching(page.runs, query)]
-        if _fill_a_page(rows, query) or examined >= LOOKED_AT_MAX:
+        runs += matching(page.runs, query)
+        if _fill_a_page(runs, query) or examined >= LOOKED_AT_MAX:
             break
+    columns = _columns(client, runs, query)
+    rows = [run.row(columns) for run in runs]
     name_limits(client, rows)
     return {
         "rows": rows,
+        "columns": columns,
         "parents": _missing_parents(client, rows) if query.text("folded") else [],
         "next": page.bookmark or None,
         "until": page.until if page.bookmark else None,
         "lookedAt": examined,
         "total": _total(client, query),
     }
+
+
+def _columns(client: ServerClient, runs: list[ListedRun], query: Query) -> list[str]:
+    """Returns the names of the values that are columns, as the version of the newest run declares them."""
+    if len({run.found.wf_run.wf_spec_id.name for run in runs}) != 1:
+        return []
+    declared = client.declared_values(runs[0].found.wf_run.wf_spec_id)
+    usual = [it.name for it in declared if it.is_searchable and not is_masked(it.definition)][:_COLUMNS_MAX]
+    wanted = {*usual, *query.names("columns")} - set(query.names("hidden"))
+    return [it.name for it in declared if it.name in wanted]
 
 
 def _missing_parents(client: ServerClient, rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -74,16 +95,16 @@ def _missing_parents(client: ServerClient, rows: list[dict[str, Any]]) -> list[d
     return [found for found in missing if found is not None]
 
 
-def _fill_a_page(rows: list[dict[str, Any]], query: Query) -> bool:
-    roots = {each["id"].partition("_")[0] for each in rows}
-    return len(rows) >= ROWS and (not query.text("folded") or len(roots) >= min(LINES_MIN, ROWS))
+def _fill_a_page(runs: list[ListedRun], query: Query) -> bool:
+    roots = {run_name(run.found.wf_run.id).partition("_")[0] for run in runs}
+    return len(runs) >= ROWS and (not query.text("folded") or len(roots) >= min(LINES_MIN, ROWS))
 
 
 def request_of(client: ServerClient, query: Query, *, ignores_case: bool = True) -> SearchWfRunRequest:
     """Returns the search for these filters, except for `step`, `cause` and `error`."""
     request = SearchWfRunRequest(wf_spec_name=query.text("workflow"))
-    if query.text("status"):
-        request.status = status_named(query.text("status"))
+    if statuses := query.names("status"):
+        request = with_statuses(request, [LHStatus.Name(status_named(name)) for name in statuses])
     elif query.text("error"):
         request.status = ERROR
     if query.text("parent"):
@@ -97,7 +118,7 @@ def request_of(client: ServerClient, query: Query, *, ignores_case: bool = True)
         request.wf_spec_major_version, request.wf_spec_revision = id.major_version, id.revision
     if values := query.with_prefix("var"):
         _add_variables(client, request, query.text("version"), values)
-        request = with_query(request, RunQuery(ignores_case=ignores_case))
+        request = with_query(request, RunQuery(ignores_case=ignores_case and not query.text("exact")))
     if query.text("application") and not request.wf_spec_name:
         request.wf_spec_name = APPLICATION_PREFIX + query.text("application")
     return with_title(request, query.text("title")) if query.text("title") else request
@@ -107,12 +128,12 @@ def _total(client: ServerClient, query: Query) -> int | None:
     uncounted = ("application", "version", "since", "until", "parent", "step", "cause", "error", "title")
     if any(query.text(name) for name in uncounted) or query.with_prefix("var"):
         return None
-    status = query.text("status")
+    statuses = query.names("status")
     return sum(
         runs
         for counts in run_counts(client, 0, query.text("workflow"))
         for name, runs in counts.runs.items()
-        if status in ("", name)
+        if name in statuses or not statuses
     )
 
 
@@ -145,11 +166,22 @@ def _add_variables(client: ServerClient, request: SearchWfRunRequest, version: s
     declared: dict[str, DeclaredValue] = {}
     with ignoring(grpc.StatusCode.NOT_FOUND):  # the runs of a deleted workflow may be retained
         declared = declared_values(chosen_version(client, request.wf_spec_name, version))
-    for name, text in sorted(values.items()):
+    for field, text in sorted(values.items()):
+        name, _, word = field.rpartition(":")
+        if word not in _COMPARISONS or field in declared or not name:
+            name, word = field, ""
         variable = declared.get(name)
         # The zone of the browser is unknown here, so the server demands a zone in the text.
         is_time = variable is not None and variable.kind is Kind.TIME
         try:
-            request.variable_filters.append(TypedFilter(name, EQUALS, [text]).to_match(None if is_time else variable))
+            if word == IS:
+                if text != "null":
+                    raise ValueError("only null can follow 'is'")
+                request.variable_filters.add(var_name=name, value={})
+                continue
+            # The name may contain an operator, so only the values are parsed.
+            texts = TypedFilter.parse(f"_ {word} {text}").texts if word == ANY_OF else [text]
+            typed = TypedFilter(name, _COMPARISONS[word], texts)
+            request.variable_filters.append(typed.to_match(None if is_time else variable))
         except ValueError as error:
             raise RequestError(400, "no value", f"{text[:100]!r} is not a value of {name[:100]}: {error}.") from error

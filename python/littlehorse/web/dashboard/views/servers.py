@@ -15,10 +15,16 @@ from littlehorse.connection.admin.cluster_advice import (
 )
 from littlehorse.connection.admin.cluster_view import LAG_ENTRIES, ClusterView, ReplicaMove
 from littlehorse.connection.reads import if_permitted
+from littlehorse.own_version import own_version
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.server_client import ServerClient
 
 _URGENCY = ("bad", "wait", "busy", "good")
+
+
+def view_release(_client: ServerClient, _query: Query) -> dict[str, str]:
+    """Returns the release that serves the pages."""
+    return {"release": own_version()}
 
 
 def view(client: ServerClient, query: Query) -> dict[str, Any]:

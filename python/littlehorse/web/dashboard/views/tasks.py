@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any
@@ -9,7 +10,8 @@ from typing import Any
 from littlehorse.connection.admin.admin_pb2 import ListOldestTasksResponse, SumTaskMetricsResponse
 from littlehorse.connection.admin.owners import Owners
 from littlehorse.connection.admin.task_queue_pb2 import ListFailingTasksRequest, ListFailingTasksResponse
-from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
+from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, ignoring
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.model import (
     TASK_PENDING,
     TASK_SCHEDULED,
@@ -24,6 +26,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.fallback.names import queue_title
 from littlehorse.text.run_ids import run_id_of
+from littlehorse.values.schemas._annotations import annotation_text
 from littlehorse.web.dashboard.gaps import first_of, first_results, note_gap
 from littlehorse.web.dashboard.graph import type_name
 from littlehorse.web.dashboard.json_view import to_milliseconds
@@ -54,12 +57,18 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         _add_pause(client, queue, all_limits)
         queue["lately"] = _recent_results(metrics.sums.get(queue["name"], TaskMetrics()))
     return {
-        "queues": found,
+        "queues": [it for it in found if it["name"] == name or not _is_unused_fallback(it)],
         "failing": failing(client),
         "task": _task(client, name) if name else None,
         "limits": [row for row in all_limits if not row["isPause"]],
         "values": limits.values(client, limit) if limit else [],
     }
+
+
+def _is_unused_fallback(queue: dict[str, Any]) -> bool:
+    """Each workflow has a queue of its own, so the common one is normally empty, and needs no worker."""
+    is_used = queue["waiting"] or queue["isPaused"] or queue["lately"]["done"] or queue["lately"]["failed"]
+    return queue["name"] == COMPUTING_TASK and not is_used
 
 
 def queues(client: ServerClient) -> list[dict[str, Any]]:
@@ -135,6 +144,7 @@ def _queue(client: ServerClient, name: str, waiting: int) -> dict[str, Any]:
     return {
         "name": name,
         "title": queue_title(name),
+        "isOfWorkflow": queue_title(name) != name,
         "waiting": waiting,
         "oldest": _oldest(client, name) if waiting else None,
         "workers": _workers(client, name),
@@ -176,6 +186,15 @@ def _recent_results(metrics: TaskMetrics) -> dict[str, int | None]:
     }
 
 
+def _inputs(client: ServerClient, definition: TaskDef) -> list[dict[str, str]]:
+    """Returns the parameters of a task in Python with their annotations, and else with the types of the contract."""
+    stored = client.find("GetTaskDefSchema", definition.id, UNIMPLEMENTED, PERMISSION_DENIED)
+    inputs = json.loads((stored and stored.json) or "{}").get("inputs", {})
+    if "properties" in inputs:
+        return [{"name": name, "type": annotation_text(it, inputs)} for name, it in inputs["properties"].items()]
+    return [{"name": variable.name, "type": type_name(variable)} for variable in definition.input_vars]
+
+
 def _task(client: ServerClient, name: str) -> dict[str, Any]:
     definition: TaskDef = client.call("GetTaskDef", TaskDefId(name=name))
     search = SearchWfSpecRequest(task_def_name=name)
@@ -185,7 +204,7 @@ def _task(client: ServerClient, name: str) -> dict[str, Any]:
         "name": name,
         "description": definition.description,
         "created": to_milliseconds(definition.created_at),
-        "inputs": [{"name": variable.name, "type": type_name(variable)} for variable in definition.input_vars],
+        "inputs": _inputs(client, definition),
         "workflows": sorted({id.name for id in workflows}),
         "hasRetries": bool(client.call_admin("ListOldestTasks", pending).rows),
     }

@@ -11,12 +11,15 @@ from littlehorse.connection.admin.owners import Owners
 from littlehorse.connection.admin.scheduled_time import local_text
 from littlehorse.connection.admin.schedules import CATCH_UPS, OUTCOMES, OVERLAPS, timing_text
 from littlehorse.connection.reads import if_permitted
-from littlehorse.model import SearchWfSpecRequest, WfSpecId
-from littlehorse.runs.fallback.names import queue_title
+from littlehorse.model import SearchWfSpecRequest, VariableType, WfSpecId
+from littlehorse.runs.fallback.names import named_variables, queue_title
+from littlehorse.runs.search.declared import DeclaredValue, choices_at, primitive_type_of
+from littlehorse.runs.search.kinds import Kind
 from littlehorse.runs.versions import VersionsInUse, workers_of
 from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard._cron_words import cron_words
 from littlehorse.web.dashboard.gaps import first_results, note_gap
-from littlehorse.web.dashboard.graph import workflow
+from littlehorse.web.dashboard.graph import is_masked, workflow
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
@@ -79,6 +82,7 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     program = client.program(chosen[0])
     return {
         "workflow": workflow(client.wf_spec(chosen[0]), program),
+        "values": _values(client, chosen[0]),
         "application": Owners(client.call).of("workflow", name),
         "deployedBy": program.deployed_by if program else "",
         "versions": [version(id) for id in reversed(ids)],
@@ -87,6 +91,25 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
         "schedules": schedules[:_SCHEDULES_MAX],
         "inUse": if_permitted(lambda: _in_use(client, name), otherwise=None) or [],
     }
+
+
+def _values(client: ServerClient, id: WfSpecId) -> list[dict[str, object]]:
+    """Returns the variables and fields that can be columns and filters of a list, the searchable ones first."""
+    wf_spec = client.wf_spec(id)
+    named = {it.var_def.name for it in named_variables(wf_spec, wf_spec.entrypoint_thread_name)}
+    declared = [it for it in client.declared_values(id) if it.variable in named and not is_masked(it.definition)]
+    return [
+        {"name": it.name, "kind": _kind(it).value, "choices": sorted(choices_at(it.schema, it.keys) or ()) or None}
+        for it in sorted(declared, key=lambda it: not it.is_searchable)
+    ]
+
+
+def _kind(declared: DeclaredValue) -> Kind:
+    """Searches know the kind of a builder's string or record only from each stored value."""
+    if declared.kind is not Kind.UNKNOWN or declared.keys or declared.is_python:
+        return declared.kind
+    kinds: dict[int | None, Kind] = {VariableType.STR: Kind.TEXT, VariableType.JSON_OBJ: Kind.RECORD}
+    return kinds.get(primitive_type_of(declared.definition), Kind.UNKNOWN)
 
 
 def _in_use(client: ServerClient, name: str) -> list[dict[str, Any]]:
@@ -127,6 +150,7 @@ def _schedule(row: Schedule) -> dict[str, Any]:
         "id": schedule.id.id,
         "workflow": schedule.wf_spec_id.name,
         "cron": timing_text(row),
+        "words": "" if row.options.every_ms else cron_words(schedule.cron_expression),
         "zone": row.time_zone,
         "overlap": OVERLAPS[row.options.overlap],
         "catchUp": CATCH_UPS[row.options.catch_up],

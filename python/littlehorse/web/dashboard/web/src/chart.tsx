@@ -31,7 +31,8 @@ export function deploymentBefore({ deployments }: History, workflow: string, at:
   return latest && latest.version !== "0.0" && at - latest.at < EFFECT_MS ? latest : undefined;
 }
 
-export function HistoryChart({ of: { data: history, error }, workflow }: { of: View<History>; workflow?: string }) {
+/** With `isWell`, no failure needs attention any more. */
+export function HistoryChart({ of: { data: history, error }, workflow, isWell }: { of: View<History>; workflow?: string; isWell?: boolean | undefined }) {
   zone.use();
   if (!history) return <div class="since"><Waiting error={error} /></div>;
   const { from, bar, completed, failed } = history;
@@ -40,9 +41,9 @@ export function HistoryChart({ of: { data: history, error }, workflow }: { of: V
   const place = (at: number) => `${(100 * (at - from)) / (end - from)}%`;
   const marks = group(history, end);
   return (
-    <div class="since">
+    <div class={isWell ? "since settled" : "since"}>
       {!completed.some(Boolean) && <p class="soft">No run has completed in the last {duration(bars * bar, true)}.</p>}
-      <Bars name="failed" numbers={failed} history={history} />
+      <Bars name="failed" numbers={failed} history={history} isPast={isWell} />
       <Bars name="completed" numbers={completed} history={history} />
       <div class="hours" aria-hidden="true">{hours(from, end).map((at) => <span key={at} style={{ left: place(at) }}>{minuteOf(at)}</span>)}</div>
       <div class="marks">
@@ -54,7 +55,7 @@ export function HistoryChart({ of: { data: history, error }, workflow }: { of: V
           return <Deployed key={mark.at} mark={mark} side={side} left={place(mark.at)} space={space} workflow={workflow} />;
         })}
       </div>
-      <small class="soft">One bar per {duration(bar, true)}.{failed.some(Boolean) && " Failures stay in the chart after a repair."}</small>
+      <small class="soft">One bar per {duration(bar, true)}.{failed.some(Boolean) && (isWell ? " These failures have been dealt with since." : " Failures stay in the chart after a repair.")}</small>
     </div>
   );
 }
@@ -84,7 +85,7 @@ function Deployed({ mark, side, left, space, workflow }: {
 }
 
 /** One row of bars with a scale of its own, so that few failures are visible among many completed runs. */
-function Bars({ name, numbers, history: { from, bar } }: { name: "failed" | "completed"; numbers: number[]; history: History }) {
+function Bars({ name, numbers, history: { from, bar }, isPast }: { name: "failed" | "completed"; numbers: number[]; history: History; isPast?: boolean | undefined }) {
   const most = Math.max(...numbers);
   const total = numbers.reduce((sum, number) => sum + number, 0);
   const first = numbers.findIndex((number) => number > 0);
@@ -96,7 +97,7 @@ function Bars({ name, numbers, history: { from, bar } }: { name: "failed" | "com
   }));
   return (
     <div class="bars">
-      <p><strong class={name === "failed" ? "bad" : ""}>{total.toLocaleString("en")}</strong> {name}</p>
+      <p><strong class={name === "failed" ? "bad" : ""}>{total.toLocaleString("en")}</strong> {name}{isPast && " earlier"}</p>
       <Plot columns={columns} label={label} />
     </div>
   );

@@ -18,6 +18,8 @@ export interface FieldSpec {
   default?: FieldValue | null; choices?: string[]; parts?: FieldSpec[];
   /** Whether null is a value of its own, because an empty field means something else. */
   offersNull?: boolean;
+  /** A list or a map that must not be empty. */
+  needsItems?: boolean;
   /** The maximum size of a file. */
   bytesMax?: number;
 }

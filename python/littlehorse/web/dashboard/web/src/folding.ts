@@ -3,6 +3,9 @@
 import { useState } from "preact/hooks";
 import type { Row } from "./shapes";
 
+// So few children of a run that is not in the list keep their own lines.
+const UNFOLDED_MAX = 3;
+
 /** `isComplete`: no further child run that matches the filters can be on another page. */
 export interface Fold { rows: Row[]; isComplete: boolean; isOpen: boolean; toggle(): void }
 /** A line of a table. Without `row`, it stands for the children of the run `id`, which is not in the list. */
@@ -20,8 +23,9 @@ export function flatLines(rows: Row[]): Line[] {
 /**
  * Returns the visible lines. Children start after their parent, so a list that `isNewest` has all children of its runs.
  * In a list that `isSearch`, children without their parent are what the user is looking for, and stay visible.
+ * So do children whose parent the user may not read, which is the case if `hasAllParents` and the parent is missing.
  */
-export function useFoldedLines(rows: Row[], parents: Row[], { isNewest, isSearch }: { isNewest: boolean; isSearch: boolean }): Line[] {
+export function useFoldedLines(rows: Row[], parents: Row[], { isNewest, isSearch, hasAllParents }: { isNewest: boolean; isSearch: boolean; hasAllParents?: boolean }): Line[] {
   const [open, set] = useState<string[]>([]);
   const listed = new Map([...parents, ...rows].map((row) => [row.id, row]));
   const families = new Map<string, Row[]>();
@@ -35,6 +39,7 @@ export function useFoldedLines(rows: Row[], parents: Row[], { isNewest, isSearch
   return [...families].flatMap(([id, children]): Line[] => {
     const row = listed.get(id);
     if (!children.length) return [{ id, row }];
+    if (!row && (hasAllParents || children.length <= UNFOLDED_MAX)) return flatLines(children);
     const isOpen = open.includes(id);
     const toggle = () => set(isOpen ? open.filter((one) => one !== id) : [...open, id]);
     const fold = { rows: children, isComplete: isNewest && rows.includes(row!), isOpen, toggle };

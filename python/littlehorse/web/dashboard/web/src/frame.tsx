@@ -23,7 +23,7 @@ import { ServersPage } from "./pages/servers";
 import { TasksPage } from "./pages/tasks";
 import { WorkflowPage, WorkflowsPage } from "./pages/workflow";
 import { SavedViews, SaveView } from "./saved";
-import { OFFLINE, useConnection } from "./server";
+import { OFFLINE, useConnection, useView } from "./server";
 import { Preferences, Tenant } from "./preferences";
 import { useHeldRows } from "./steady";
 import { clock, count, zone } from "./text";
@@ -103,6 +103,11 @@ function Freshness() {
   );
 }
 
+function Release() {
+  const { data } = useView<{ release: string }>("release", {}, 3600);
+  return <p>{data ? `Release ${data.release}` : "\u00a0"}</p>;
+}
+
 function isOf(page: string, entry: Entry): boolean {
   return entry.page === page || Boolean(entry.also?.includes(page));
 }
@@ -128,7 +133,7 @@ function Side({ page, skip }: { page: string; skip: () => void }) {
           ))}
           <SavedViews />
         </nav>
-        <footer><Me /><Freshness /><Preferences /></footer>
+        <footer><Me /><Freshness /><Preferences /><Release /></footer>
       </div>
     </div>
   );

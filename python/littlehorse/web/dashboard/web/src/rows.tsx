@@ -42,6 +42,8 @@ export interface Selection { has(row: Row): boolean; select(rows: Row[], isOn: b
 
 export function RunRows({ lines, label, selection, columns = [] }: { lines: Line[]; label: string; selection?: Selection; columns?: string[] }) {
   const last = useRef("");
+  // The first value is the link to the run.
+  const [first, ...others] = columns;
   // Folded runs are never selected along with others: an action applies only to what is visible.
   const rows = lines.flatMap(({ row }) => row ?? []);
   const box = (name: string, isOn: boolean, select: (event: MouseEvent, isOn: boolean) => void) => (
@@ -56,12 +58,12 @@ export function RunRows({ lines, label, selection, columns = [] }: { lines: Line
     selection.select(from < 0 ? [row] : rows.slice(Math.min(from, index), Math.max(from, index) + 1), isOn);
   });
   return (
-    <table class={columns.length ? "runs more" : "runs"} aria-label={label}>
+    <table class={columns.length ? "runs more" : "runs"} style={{ "--values": columns.length }} aria-label={label}>
       <thead>
         <tr>
-          <th>{selection && box("Select all rows", rows.length > 0 && rows.every(selection.has), (_, isOn) => selection.select(rows, isOn))}Run</th>
+          <th>{selection && box("Select all rows", rows.length > 0 && rows.every(selection.has), (_, isOn) => selection.select(rows, isOn))}{first ? <bdi>{first}</bdi> : "Run"}</th>
+          {others.map((name) => <th key={name} class="spare"><bdi>{name}</bdi></th>)}
           <th>Status</th><th class="details">Details</th><th class="workflow">Workflow</th>
-          {columns.map((name) => <th key={name} class="spare"><bdi>{name}</bdi></th>)}
           <th class="end spare">Started</th><th class="end took">Duration</th>
         </tr>
       </thead>
@@ -70,12 +72,12 @@ export function RunRows({ lines, label, selection, columns = [] }: { lines: Line
           const { row } = line;
           return row ? (
             <tr key={row.id} class={selection?.has(row) ? "chosen" : ""}>
-              <td>{rowBox(row)}<Title row={row} line={line} /></td>
-              <Cells row={row} columns={columns} />
+              <td>{rowBox(row)}<Title row={row} line={line} columns={columns} /></td>
+              <Cells row={row} columns={others} />
             </tr>
           ) : (
             <tr key={`children of ${line.id}`}>
-              <td colSpan={6 + columns.length}><span class="family"><Fold line={line} /> <span class="soft">of</span> <RunName id={line.id} about={[]} /></span></td>
+              <td colSpan={6 + others.length}><span class="family"><Fold line={line} /> <span class="soft">of</span> <RunName id={line.id} about={[]} /></span></td>
             </tr>
           );
         })}
@@ -84,16 +86,20 @@ export function RunRows({ lines, label, selection, columns = [] }: { lines: Line
   );
 }
 
-function Title({ row, line }: { row: Row; line: Line }) {
+function Title({ row, line, columns }: { row: Row; line: Line; columns: string[] }) {
   const parent = parentOf(row.id);
+  const values = (names: string[]) => names.flatMap((name) => (row.values[name] && row.values[name].type !== "null" ? [{ name, value: row.values[name] }] : []));
+  // A parent from another page has no values.
+  const hasColumns = values(columns).length > 0;
   return (
     <>
       <div class={line.depth ? "run-title nested" : "run-title"} style={{ "--depth": line.depth }}>
         {line.depth && <a class="soft" href={to("run", { id: parent })} title={`Child run of ${parent}`} aria-label={`Parent run ${parent}`}><Icon name="child" /></a>}
-        <RunName id={row.id} about={row.about} isOwnId={Boolean(line.depth)} isBrief />
+        <RunName id={row.id} about={hasColumns ? values(columns.slice(0, 1)) : row.about} isOwnId={Boolean(line.depth)} isBrief />
         {parent && !line.depth && <a class="soft parent" href={to("run", { id: parent })} title={`Child run of ${parent}`}>in <bdi>{parent}</bdi></a>}
         <Fold line={line} />
       </div>
+      {hasColumns && columns.length > 1 && <span class="narrow"><bdi class="short">{runTitle("", values(columns.slice(1)))}</bdi></span>}
       {row.stands && <span class="reason narrow"><bdi class="short">{sentence(row.stands)}</bdi></span>}
     </>
   );
@@ -114,10 +120,10 @@ function Fold({ line: { fold } }: { line: Line }) {
 function Cells({ row, columns }: { row: Row; columns: string[] }) {
   return (
     <>
+      {columns.map((name) => <td key={name} class="spare value">{row.values[name] && <ValueLink row={row} name={name} />}</td>)}
       <td><a class="plain" href={narrowed({ status: row.status })}><Status of={shownStatus(row.status, row.stands)} /></a></td>
       <td class="details">{row.stands && <Reason row={row} stands={row.stands} />}</td>
       <td class="workflow"><a class="plain" href={narrowed({ workflow: row.workflow })} title={row.workflow}><bdi class="short">{row.workflow}</bdi></a></td>
-      {columns.map((name) => <td key={name} class="spare value">{row.values[name] && <ValueLink row={row} name={name} />}</td>)}
       <td class="end spare"><Moment at={row.started} /></td>
       <td class="end took"><Took from={row.started} to={row.ended} /></td>
     </>
@@ -128,7 +134,8 @@ function Cells({ row, columns }: { row: Row; columns: string[] }) {
 function ValueLink({ row, name }: { row: Row; name: string }) {
   const value = row.values[name]!;
   if (value.type === "null") return <span class="soft">nothing</span>;
-  return <a class="plain" href={narrowed({ [`var.${name}`]: value.text })} title={value.text}><bdi class="short">{value.text}</bdi></a>;
+  if (value.isPart || value.isCut) return <bdi class="short" title={value.text}>{value.text}</bdi>;
+  return <a class="plain" href={narrowed({ workflow: row.workflow, [`var.${name}`]: value.text, [`var.${name}:in`]: undefined })} title={value.text}><bdi class="short">{value.text}</bdi></a>;
 }
 
 function Reason({ row, stands }: { row: Row; stands: WaitReason }) {

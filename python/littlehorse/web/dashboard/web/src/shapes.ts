@@ -1,7 +1,7 @@
 // Types of the server's views. Times are milliseconds since 1970.
 
-/** `isCut`: the text is only the beginning of the value. */
-export interface Value { type: string; text: string; isCut?: boolean }
+/** `isCut`: the text is only the beginning of the value. `isPart`: a cell of a list shows some parts of it. */
+export interface Value { type: string; text: string; isCut?: boolean; isPart?: boolean }
 export interface Named { name: string; value: Value; conversation?: ConversationPage }
 interface MessagePart { role: string; tool: string; text: string }
 export interface ConversationPage { start: number; total: number; size: number; messages: MessagePart[][] }
@@ -31,7 +31,7 @@ export interface Incident extends Failures { bug: { exception: string; place: st
 export interface VersionShare { version: string; failed: number; runs: number; isExact: boolean }
 
 export interface Queue {
-  name: string; title: string; waiting: number; oldest: number | null; workers: { id: string; heardOf: number }[];
+  name: string; title: string; isOfWorkflow: boolean; waiting: number; oldest: number | null; workers: { id: string; heardOf: number }[];
 }
 
 /** A task whose attempts keep failing, with some of the runs that retry it. */
@@ -53,7 +53,7 @@ export interface Now {
 export interface FailedHandlers { workflow: string; event: string; isHeld: boolean; state: string; isOutdated: boolean; text: string; count: number; last: number; runs: string[] }
 
 /** `parents`: the runs that have started before this page, but have children on it. */
-export interface Runs { rows: Row[]; parents: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }
+export interface Runs { rows: Row[]; columns: string[]; parents: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }
 
 /** `isOutdated`: a rescue could take a newer version. `pendingCleanup`: the finally blocks that a cancellation may execute. */
 export interface Rescue { refusal: string; canSkip: boolean; skipped: string; ownSkip: string; canForce: boolean; canPreview: boolean; isOutdated: boolean; pendingCleanup: string[] }
@@ -75,10 +75,12 @@ export interface Node {
   handlers: { thread: string; of: string }[]; edges: Edge[];
 }
 export interface Variable {
-  name: string; type: string; isRequired: boolean; isSearchable: boolean; isMasked: boolean; isInherited: boolean;
+  name: string; type: string; annotation: string; isRequired: boolean; isSearchable: boolean; isMasked: boolean; isInherited: boolean;
   /** A local of a Python workflow is no input. */
   isLocal: boolean; default: Value | null;
 }
+/** A variable or a searchable field. `kind` is that of `littlehorse.runs.search.kinds`. */
+export interface FilterableValue { name: string; kind: string; choices: string[] | null }
 export interface ThreadSpec {
   name: string; title: string; nodes: Node[]; variables: Variable[]; interrupts: { event: string; thread: string }[];
 }
@@ -124,7 +126,7 @@ export interface Run {
   result: Value | null; about: Named[]; stands: WaitReason[]; handlers: WaitReason[]; rescue: Rescue | null; others: number; threads: Thread[];
   events: { name: string; guid: string; came: number; content: Value }[];
   children: { id: string; workflow: string; status: string }[];
-  origin: { run: string; step: string } | null; reruns: string[]; scheduled: string | null;
+  origin: { run: string; step: string } | null; reruns: string[]; scheduled: string | null; starter: string;
   failedHandlers: { event: string; message: string; time: number; isHeld: boolean; state: string }[]; canMoveHandlers: boolean;
   corrections: { name: string; thread: number; before: Value; value: Value; time: number; principal: string; tasks: string[] }[];
   positions: { thread: number; position: number; state: string; lines: SourceLine[] }[]; traceback: string;

@@ -14,7 +14,7 @@ export function SourceLineOf({ source }: { source: Call["source"] }) {
   return <p class="source-line"><code><bdi>{source.text}</bdi></code><span class="soft"><bdi>{source.file}</bdi>, line {source.line}, in <bdi>{source.function}</bdi></span></p>;
 }
 
-export function StepPanel({ run, thread, position, source }: { run: string; thread: number; position: number; source: Call["source"] }) {
+export function StepPanel({ run, thread, position, isPython, source }: { run: string; thread: number; position: number; isPython: boolean; source: Call["source"] }) {
   const { data, error } = useView<StepDetail>("step", { id: run, thread: String(thread), position: String(position) }, 3);
   if (!data) return <Waiting error={error} />;
   const { detail } = data;
@@ -36,7 +36,8 @@ export function StepPanel({ run, thread, position, source }: { run: string; thre
       {data.failures.map(({ problem, is_handled }) => (
         <div key={problem.message}>
           <ErrorText problem={problem} />
-          {is_handled && <p class="soft">It was passed to a handler, or to an <code>except</code> or <code>finally</code> clause.</p>}
+          {/* In Python, every failure is raised in the workflow's code, which need not catch it. */}
+          {is_handled && !isPython && <p class="soft">It was passed to a handler.</p>}
         </div>
       ))}
       {data.error && !latest?.problem && <ErrorText problem={data.error} />}

@@ -34,15 +34,22 @@ export function showEverything(): void {
   };
 }
 
+const UNITS: [string, number][] = [["d", 86_400_000], ["h", 3_600_000], ["min", 60_000], ["s", 1000]];
+
 /** Formats a duration in its two largest units, or only in the largest. */
 export function duration(ms: number, isRough = false): string {
   if (ms < 1000) return `${Math.max(0, Math.round(ms))} ms`;
   if (ms < 60_000) return `${(ms / 1000).toFixed(ms < 10_000 && !isRough ? 1 : 0)} s`;
-  const units: [string, number][] = [["d", 86_400_000], ["h", 3_600_000], ["min", 60_000], ["s", 1000]];
-  const first = units.findIndex(([, size]) => ms >= size);
-  const [large, small] = [units[first]!, units[first + 1]];
+  const first = UNITS.findIndex(([, size]) => ms >= size);
+  const [large, small] = [UNITS[first]!, UNITS[first + 1]];
   const rest = small ? Math.floor((ms % large[1]) / small[1]) : 0;
   return `${Math.floor(ms / large[1])} ${large[0]}${small && rest && !isRough ? ` ${rest} ${small[0]}` : ""}`;
+}
+
+/** Formats a duration in one unit, with a decimal if that matters: 4.9 min. */
+export function shortDuration(ms: number): string {
+  const [unit, size] = UNITS.find(([, size]) => ms >= size) ?? ["ms", 1];
+  return `${Number((Math.max(0, ms) / size).toFixed(ms < 10 * size ? 1 : 0))} ${unit}`;
 }
 
 export const zone = stored("zone", "local");
@@ -99,6 +106,12 @@ export function clock(ms: number, isFull = false): string {
 /** Formats the time of a moment without its date: 23:10. */
 export function minuteOf(ms: number): string {
   return new Date(ms).toLocaleTimeString("sv", { timeZone: zone.get() === "utc" ? "UTC" : undefined, hour: "2-digit", minute: "2-digit" });
+}
+
+/** Returns the variables of a workflow, except those in which an agent keeps its own state. */
+export function withoutAgentState<T extends { name: string }>(variables: T[]): T[] {
+  const isAgent = ["_history", "_deps"].every((name) => variables.some((one) => one.name === name));
+  return isAgent ? variables.filter(({ name }) => !name.startsWith("_")) : variables;
 }
 
 /** Formats a share. Only none and all become 0 % and 100 %. */

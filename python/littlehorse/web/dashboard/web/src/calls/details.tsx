@@ -38,7 +38,7 @@ export function StepDetails({ run, of, thread, position, source }: { run: Run; o
   const isOwn = position > 0 && of === run.id;
   return (
     <>
-      <StepPanel run={of} thread={thread} position={position} source={source ?? null} />
+      <StepPanel run={of} thread={thread} position={position} isPython={run.workflow.isPython || Boolean(source)} source={source ?? null} />
       {isOwn && <AsItWas run={run} thread={thread} position={position} />}
       {isOwn && !run.parent && <Rerun key={`${run.id} ${thread} ${position}`} run={run} thread={thread} position={position} isMain={Boolean(run.rescue?.refusal) && !run.stands[0]?.rerun} />}
     </>

@@ -3,7 +3,7 @@
 import { to } from "../address";
 import { Icon } from "../icons";
 import { statusWord, tone } from "../parts";
-import { count, duration, percent } from "../text";
+import { count, duration, percent, shortDuration } from "../text";
 import { type Box, type Figures, kindWord } from "./shapes";
 import { durationText } from "./statistics";
 
@@ -131,7 +131,7 @@ export function Mark({ box, isChosen, figures: { share }, choose }: BoxProps) {
 function marksOf({ numbers, times }: Figures): { tone: string; number: number; text: string; badge?: string }[] {
   if (!numbers) return [];
   const here = `${times?.isEstimate ? "≈" : ""}${numbers.here.toLocaleString("en")} waiting`;
-  const waiting = times?.usualSince ? `${here} · ${duration(Date.now() - times.usualSince, true)}` : here;
+  const waiting = times?.usualSince ? `${here} · ${shortDuration(Date.now() - times.usualSince)}` : here;
   const marks = [
     { tone: "bad", number: numbers.errors, text: `${numbers.errors} failed` },
     { tone: "neutral", number: numbers.exceptions, text: count(numbers.exceptions, "exception") },

@@ -2,7 +2,7 @@
 
 import { change, to } from "../address";
 import type { CardTimes, StepNumbers, StepStatistics, Workflow } from "../shapes";
-import { count, duration, percent } from "../text";
+import { count, duration, percent, shortDuration } from "../text";
 import { type Box, type Figures, isPoint } from "./shapes";
 
 const PERIODS: [hours: string, text: string][] = [["1", "the last hour"], ["24", "the last 24 hours"], ["168", "the last 7 days"], ["720", "the last 30 days"], ["0", "all time"]];
@@ -25,17 +25,17 @@ export function assigneesOf({ assignees }: CardTimes): string {
 
 export function waitText({ usualSince, longestSince }: CardTimes): string {
   if (usualSince === null) return "";
-  const [usual, longest] = [usualSince, longestSince!].map((since) => duration(Date.now() - since));
+  const [usual, longest] = [usualSince, longestSince!].map((since) => duration(Date.now() - since).replaceAll(" ", "\u00a0"));
   return usual === longest ? `for ${usual} so far` : `half of them for ${usual} or more, and the longest for ${longest}`;
 }
 
 export function durationText({ usual, slow }: CardTimes): string {
-  return usual === null ? "" : `usually ${duration(usual, true)}, slow ${duration(slow!, true)}`;
+  return usual === null ? "" : `usually ${shortDuration(usual)}, slow ${shortDuration(slow!)}`;
 }
 
 export function Period({ hours }: { hours: string }) {
   return (
-    <label class="soft">Times and shares of <select value={hours} onChange={(event) => change({ hours: event.currentTarget.value })}>
+    <label class="soft">Period <select value={hours} onChange={(event) => change({ hours: event.currentTarget.value })}>
       {PERIODS.map(([value, text]) => <option key={value} value={value}>{text}</option>)}
     </select></label>
   );

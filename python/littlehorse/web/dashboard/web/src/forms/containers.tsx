@@ -112,7 +112,7 @@ function Items(opened: Opened) {
       {!isLocked && (
         <p class="actions">
           <button type="button" aria-label={`Add to ${field.title}`} onClick={add}>Add</button>
-          {!numbers.length && (field.offersNull || !field.default?.parts) && (
+          {!numbers.length && !field.needsItems && (field.offersNull || !field.default?.parts) && (
             <label class="choice"><input type="checkbox" checked={shape === ""} onChange={() => draft.enter(`${path}/`, shape === null ? "" : null)} /> No items</label>
           )}
         </p>

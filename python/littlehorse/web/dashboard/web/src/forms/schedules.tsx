@@ -11,7 +11,7 @@ import type { Named } from "../shapes";
 /** Times that are text are in the zone of the schedule, and name it. */
 interface Start { time: string; outcome: string; run: string | null; reason: string; isManual: boolean }
 export interface Schedule {
-  id: string; workflow: string; cron: string; zone: string; overlap: string; catchUp: string; isPaused: boolean;
+  id: string; workflow: string; cron: string; words: string; zone: string; overlap: string; catchUp: string; isPaused: boolean;
   next: number | null; nextText: string; inputs: Named[]; starts: Start[];
 }
 
@@ -51,6 +51,7 @@ function ScheduleCard({ schedule }: { schedule: Schedule }) {
     <li class={problem ? "card bad" : "card"}>
       <div>
         <h3><code>{schedule.cron}</code> <bdi class="soft">{id}</bdi></h3>
+        {schedule.words && <p>It starts a run {schedule.words} ({schedule.zone}).</p>}
         {isPaused && <p>Paused. Its times are in {schedule.zone}.</p>}
         {schedule.next !== null && <p>Starts next at {schedule.nextText}, <Until at={schedule.next} /></p>}
         <p class="soft">{OVERLAPS[schedule.overlap] && `While the previous run is open, a start ${OVERLAPS[schedule.overlap]}. `}{CATCH_UPS[schedule.catchUp]}</p>

@@ -7,7 +7,7 @@ import { Action, Waiting } from "../parts";
 import { enteredOptions, optionFields, type Schedule, WHEN_HELP } from "./schedules";
 import { submit, useView } from "../server";
 import type { Workflow } from "../shapes";
-import { count } from "../text";
+import { count, withoutAgentState } from "../text";
 
 const SCHEDULE: FieldSpec = {
   name: "cron", title: "On a schedule", type: "ID", isRequired: false,
@@ -28,7 +28,7 @@ export function Start({ workflow, isLatest, like, schedules }: { workflow: Workf
   if (workflow.parent) return <p class="soft">Runs of <bdi>{workflow.parent}</bdi> start runs of this workflow.</p>;
   if (!data) return <Waiting error={error} />;
   const { fields, uncopied } = data;
-  const others = fields.filter(({ isRequired }) => !isRequired);
+  const others = withoutAgentState(fields).filter(({ isRequired }) => !isRequired);
   const cron = options.texts.cron?.trim() ?? "";
   const id = options.texts["run-id"]?.trim() ?? "";
   const keepsExisting = options.texts.replaces !== "true";

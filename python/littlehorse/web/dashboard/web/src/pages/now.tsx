@@ -37,7 +37,7 @@ export function NowPage() {
         <a class="button" href={to("notifications")}><Icon name="bell" />Notify me</a>
       </header>
       <Trouble error={error} />
-      {data.recent.length > 0 && <HistoryChart of={chart} />}
+      {data.recent.length > 0 && <HistoryChart of={chart} isWell={isWell} />}
       {data.servers.length > 0 && (
         <Section title="Servers that need attention" aside={<a href={to("servers")}>All servers</a>}><AdviceList of={data.servers} /></Section>
       )}

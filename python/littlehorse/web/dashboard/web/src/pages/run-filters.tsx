@@ -1,13 +1,15 @@
 // The filters above the list of runs. Each is a field of the address, and changing one keeps the others.
 
+import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { change, type Fields, to } from "../address";
 import { useEntering } from "../drafts";
 import { STATUSES, statusWord } from "../parts";
 import { useView } from "../server";
-import type { Workflow } from "../shapes";
+import type { FilterableValue } from "../shapes";
 import { dayOf, minuteOf, zone } from "../text";
 import { ApplicationFilter } from "./applications";
+import { ByValue, chipWords } from "./value-filters";
 
 type Parameters = Record<string, string>;
 
@@ -30,14 +32,22 @@ export function earliestStart({ span, since }: Parameters): string | undefined {
   return Number(span) > 0 ? String(Math.floor(Date.now() / MINUTE_MS) * MINUTE_MS - Number(span) * HOUR_MS) : since;
 }
 
-export function Filters({ parameters, isFiltered }: { parameters: Parameters; isFiltered: boolean }) {
+/** `columns` are the values that the list shows. */
+export function Filters({ parameters, isFiltered, columns }: { parameters: Parameters; isFiltered: boolean; columns: string[] }) {
   const { data } = useView<{ workflows: { name: string; application: string }[] }>("workflows", {}, 60);
   const { application = "", workflow = "", status = "", error = "" } = parameters;
   const chosen = Object.entries(parameters).filter(([name]) => CHOSEN[name] || name.startsWith("var."));
   // Another workflow has other versions and variables, and only failed runs have an error.
-  const ofWorkflow = Object.keys(parameters).filter((name) => ["version", "columns"].includes(name) || name.startsWith("var."));
+  const ofWorkflow = Object.keys(parameters).filter((name) => ["version", "columns", "hidden", "exact"].includes(name) || name.startsWith("var."));
   const setWorkflow = (name: string, owner = application) => filter({ application: owner, workflow: name, ...Object.fromEntries(ofWorkflow.map((field) => [field, undefined])) });
-  const setStatus = (name: string) => filter({ status: name, error: FAILED.includes(name) ? error : undefined });
+  const { data: one } = useView<{ values: FilterableValue[]; versions: string[] }>(workflow && "workflow", { name: workflow }, 60);
+  const values = one?.values ?? [];
+  const statuses = listOf(status || (error && "ERROR"));
+  const areFailed = (names: string[]) => names.length > 0 && names.every((name) => FAILED.includes(name));
+  const setStatus = (name: string, isOn: boolean) => {
+    const next = toggled(statuses.join(","), name, isOn);
+    filter({ status: next, error: areFailed(listOf(next)) ? error : undefined });
+  };
   return (
     <div class="filters" role="group" aria-label="Filters">
       <ApplicationFilter of={data?.workflows ?? []} chosen={application} choose={(name) => setWorkflow("", name)} />
@@ -46,19 +56,32 @@ export function Filters({ parameters, isFiltered }: { parameters: Parameters; is
         {data?.workflows.filter((one) => !application || one.application === application).map(({ name }) => <option key={name} value={name}>{name}</option>)}
         {workflow && !data?.workflows.some(({ name }) => name === workflow) && <option value={workflow}>{workflow}</option>}
       </select></label>
-      <label>Status <select value={status || (error && "ERROR")} onChange={(event) => setStatus(event.currentTarget.value)}>
-        <option value="">any</option>
-        {STATUSES.map((one) => <option key={one} value={one}>{statusWord(one)}{one === "EXCEPTION" && " or cancelled"}</option>)}
-      </select></label>
-      <ByError text={error} search={(text) => filter({ error: text, status: !text || FAILED.includes(status) ? status : "ERROR" })} />
+      {one && one.versions.length > 1 && (
+        <label>Version <select value={parameters.version ?? ""} onChange={(event) => filter({ version: event.currentTarget.value })}>
+          <option value="">any</option>
+          {one.versions.map((version) => <option key={version} value={version}>{version}</option>)}
+        </select></label>
+      )}
+      <Menu name="statuses" title={<><span class="soft">Status</span>&nbsp;<span class="short">{statuses.map(statusWord).join(", ") || "any"}</span></>} chosen={statuses} choose={setStatus}
+        choices={STATUSES.map((name) => [name, statusWord(name) + (name === "EXCEPTION" ? " or cancelled" : "")])} />
       <TimeRange parameters={parameters} />
-      {workflow && <ByValue workflow={workflow} />}
-      {workflow && <Columns workflow={workflow} chosen={(parameters.columns ?? "").split(",").filter(Boolean)} />}
-      {chosen.map(([name, value]) => (
-        <button key={name} type="button" class="chip" title="Remove this filter" onClick={() => filter({ [name]: undefined })}>
-          <span class="unseen">No longer filter by </span><span class="soft">{CHOSEN[name] ?? name.replace(/^var\./, "")}</span> <bdi class="short">{value}</bdi> <span aria-hidden="true">×</span>
-        </button>
-      ))}
+      <ByError text={error} search={(text) => filter({ error: text, status: !text || areFailed(statuses) ? status : "ERROR" })} />
+      <ByValue values={values.filter(({ kind }) => kind !== "object")} parameters={parameters} filter={filter} />
+      {values.length > 0 && (
+        <Menu name="columns" title="Columns" choices={values.map(({ name }) => [name, name])} chosen={[...columns, ...listOf(parameters.columns)].filter((name) => !listOf(parameters.hidden).includes(name))}
+          choose={(name, isOn) => change({ columns: toggled(parameters.columns, name, isOn), hidden: toggled(parameters.hidden, name, !isOn) })} />
+      )}
+      {chosen.map(([name, value]) => {
+        const [label, text] = CHOSEN[name] ? [CHOSEN[name], value] : chipWords(name, value);
+        return (
+          <button key={name} type="button" class="chip" title="Remove this filter" onClick={() => filter({ [name]: undefined })}>
+            <span class="unseen">No longer filter by </span><span class="soft">{label}</span> <bdi class="short">{text}</bdi> <span aria-hidden="true">×</span>
+          </button>
+        );
+      })}
+      {chosen.some(([name]) => name.startsWith("var.")) && (
+        <label class="exact"><input type="checkbox" checked={Boolean(parameters.exact)} onChange={(event) => filter({ exact: event.currentTarget.checked ? "1" : undefined })} /> Match case</label>
+      )}
       {isFiltered && <a class="soft" href={to("runs")}>Clear filters</a>}
     </div>
   );
@@ -113,9 +136,10 @@ function ByError({ text, search }: { text: string; search: (text: string) => voi
   );
 }
 
-/** Selects variables of the workflow that have a column of their own. Searchable ones come first. */
-function Columns({ workflow, chosen }: { workflow: string; chosen: string[] }) {
-  const { data } = useView<{ workflow: Workflow }>("workflow", { name: workflow }, 60);
+/** A button that opens a list of checkboxes. */
+function Menu({ title, name, choices, chosen, choose }: {
+  title: ComponentChildren; name: string; choices: [value: string, text: string][]; chosen: string[]; choose: (value: string, isOn: boolean) => void;
+}) {
   const menu = useRef<HTMLDetailsElement>(null);
   useEffect(() => {
     const close = (event: Event) => {
@@ -125,39 +149,21 @@ function Columns({ workflow, chosen }: { workflow: string; chosen: string[] }) {
     for (const type of ["pointerdown", "keydown"]) document.addEventListener(type, close);
     return () => { for (const type of ["pointerdown", "keydown"]) document.removeEventListener(type, close); };
   }, []);
-  const variables = (data?.workflow.threads[0]?.variables ?? []).filter(({ isMasked }) => !isMasked);
-  if (!variables.length) return null;
-  const names = [...variables].sort((one, other) => Number(other.isSearchable) - Number(one.isSearchable)).map(({ name }) => name);
-  const choose = (name: string, isOn: boolean) => change({ columns: names.filter((one) => (one === name ? isOn : chosen.includes(one))).join(",") });
   return (
-    <details class="menu-of" ref={menu}>
-      <summary class="button">Columns</summary>
-      <div>{names.map((name) => (
-        <label key={name}><input type="checkbox" checked={chosen.includes(name)} onChange={(event) => choose(name, event.currentTarget.checked)} /> <bdi>{name}</bdi></label>
+    <details class={`menu-of of-${name}`} ref={menu}>
+      <summary class="button">{title}</summary>
+      <div role="group" aria-label={name}>{choices.map(([value, text]) => (
+        <label key={value}><input type="checkbox" checked={chosen.includes(value)} onChange={(event) => choose(value, event.currentTarget.checked)} /> <bdi>{text}</bdi></label>
       ))}</div>
     </details>
   );
 }
 
-/** A filter by a variable of the selected workflow. */
-function ByValue({ workflow }: { workflow: string }) {
-  const { data } = useView<{ workflow: Workflow }>("workflow", { name: workflow }, 60);
-  const [name, choose] = useState("");
-  const [value, set] = useState("");
-  useEntering("filter", value !== "");
-  const variables = data?.workflow.threads[0]?.variables.filter(({ type }) => ["STR", "INT", "DOUBLE", "BOOL"].includes(type)) ?? [];
-  if (!variables.length) return null;
-  const variable = name || variables.find(({ isSearchable }) => isSearchable)?.name || variables[0]!.name;
-  return (
-    <form class="by-value" onSubmit={(event) => {
-      event.preventDefault();
-      if (value) filter({ [`var.${variable}`]: value });
-      set("");
-    }}>
-      <select aria-label="Value to filter by" value={variable} onChange={(event) => choose(event.currentTarget.value)}>
-        {variables.map((declared) => <option key={declared.name} value={declared.name}>{declared.name}</option>)}
-      </select>
-      <input aria-label={`${variable} is`} placeholder="is…" value={value} onInput={(event) => set(event.currentTarget.value)} />
-    </form>
-  );
+function listOf(text: string | undefined): string[] {
+  return (text ?? "").split(",").filter(Boolean);
+}
+
+/** Returns a list with commas that has or lacks a name. */
+function toggled(text: string | undefined, name: string, isOn: boolean): string {
+  return [...listOf(text).filter((one) => one !== name), ...(isOn ? [name] : [])].join(",");
 }

@@ -21,7 +21,7 @@ import { isCancelled, sentence, shownStatus } from "../rows";
 import { apiAddress, runId, submit, useView, write } from "../server";
 import type { Run, WaitReason, Step, Thread, Value } from "../shapes";
 import { type LineMark, lineKey, Source } from "../source";
-import { clock, count, duration } from "../text";
+import { clock, count, duration, withoutAgentState } from "../text";
 
 // Any other view in the address, such as the former `timeline` and `steps`, is the tree of calls.
 const VIEWS = { calls: "Calls", log: "Log", source: "Source", diagram: "Diagram", text: "Text" };
@@ -42,15 +42,19 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
   const variables = [...new Set([holder, shown])].flatMap((one) => one?.variables ?? []);
   return (
     <>
-      <p class="path">
-        {data.parent && <><a href={to("run", { id: data.parent })}><bdi>{data.parent}</bdi></a> started </>}
-        <a href={to("workflow", { name: data.workflow.name, version: data.workflow.version })}><bdi>{data.workflow.name}</bdi></a>
-        {" "}<bdi class="id">{data.id}</bdi> <Status of={shownStatus(data.status, first)} />
-      </p>
+      <header class="row run-head">
+        <p class="path">
+          {data.parent && <><a href={to("run", { id: data.parent })}><bdi>{data.parent}</bdi></a> started </>}
+          <a href={to("workflow", { name: data.workflow.name, version: data.workflow.version })}><bdi>{data.workflow.name}</bdi></a>
+          {" "}<bdi class="id">{data.id}</bdi> <Status of={shownStatus(data.status, first)} />
+        </p>
+        {data.ended !== null && data.workflow.threads.length > 0 && !data.workflow.parent && <a href={to("workflow", { name: data.workflow.name, like: data.id })}>Start another run with the same input</a>}
+        {data.ended !== null && <a href={to("compare", { one: data.id })}>Compare with the last good run</a>}
+      </header>
       <h1>{headline(data, first)}</h1>
       <Trouble error={error} />
       {first?.kind === "failure" && <p class="error large"><bdi>{sentence(first)}</bdi></p>}
-      {data.traceback && <details class="problem" open><summary>Traceback</summary><pre tabIndex={0} aria-label="Traceback"><bdi>{data.traceback}</bdi></pre></details>}
+      {data.traceback && <details class="problem traceback" open><summary>Traceback</summary><pre tabIndex={0} aria-label="Traceback"><bdi>{data.traceback}</bdi></pre></details>}
       {data.status === "COMPLETED" && data.result && data.result.type !== "null" && <Values of={[{ name: "Result", value: data.result }]} />}
       <OtherReasons run={data} />
       <Reruns run={data} />
@@ -58,7 +62,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       <Actions run={data} />
       <FailedHandlers run={data} />
       <p class="soft">
-        Started <Moment at={data.started} />{data.ended === null ? <>, <Ago at={data.started} /></> : `, took ${duration(data.ended - data.started)}`}
+        Started <Moment at={data.started} />{data.starter && <> by <bdi>{data.starter}</bdi></>}{data.ended === null ? <>, <Ago at={data.started} /></> : `, took ${duration(data.ended - data.started)}`}
         {" "}· version {data.workflow.version}
         {data.about.map(({ name, value }) => (
           <span key={name}> · <bdi>{name}</bdi>{canFilter(value) ? " " : ": "}
@@ -75,7 +79,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       <Signatures run={data} />
       <Progress key={data.id} run={data} />
       <History run={data} thread={thread} position={position} fields={fields} />
-      {variables.length > 0 && <Section title="Variables"><Values of={variables} /><Corrections run={data} /><Correction key={`${data.id} ${holder!.number}`} run={data} thread={holder!.number} variables={variables} /></Section>}
+      {variables.length > 0 && <Section title="Variables"><Values of={withoutAgentState(variables)} /><Corrections run={data} /><Correction key={`${data.id} ${holder!.number}`} run={data} thread={holder!.number} variables={variables} /></Section>}
       <Relatives run={data} />
       <p class="soft"><a href={apiAddress("download/run", { id: data.id })} download>Download the whole run</a>, with complete values</p>
     </>
@@ -153,8 +157,6 @@ function Actions({ run }: { run: Run }) {
       {run.handlers.map((stands) => <SendEvent key={`on ${stands.subject}`} run={run} stands={stands} />)}
       {abandoned && <a class="button" href={to("tasks", { name: abandoned.queue })}>Open the queue</a>}
       {causes.some(({ kind }) => kind === "person") && <a class="button" href={to("inbox")}>Open the inbox</a>}
-      {run.ended !== null && run.workflow.threads.length > 0 && !run.workflow.parent && <a class="button" href={to("workflow", { name: run.workflow.name, like: run.id })}>Start another run with the same input</a>}
-      {run.ended !== null && <a class="button" href={to("compare", { one: run.id })}>Compare with the last good run</a>}
       {run.status === "HALTED" && <Action isMain act={() => write("ResumeWfRun", { wfRunId })}>Resume</Action>}
       {run.status === "RUNNING" && <Action act={() => write("StopWfRun", { wfRunId })} ask={`Stop ${run.id}? It can be resumed.`}>Stop</Action>}
       {["STARTING", "RUNNING", "HALTED", "ERROR"].includes(run.status) && <CancelRun key={run.id} run={run} />}

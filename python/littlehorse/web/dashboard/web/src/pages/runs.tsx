@@ -18,19 +18,19 @@ const ACTS: Record<string, string> = { ERROR: "Repair", HALTED: "Resume", RUNNIN
 // Maximum number of automatic requests for further pages while no run has been found.
 const SEARCHES_MAX = 15;
 // Fields of the address that do not choose runs by what they are.
-const NO_FILTERS = ["before", "columns"];
+const NO_FILTERS = ["before", "columns", "hidden", "exact"];
 const TIMES = ["span", "since", "until"];
 
 export function RunsPage({ fields }: { fields: URLSearchParams }) {
   const parameters: Record<string, string> = Object.fromEntries(fields);
   const { before } = parameters;
   const filters = { ...parameters, span: undefined, before: undefined, since: earliestStart(parameters) };
-  const columns = (parameters.columns ?? "").split(",").filter(Boolean);
   const names = Object.keys(parameters).filter((name) => !NO_FILTERS.includes(name));
   const isFiltered = names.length > 0;
   const isSearch = names.some((name) => !TIMES.includes(name));
   const { data, error } = useListView<Runs>("runs", { ...filters, before, folded: isSearch ? undefined : "1" }, 10);
-  const lines = useFoldedLines(data?.rows ?? [], data?.parents ?? [], { isNewest: !before && !parameters.until, isSearch });
+  const lines = useFoldedLines(data?.rows ?? [], data?.parents ?? [], { isNewest: !before && !parameters.until, isSearch, hasAllParents: true });
+  const columns = data?.columns ?? [];
   // The server has no index for these filters, so a page covers only some runs, however few of them match.
   const isScan = Boolean(parameters.error || parameters.step || parameters.cause);
   const act = ACTS[parameters.status ?? ""];
@@ -56,7 +56,7 @@ export function RunsPage({ fields }: { fields: URLSearchParams }) {
           : <span class="soft">Choose a workflow to {act.toLowerCase()} many at once</span>)}
         {!chosen.length && data && data.rows.length > 0 && <a class="button" href={apiAddress("download/runs", filters)} download><Icon name="download" />Save as CSV</a>}
       </header>
-      <Filters parameters={parameters} isFiltered={isFiltered} />
+      <Filters parameters={parameters} isFiltered={isFiltered} columns={columns} />
       {!data ? <Waiting error={error} /> : <Trouble error={error} />}
       {isScan && data?.next && !isSearching && (
         <p class="gaps" role="note">

@@ -30,7 +30,7 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
   const isAbandoned = (queue: QueueWithResults) => queue.waiting > 0 && !queue.workers.length && !queue.isPaused;
   const application = fields.get("application") ?? "";
   const owned = data.queues.filter((queue) => !application || queue.application === application);
-  const queues = owned.sort((one, other) => Number(isAbandoned(other)) - Number(isAbandoned(one)) || other.waiting - one.waiting);
+  const queues = owned.sort((one, other) => Number(isAbandoned(other)) - Number(isAbandoned(one)) || other.waiting - one.waiting || Number(one.isOfWorkflow) - Number(other.isOfWorkflow));
   const chosen = data.queues.find((queue) => queue.name === name);
   const chosenLimit = data.limits.find((one) => one.name === limit);
   const failing = data.failing.filter((task) => (name ? task.name === name : owned.some((queue) => queue.name === task.name)));
@@ -53,7 +53,7 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
                 <td><div class="run-title"><a class="run" href={to("tasks", { name: queue.name, application: application || undefined })} data-row><bdi class="name">{queue.title}</bdi></a>{queue.isPaused && <> <span class="status wait">paused</span></>}</div></td>
                 <td class="end">{queue.waiting.toLocaleString("en")}</td>
                 <td class="end spare">{queue.oldest !== null && <Ago at={queue.oldest} />}</td>
-                <td class="end spare">{queue.lately.done.toLocaleString("en")}</td>
+                <td class="end spare">{queue.isOfWorkflow ? <span class="soft" title="A worker continues a run many times, so see the list of runs.">–</span> : queue.lately.done.toLocaleString("en")}</td>
                 <td class={queue.lately.failed ? "end bad" : "end soft"}>{queue.lately.failed ? share(queue.lately) : 0}</td>
                 <td>{queue.workers.length ? count(queue.workers.length, "worker") : <span class={isAbandoned(queue) ? "status bad" : "soft"}>no worker</span>}</td>
               </tr>
@@ -153,7 +153,7 @@ function One({ task, queue, isFailing }: { task: Task; queue: QueueWithResults; 
           {queue.isPaused && <p><span class="status wait">paused</span> No worker gets this task until you resume it.</p>}
           {task.description && <p><bdi>{task.description}</bdi></p>}
           {queue.application && <p>Belongs to the application {queue.application}.</p>}
-          <p>Takes {task.inputs.length ? task.inputs.map(({ name, type }) => `${name} (${type})`).join(", ") : "nothing"}.</p>
+          <p>Takes {task.inputs.length ? task.inputs.map(({ name, type }) => `${name}: ${type}`).join(", ") : "nothing"}.</p>
           <p>Used by {task.workflows.length ? task.workflows.map((name, index) => (
             <span key={name}>{index > 0 && ", "}<a href={to("workflow", { name })}><bdi>{name}</bdi></a></span>
           )) : "no workflow"}.</p>

@@ -13,7 +13,7 @@ import { useView } from "../server";
 import { type LineMark, lineKey, Source } from "../source";
 import { useListView } from "../steady";
 import type { Node, StepStatistics, ThreadSpec, Workflow } from "../shapes";
-import { count, duration } from "../text";
+import { count, duration, withoutAgentState } from "../text";
 import { ApplicationFilter } from "./applications";
 
 interface WorkflowSummary { name: string; application: string; version: string; versions: number; created: number; running: number; failed: number }
@@ -69,7 +69,7 @@ export function WorkflowsPage({ fields }: { fields: URLSearchParams }) {
             {schedules.map((one) => (
               <li key={one.id}>
                 <a class="run" href={to("workflow", { name: one.workflow })} data-row><bdi class="name">{one.workflow}</bdi><bdi class="soft id">{one.id}</bdi></a>
-                <code class="short soft">{one.cron} {one.zone}</code>
+                <span class="short soft" title={one.cron}>{one.words || <code>{one.cron}</code>} ({one.zone})</span>
                 {one.next !== null ? <Until at={one.next} /> : one.isPaused && <span class="soft">paused</span>}
               </li>
             ))}
@@ -232,10 +232,10 @@ function VariablesTable({ thread, title }: { thread: ThreadSpec; title: string }
       <table aria-label={`Variables of ${thread.title}`}>
         <thead><tr><th>Name</th><th>Type</th><th>Use</th></tr></thead>
         <tbody>
-          {thread.variables.map((one) => (
+          {withoutAgentState(thread.variables).map((one) => (
             <tr key={one.name}>
               <td><bdi>{one.name}</bdi></td>
-              <td class="type">{one.type}</td>
+              <td class="type">{one.annotation}</td>
               <td class="soft">{[one.isRequired && "required", one.isSearchable && "searchable", one.isMasked && "hidden", one.isInherited && "of the parent"].filter(Boolean).join(", ")}</td>
             </tr>
           ))}

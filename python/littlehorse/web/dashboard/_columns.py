@@ -1,0 +1,71 @@
+"""Provides the columns of a list of runs: the searchable values of their workflow, in the order of declaration."""
+
+from __future__ import annotations
+
+import ast
+import json
+from collections.abc import Iterable, Sequence
+
+from littlehorse.model import Variable, VariableValue, WfSpec
+from littlehorse.runs.fallback.titles import text_in_title
+from littlehorse.runs.search.declared import DeclaredValue, declared_values
+from littlehorse.runs.story.program import Program
+from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, truncate, value_text
+
+
+def in_declared_order(wf_spec: WfSpec, program: Program | None) -> list[DeclaredValue]:
+    """Returns the variables and searchable fields, first those that the decorator lists.
+
+    A WfSpec does not keep the order of `searchable=`, so that reordering it makes no new version.
+    """
+    declared = declared_values(wf_spec)
+    variables = list(dict.fromkeys(it.variable for it in declared.values()))
+    by_variable = sorted(declared, key=lambda name: variables.index(declared[name].variable))
+    return [declared[name] for name in dict.fromkeys([*_listed_names(program), *by_variable]) if name in declared]
+
+
+def _listed_names(program: Program | None) -> list[str]:
+    function = None if program is None else program.definition()
+    calls = (it for it in (function.decorator_list if function else ()) if isinstance(it, ast.Call))
+    lists = (keyword.value for call in calls for keyword in call.keywords if keyword.arg == "searchable")
+    items = (item for it in lists if isinstance(it, ast.List | ast.Tuple | ast.Set) for item in it.elts)
+    return [it.value for it in items if isinstance(it, ast.Constant) and isinstance(it.value, str)]
+
+
+def cells_of(
+    variables: Iterable[Variable], columns: Sequence[DeclaredValue], text_max: int = LIST_TEXT_MAX
+) -> dict[str, dict[str, object]]:
+    """Returns the values of a run by column, as far as it has them. A cell with `isPart` is no value to filter by."""
+    values = {it.id.name: it.value for it in variables if it.id.thread_run_number == 0}
+    return {it.name: _cell(values[it.variable], it, text_max) for it in columns if it.variable in values}
+
+
+def _cell(value: VariableValue, column: DeclaredValue, text_max: int) -> dict[str, object]:
+    kind = value.WhichOneof("value")
+    is_composite = kind in ("json_obj", "json_arr", "struct", "array", "map")
+    if not is_composite:  # also the mask of a whole record
+        return dict(to_json_value(value, text_max))
+    if not column.keys and not column.is_wrapped:
+        return {"type": kind, "text": text_in_title(value), "isPart": True}
+    try:
+        content = json.loads(value_text(value), parse_int=str, parse_float=str)
+    except (ValueError, RecursionError):  # the server does not validate the JSON of a builder's variable
+        content = None
+    leaves = _leaves(content, ("value", *column.keys) if column.is_wrapped else column.keys)
+    text = ", ".join(it if isinstance(it, str) else json.dumps(it, ensure_ascii=False) for it in leaves)
+    is_part = len(leaves) > 1 or len(text) > text_max or any(isinstance(it, dict) for it in leaves)
+    return {"type": "str" if leaves else "null", "text": truncate(text, text_max), "isPart": is_part}
+
+
+def _leaves(content: object, keys: Sequence[str]) -> list[object]:
+    """Returns the values at a path, except null. A list stands for its items, as in a search."""
+    found = _items([content])
+    for key in keys:
+        found = _items([it.get(key) for it in found if isinstance(it, dict)])
+    return [it for it in found if it is not None]
+
+
+def _items(contents: list[object]) -> list[object]:
+    while any(isinstance(it, list) for it in contents):
+        contents = [item for it in contents for item in (it if isinstance(it, list) else [it])]
+    return contents
