@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 else:
     _Truth = int
 
+HANDLER_CHECK_SECONDS = 0.1
+"""Time after which a request without a reply first checks that its handler is open. Most replies come sooner."""
+
 
 @dataclass(frozen=True, slots=True)
 class Event:
@@ -115,6 +118,11 @@ def read_reply(event: ExternalEvent, annotation: Any, run: str, name: str) -> An
     if "result" not in reply:
         raise Conflict(f"{run} ended or continued as new without replying to the request {name}")
     return read_data(reply["result"], annotation, f"The reply to {name}", CLIENT_RULES)
+
+
+def closed_handler_error(run: str, name: str) -> Conflict:
+    """Returns the error for a request that no handler will take."""
+    return Conflict(f"Run {run} refuses the request {name}, because finish_handlers() has closed its handler")
 
 
 def require_sent(call: Call, reply: ExternalEventId, guid: str, name: str) -> None:

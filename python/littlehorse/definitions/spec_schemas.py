@@ -14,6 +14,7 @@
 | `raised` in a task | the attributes that the version may read of its exceptions, by class |
 | `masked_fields`, also in a task | the paths that clients must not see, by input, `return` and `event NAME` |
 | `events` | the contents of the events that it receives, by name |
+| `event_types` | the contract's types of these events, in place of the shared ones (`_event_types.py`) |
 | `forms` | the answers of its user tasks, by the names of their UserTaskDefs |
 
 Many schemas define the same classes. The stored text therefore has each definition once, in the list `definitions`, and

@@ -11,6 +11,7 @@ from datetime import timedelta
 from functools import partial
 from typing import Any, Literal, ParamSpec, TypedDict, Unpack, overload
 
+from littlehorse.client._outgoing_events import event_id_in
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.job_call import JobCall, PlainFunction, Task
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_run_id
@@ -226,9 +227,14 @@ class OutboxRun:
         self._write = write
         self._key = key
 
-    def send_event(self, name: str, content: Any = None, *, key: Key | None = None) -> None:
-        """After the commit, sends an event to the latest run of the key. Events with the same `key` count as one."""
-        self._write(_event_message, "run-event", name, self._key, content, key)
+    def send_event(
+        self, name: str, content: Any = None, *, event_id: Key | None = None, key: Key | None = None
+    ) -> None:
+        """After the commit, sends an event to the latest run of the key.
+
+        Events with the same `event_id` count as one. `key` is its former name.
+        """
+        self._write(_event_message, "run-event", name, self._key, content, event_id_in(event_id, key))
 
 
 def _start_message(

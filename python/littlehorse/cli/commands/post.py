@@ -16,7 +16,8 @@ from littlehorse.cli.input.values import parse_annotated, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.client.keys import id_of_event
-from littlehorse.connection.event_ids import BY_KEY, SENT_BEFORE, event_metadata
+from littlehorse.connection.event_ids import BY_KEY, SENT_BEFORE, event_metadata, with_correlation_key
+from littlehorse.definitions._event_types import own_event_types, reads_untyped, with_own_type
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.model import (
     COMPLETED,
@@ -33,10 +34,17 @@ from littlehorse.model import (
     VariableType,
     VariableValue,
     WfRun,
+    WfSpec,
 )
 from littlehorse.runs.display.spelling import status_word
 from littlehorse.runs.fallback.refusals import refusal_reason
-from littlehorse.runs.story.event_schema import fetch_common_event_schema, fetch_event_schema
+from littlehorse.runs.story.event_schema import (
+    common_event_schema,
+    event_schema_in,
+    event_waits,
+    fetch_receivers,
+    fetch_version,
+)
 from littlehorse.text.run_ids import run_name
 
 _TIME_SCHEMA = {"type": "string", "format": "date-time"}
@@ -53,6 +61,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     event.add_argument(
         "--guid", help="id of the event: the server refuses a second event with the same id and other content"
     )
+    event.add_argument("--correlation-key", metavar="KEY", help="send it only to the wait that has this key")
     event.add_argument("--thread", type=whole_number, metavar="N", help="send it only to this thread")
     event.add_argument(
         "--node", type=whole_number, metavar="N", help="send it only to the step at this position of --thread"
@@ -95,7 +104,10 @@ def post_event(connection: Connection, arguments: argparse.Namespace) -> Command
         thread_run_number=arguments.thread,
         node_run_position=arguments.node,
     )
-    reply: ExternalEvent = connection.call("PutExternalEvent", request, metadata=BY_KEY if arguments.is_by_key else ())
+    metadata = BY_KEY if arguments.is_by_key else ()
+    if arguments.correlation_key is not None:
+        request, metadata = with_correlation_key(request, arguments.correlation_key, metadata)
+    reply: ExternalEvent = connection.call("PutExternalEvent", request, metadata=metadata)
     note = "" if arguments.output == "json" else if_permitted(lambda: _event_state(connection, reply), otherwise="")
     return CommandResult(reply, show.external_event(reply), note)
 
@@ -137,19 +149,60 @@ def post_correlated_event(connection: Connection, arguments: argparse.Namespace)
 
 
 def event_content(connection: Connection, arguments: argparse.Namespace) -> VariableValue:
-    """Returns VALUE in the declared type, or else in that of --type; NULL without VALUE."""
+    """Returns VALUE in the type that its receiver declares, or else in that of --type; NULL without VALUE."""
     if arguments.value is None:
         if arguments.type is not None:
             raise CliError("--type needs a VALUE.", exit_code=2)
         return VariableValue()
-    definition: ExternalEventDef = connection.call("GetExternalEventDef", ExternalEventDefId(name=arguments.event))
+    event = arguments.event
+    shared: ExternalEventDef = connection.call("GetExternalEventDef", ExternalEventDefId(name=event))
+    run = getattr(arguments, "wf_run", None)
+    version = fetch_version(connection.call, parse_wf_run_id(run)) if run else WfSpec()
+    if version.HasField("id"):
+        definition = with_own_type(shared, own_event_types(version))
+        return _parsed(connection, arguments, definition, event_schema_in(version, event))
+    receivers = fetch_receivers(connection.call, event)
+    if not run:
+        receivers = [it for it in receivers if any(wait.HasField("correlation_key") for wait in event_waits(it, event))]
+    typed = [it for it in receivers if not reads_untyped(it, event)]
+    if len(typed) == len(receivers):
+        return _parsed(connection, arguments, shared, None if run else common_event_schema(receivers, event))
+    value = _parsed(connection, arguments, ExternalEventDef(), {})
+    if typed and not arguments.type:
+        _require_agreement(connection, arguments, value, shared, typed)
+    return value
+
+
+def _require_agreement(
+    connection: Connection,
+    arguments: argparse.Namespace,
+    value: VariableValue,
+    shared: ExternalEventDef,
+    others: list[WfSpec],
+) -> None:
+    """Raises CliError if VALUE, which one workflow reads as `value`, means something else to the `others`."""
+    schema = common_event_schema(others, arguments.event)
+    try:
+        other = _parsed(connection, arguments, shared, schema)
+    except CliError:  # they cannot be meant
+        return
+    if other.WhichOneof("value") != value.WhichOneof("value"):
+        raise CliError(
+            f"Workflows read the event {arguments.event} in different types, and no run says which is meant: "
+            "give the type of VALUE, e.g. --type STR."
+        )
+
+
+def _parsed(
+    connection: Connection, arguments: argparse.Namespace, definition: ExternalEventDef, schema: dict[str, Any] | None
+) -> VariableValue:
+    """Parses VALUE for a receiver with this definition of the event, and this schema if it has one."""
     declared = definition.type_information.return_type
     has_type = definition.HasField("type_information")
     if has_type and not definition.type_information.HasField("return_type"):
         raise CliError(f"Event {arguments.event} is declared without content: leave out VALUE.")
     needs_schema = not has_type or arguments.value == "null" or arguments.value.lstrip().startswith(("{", "["))
-    schema = _schema(connection, arguments) if needs_schema and not arguments.type else None
-    if schema is not None:
+    if schema is not None and needs_schema and not arguments.type:
         return _by_schema(connection, arguments, schema, declared)
     if not has_type and arguments.type is None:
         raise CliError(f"Event {arguments.event} declares no type: give the type of VALUE, e.g. --type STR.")
@@ -160,13 +213,6 @@ def event_content(connection: Connection, arguments: argparse.Namespace) -> Vari
         declared = TypeDefinition(primitive_type=arguments.type)
     schema = _TIME_SCHEMA if declared.primitive_type == VariableType.TIMESTAMP else None
     return parse_annotated(arguments.value, schema, declared, arguments.event, "event", connection.struct_def)
-
-
-def _schema(connection: Connection, arguments: argparse.Namespace) -> dict[str, Any] | None:
-    """Returns the schema by which the receiving runs read the event; None if it is unknown."""
-    if run := getattr(arguments, "wf_run", None):
-        return fetch_event_schema(connection.call, parse_wf_run_id(run), arguments.event)
-    return fetch_common_event_schema(connection.call, arguments.event)
 
 
 def _by_schema(

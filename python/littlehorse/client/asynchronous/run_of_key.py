@@ -12,11 +12,11 @@ from typing import Any, TypeVar, cast
 
 import grpc
 
+from littlehorse.client._outgoing_events import Recipient
 from littlehorse.client.asynchronous.run import AsyncRun, R
-from littlehorse.client.asynchronous.sending import follow_event, history_of, post_to_run, warn_if_lost
+from littlehorse.client.asynchronous.sending import history_of, post_to_run
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, Unreachable
-from littlehorse.client.events import SentEvent
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
 from littlehorse.client.waiting import ENDS, Status, Wait, deadline
@@ -95,11 +95,8 @@ class AsyncRunOfKey(AsyncRun[R]):
     async def event(self, name: str, annotation: Any = Any, *, timeout: float | None = None) -> Any:
         return await (await self._latest(timeout)).event(name, annotation, timeout=timeout)
 
-    async def send_event(self, name: str, content: Any = None, *, key: Key | None = None, wait: float = 0) -> SentEvent:
-        id = (await self._latest()).wf_run_id
-        event, is_new = await post_to_run(self._connection, id, name, content, record_type(content), key, by_key=True)
-        sent = await follow_event(self._connection, event, is_new, wait)
-        return warn_if_lost(sent, id if event is None else event.id.wf_run_id, name)
+    async def _recipient(self) -> Recipient:
+        return Recipient((await self._latest()).wf_run_id, is_of_key=True)
 
     async def request(
         self, name: str, content: Any = None, *, reply: Any = Any, key: Key | None = None, timeout: float | None = None

@@ -18,6 +18,7 @@ from littlehorse._operations.migrate import stored_plans
 from littlehorse._operations.migrate.planning import fetch_migration, version_text
 from littlehorse._operations.queues import retry_run_now
 from littlehorse._operations.rescue.execution import is_being_rescued
+from littlehorse.client._outgoing_events import IfMissing, OutgoingEvent, Recipient
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import (
     ClientError,
@@ -27,7 +28,14 @@ from littlehorse.client.errors import (
     NotFound,
     TimedOut,
 )
-from littlehorse.client.events import Event, SentEvent, read_reply, require_sent
+from littlehorse.client.events import (
+    HANDLER_CHECK_SECONDS,
+    Event,
+    SentEvent,
+    closed_handler_error,
+    read_reply,
+    require_sent,
+)
 from littlehorse.client.failures import failure_of, failure_of_deleted, reasons
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, new_id
@@ -36,7 +44,7 @@ from littlehorse.client.repairs import cancel_run, report_version_of_rerun, resc
 from littlehorse.client.synchronous.follower import RunFollower
 from littlehorse.client.synchronous.named_inputs import corrections
 from littlehorse.client.synchronous.run_end import read_at_end, read_result
-from littlehorse.client.synchronous.sending import post_to_run, send_to_run, warn_if_lost
+from littlehorse.client.synchronous.sending import has_closed_handler, post_to_run, send_to_run
 from littlehorse.client.synchronous.thrown_events import new_events
 from littlehorse.client.synchronous.user_task import Forms, UserTask
 from littlehorse.client.values import moment, read
@@ -234,22 +242,42 @@ class Run(Generic[R]):
         declared = self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
         return name in declared and declared[name].type_def.masked
 
-    def send_event(self, name: str, content: Any = None, *, key: Key | None = None, wait: float = 0) -> SentEvent:
+    def send_event(
+        self,
+        name: str,
+        content: Any = None,
+        *,
+        event_id: Key | None = None,
+        correlation_key: Key | None = None,
+        if_missing: IfMissing | None = None,
+        wait: float = 0,
+        key: Key | None = None,
+    ) -> SentEvent:
         """Sends an event to this run. The run takes it now, or when it reaches the step that waits for it.
 
-        The result is false if an event with this key has been sent before; the call then has no effect. Its attribute
+        The result is false if an event with this id has been sent before; the call then has no effect. Its attribute
         `is_taken` says whether the run has taken the event, and `is_lost` whether it has ended without, which is also
         logged. Raises InvalidRequest for a value in a field that the run's version of the content's class lacks.
 
         Args:
             name: Name of the event, as in `receive(name)`, `@on(name)` or `thread.wait_for_event(name)`.
             content: The content of the event.
-            key: A string, integer or UUID that identifies this one event, such as the id of a delivery. It makes
+            event_id: A string, integer or UUID that identifies this one event, such as the id of a delivery. It makes
                 repeated calls safe.
+            correlation_key: Gives the event only to `receive(name, key=...)` with this key. Without it, any wait for
+                the name takes the event.
+            if_missing: If the run does not exist, `"keep"` stores the event until it starts, and `"raise"` raises
+                NotFound. By default, the event is kept and a warning is logged.
             wait: Maximum time to wait until the event is taken or lost, in seconds.
+            key: The former name of `event_id`.
         """
-        sent = send_to_run(self._connection, (self.wf_run_id, self._started_ms), name, content, key, wait)
-        return warn_if_lost(sent, self.wf_run_id, name)
+        event = OutgoingEvent(
+            name, content, event_id=event_id, correlation_key=correlation_key, if_missing=if_missing, key=key
+        )
+        return send_to_run(self._connection, self._recipient(), event, wait)
+
+    def _recipient(self) -> Recipient:
+        return Recipient(self.wf_run_id, self._started_ms)
 
     @overload
     def request(
@@ -266,8 +294,8 @@ class Run(Generic[R]):
     ) -> Any:
         """Has the run's `@on_request(name)` handler called, and returns its result.
 
-        Raises RequestFailed for an exception of the handler, Conflict if the run ends or has ended without replying,
-        and TimedOut as `wait` does. The request then remains, and the run may still handle it, even after a rescue.
+        Raises RequestFailed for an exception of the handler, and Conflict if the run ends without replying or has
+        closed its handlers. After TimedOut, the request remains, and the run may still handle it, even after a rescue.
 
         Args:
             name: Name of the request.
@@ -286,12 +314,20 @@ class Run(Generic[R]):
         elif run.status == LHStatus.ERROR:
             self._connection.fetch_with(partial(require_sent, reply=id, guid=guid, name=name))
         wait = Wait(self._connection.waits, end)
-        while True:  # a run that has ended before its reply is looked up gives none later
+        sent_id = ExternalEventId(wf_run_id=self.wf_run_id, external_event_def_id=definition, guid=guid)
+        next_check = began + HANDLER_CHECK_SECONDS
+        while True:  # a run that has ended or closed its handler before the reply is looked up gives none later
+            is_closed = False
+            if (now := time.monotonic()) >= next_check:
+                next_check = now + (now - began)
+                is_closed = self._connection.persist(wait, has_closed_handler, self._connection, run, sent_id)
             with suppress(NotFound):
                 stored = self._read(wait, self._connection.rpcs.GetExternalEvent, id)
                 return read_reply(stored, reply, f"Run {self.id}", name)
             if run.status in ENDS and run.status != LHStatus.ERROR:
                 raise Conflict(f"Run {self.id} ended without replying to the request {name}")
+            if is_closed:
+                raise closed_handler_error(self.id, name)
             if time.monotonic() >= end:
                 raise self._timeout_error(run, f"has not replied to {name}", timeout)
             self._connection.sleep(min(poll_delay(began), max(end - time.monotonic(), 0)))

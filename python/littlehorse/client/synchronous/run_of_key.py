@@ -15,13 +15,13 @@ from typing import Any, TypeVar, cast
 
 import grpc
 
+from littlehorse.client._outgoing_events import Recipient
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import Conflict, Unreachable
-from littlehorse.client.events import SentEvent
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
 from littlehorse.client.synchronous.run import R, Run
-from littlehorse.client.synchronous.sending import follow_event, history_of, post_to_run, warn_if_lost
+from littlehorse.client.synchronous.sending import history_of, post_to_run
 from littlehorse.client.waiting import ENDS, Status, Wait, deadline
 from littlehorse.connection.server_choice import had_no_effect
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
@@ -95,11 +95,8 @@ class RunOfKey(Run[R]):
     def event(self, name: str, annotation: Any = Any, *, timeout: float | None = None) -> Any:
         return (self._latest(timeout)).event(name, annotation, timeout=timeout)
 
-    def send_event(self, name: str, content: Any = None, *, key: Key | None = None, wait: float = 0) -> SentEvent:
-        id = (self._latest()).wf_run_id
-        event, is_new = post_to_run(self._connection, id, name, content, record_type(content), key, by_key=True)
-        sent = follow_event(self._connection, event, is_new, wait)
-        return warn_if_lost(sent, id if event is None else event.id.wf_run_id, name)
+    def _recipient(self) -> Recipient:
+        return Recipient((self._latest()).wf_run_id, is_of_key=True)
 
     def request(
         self, name: str, content: Any = None, *, reply: Any = Any, key: Key | None = None, timeout: float | None = None

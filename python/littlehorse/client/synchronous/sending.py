@@ -12,6 +12,7 @@ import time
 from functools import partial
 from typing import Any
 
+from littlehorse.client._outgoing_events import MISSING_RUN, OutgoingEvent, Recipient, warn_of_ambiguous_key
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.events import SentEvent, repeated_event
@@ -20,7 +21,7 @@ from littlehorse.client.other_versions import Receiver, record_type
 from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import ENDS, Wait, deadline, poll_delay
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
-from littlehorse.connection.event_ids import BY_KEY, event_metadata
+from littlehorse.connection.event_ids import BY_KEY, event_metadata, with_correlation_key
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED
 from littlehorse.logs import Log
 from littlehorse.model import (
@@ -29,16 +30,24 @@ from littlehorse.model import (
     ExternalEvent,
     ExternalEventDefId,
     ExternalEventId,
+    NodeRunId,
     PutCorrelatedEventRequest,
     PutExternalEventRequest,
+    ThreadSpec,
     VariableValue,
+    WfRun,
     WfRunId,
     WfSpec,
     WfSpecId,
 )
+from littlehorse.runs.fallback._closed_handlers import is_closed, may_close_handlers
+from littlehorse.runs.story.event_schema import event_waits
 from littlehorse.runs.story.run_data import without_rescue
 from littlehorse.text.definition_names import event_name
 from littlehorse.text.run_ids import run_name
+
+_INSPECTED_THREADS_MAX = 32
+"""Number of open threads up to which a waiting request looks for its handler. Each thread costs a call."""
 
 _log = Log("client")
 
@@ -59,6 +68,7 @@ def post_to_run(
     record: Any,
     key: Key | None,
     by_key: bool = False,
+    correlation_key: Key | None = None,
 ) -> tuple[ExternalEvent | None, bool]:
     """Sends an event to a run. Returns the stored event, if it can be read, and whether it is new.
 
@@ -71,31 +81,76 @@ def post_to_run(
         receiver.adapt({name: value})
     guid = None if key is None else id_of_key(key)
     request = PutExternalEventRequest(wf_run_id=id, external_event_def_id=definition, guid=guid, content=value)
-    put = partial(rpcs.PutExternalEvent, metadata=BY_KEY) if by_key and guid else rpcs.PutExternalEvent
+    addressed, metadata = request, BY_KEY if by_key and guid else ()
+    if correlation_key is not None:
+        addressed, metadata = with_correlation_key(request, key_text(correlation_key), metadata)
+    put = partial(rpcs.PutExternalEvent, metadata=metadata) if metadata else rpcs.PutExternalEvent
     try:
-        return connection.call(put, request), True
+        return connection.call(put, addressed), True
     except Conflict as conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
         return connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict)), False
 
 
-def _is_deleted(connection: Connection, id: WfRunId, started_ms: int) -> bool:
-    """Returns whether the run that began at `started_ms` is gone, even if a new run has its id. 0 means any time."""
+def _look_up(connection: Connection, id: WfRunId) -> WfRun | None:
+    """Returns a run; None if it does not exist, and an empty one if the client may not read it."""
     try:
-        run = connection.call(connection.rpcs.GetWfRun, id)
+        run: WfRun = connection.call(connection.rpcs.GetWfRun, id)
     except (NotFound, NotAllowed) as error:  # sending needs no right to read
-        return isinstance(error, NotFound)
-    return started_ms not in (0, run.start_time.ToMilliseconds())
+        return None if isinstance(error, NotFound) else WfRun()
+    return run
 
 
-def send_to_run(
-    connection: Connection, run: tuple[WfRunId, int | None], name: str, content: Any, key: Key | None, wait: float
-) -> SentEvent:
-    """Sends an event to a run with its start time, which is None if the run may not exist yet (09/E-1881)."""
-    id, started_ms = run
-    if started_ms is not None and _is_deleted(connection, id, started_ms):
-        return SentEvent(True, False, (), is_lost=True)
-    event, is_new = post_to_run(connection, id, name, content, record_type(content), key)
-    return follow_event(connection, event, is_new, wait)
+def _is_deleted(run: WfRun | None, started_ms: int) -> bool:
+    """Returns whether the run that began at `started_ms` is gone, even if a new run has its id. 0 means any time."""
+    return run is None or (run.HasField("id") and started_ms not in (0, run.start_time.ToMilliseconds()))
+
+
+def send_to_run(connection: Connection, to: Recipient, event: OutgoingEvent, wait: float) -> SentEvent:
+    """Sends an event to a run, and logs a warning if that run has ended or does not exist (09/E-1881, E-6403)."""
+    run: WfRun | None = None
+    if event.if_missing == "raise":
+        run = connection.call(connection.rpcs.GetWfRun, to.id)
+    elif to.started_ms is not None or event.has_ambiguous_key:
+        run = _look_up(connection, to.id)
+    if to.started_ms is not None and _is_deleted(run, to.started_ms):
+        if event.if_missing == "raise":
+            raise NotFound(f"Run {run_name(to.id)} was deleted, so the event {event.name} was not sent")
+        return warn_if_lost(SentEvent(True, False, (), is_lost=True), to.id, event.name)
+    if event.has_ambiguous_key and run is not None and _needs_key(connection, run.wf_spec_id, event.name):
+        warn_of_ambiguous_key(event.name)
+    record = record_type(event.content)
+    stored, is_new = post_to_run(
+        connection, to.id, event.name, event.content, record, event.id, to.is_of_key, event.correlation_key
+    )
+    sent = follow_event(connection, stored, is_new, wait)
+    may_be_early = is_new and sent.is_lost is None and not sent.is_taken and event.if_missing is None
+    if may_be_early and _is_missing(connection, to.id):
+        _log.warning(MISSING_RUN, run_name(to.id), event.name)
+    return warn_if_lost(sent, to.id if stored is None else stored.id.wf_run_id, event.name)
+
+
+def _is_missing(connection: Connection, id: WfRunId) -> bool:
+    """Returns whether a run is known not to exist. It raises nothing, which would make a sender repeat its event."""
+    try:
+        return _look_up(connection, id) is None
+    except ClientError:  # `follow_event` has logged that the server does not answer
+        return False
+
+
+def _needs_key(connection: Connection, wf_spec_id: WfSpecId, name: str) -> bool:
+    """Returns whether a version receives an event only with correlation keys."""
+    waits = event_waits(_version(connection, wf_spec_id), event_name(name)) if wf_spec_id.name else []
+    return bool(waits) and all(wait.HasField("correlation_key") for wait in waits)
+
+
+def _version(connection: Connection, id: WfSpecId) -> WfSpec:
+    """Returns a version; an empty one if the client cannot read it."""
+    kind = WfSpec, id.SerializeToString()
+    version: WfSpec | None = connection.recent.get(kind)
+    if version is None:
+        version = connection.read(connection.rpcs.GetWfSpec, id) or WfSpec()
+        connection.recent.put(kind, version)
+    return version
 
 
 def follow_event(connection: Connection, event: ExternalEvent | None, is_new: bool, seconds: float = 0) -> SentEvent:
@@ -161,6 +216,29 @@ def warn_if_lost(sent: SentEvent, id: WfRunId, name: str) -> SentEvent:
     if sent.is_lost:
         _log.warning("Run %s has ended, so it will never take the event %s", run_name(id), name)
     return sent
+
+
+def has_closed_handler(connection: Connection, run: WfRun, request: ExternalEventId) -> bool:
+    """Returns whether a run is known to have closed the handler of a request without taking it (03/E-6404)."""
+    version = _version(connection, run.wf_spec_id)
+    nodes = version.thread_specs.get(version.entrypoint_thread_name, ThreadSpec()).nodes
+    threads = [thread for thread in run.thread_runs if thread.number == 0 or thread.status not in ENDS]
+    if not may_close_handlers(nodes) or not 0 < len(threads) <= _INSPECTED_THREADS_MAX:
+        return False
+    current: list[str] = []
+    for thread in threads:
+        id = NodeRunId(wf_run_id=run.id, thread_run_number=thread.number, position=thread.current_node_position)
+        node_run = connection.read(connection.rpcs.GetNodeRun, id)
+        if node_run is None:
+            return False
+        current.append(node_run.node_name)
+    if not is_closed(nodes, request.external_event_def_id.name, current[0], current[1:]):
+        return False
+    event = connection.read(connection.rpcs.GetExternalEvent, request)
+    if event is None:
+        return False
+    _, is_taken, _ = _fate_of(connection, event)
+    return not is_taken
 
 
 def send_to_key(

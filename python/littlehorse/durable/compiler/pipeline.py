@@ -141,6 +141,8 @@ class CompiledWorkflow:
     """The names of its events as the source has them."""
     has_untyped_events: bool = False
     """Whether it may use the result of a `receive` without an annotation."""
+    untyped_events: Mapping[str, Location] = field(default_factory=dict)
+    """The events whose contents it reads as they come, each with a line that does so."""
     is_standalone: bool = False
     """Whether the server executes it without a Python worker."""
     differs_from_folders: bool = False
@@ -268,6 +270,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         embeds_mutable=shortcuts.embeds_mutable,
         written_events=events,
         has_untyped_events=bool(untyped),
+        untyped_events=interfaces.untyped,
         is_standalone=expansion is not None,
         differs_from_folders=freezer.project.differs_from_folders,
         replaced_packages=frozenset(freezer.replaced_packages),

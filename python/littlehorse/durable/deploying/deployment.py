@@ -40,7 +40,7 @@ from littlehorse.durable.deploying.check._worker_supplied_data import record_wor
 from littlehorse.durable.deploying.check.exceptions import raised_by
 from littlehorse.durable.deploying.check.findings import Findings
 from littlehorse.durable.deploying.check.names import needed_of_task, record_raised, record_worker_supplied
-from littlehorse.durable.deploying.events import register_events_and_forms
+from littlehorse.durable.deploying.events import choose_event_types, register_events_and_forms
 from littlehorse.durable.deploying.job_options import update_jobs
 from littlehorse.durable.deploying.limits import DeclaredLimits, SourceModule
 from littlehorse.durable.deploying.plan import Plan
@@ -358,6 +358,7 @@ class Deployment:
         for workflow in self._workflows.values():
             if ("workflow", workflow.name) not in plan.releases.higher:
                 workflow.form_versions = register_events_and_forms(call, workflow.compiled)
+                workflow.event_types = choose_event_types(call, workflow.compiled, workflow.warn)
                 plan.bind(workflow)
                 workflow.register(config)
         for workflow in reversed(self._workflows.values()):

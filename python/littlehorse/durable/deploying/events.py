@@ -6,10 +6,16 @@ which the other workflows may rely.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from littlehorse.connection.reads import PERMISSION_DENIED, find
+from littlehorse.definitions._event_types import EventTypes, event_types, own_event_types
+from littlehorse.definitions.spec_extensions import activation_header, is_resumable
 from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.definitions.workflow_source import shown_path
+from littlehorse.durable.format.bundle import digests_in
+from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.model import (
     ExternalEventDef,
     ExternalEventDefId,
@@ -19,6 +25,7 @@ from littlehorse.model import (
     PutWorkflowEventDefRequest,
     UserTaskDef,
     UserTaskDefId,
+    WfSpec,
     WorkflowEventDefId,
 )
 from littlehorse.runs.story.run_data import Call
@@ -39,6 +46,39 @@ def register_events_and_forms(call: Call, workflow: CompiledWorkflow) -> dict[st
         else:
             _register_event(call, request, request.name in with_schemas)
     return versions
+
+
+def choose_event_types(call: Call, workflow: CompiledWorkflow, warn: Callable[[str], None]) -> EventTypes | None:
+    """Returns the types that the version gives to its events; None if it uses the shared types (05/E-6402).
+
+    Code that is already deployed with the shared types keeps them, so that it gets no new version. `warn` gets a text
+    for each line that a shared type affects.
+    """
+    requests = [request for request in workflow.definitions if isinstance(request, PutExternalEventDefRequest)]
+    if not requests or workflow.code is None:
+        return None
+    name = workflow.request.name
+    latest: WfSpec | None = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name), PERMISSION_DENIED)
+    has_shared_types = latest is not None and own_event_types(latest) is None
+    is_unchanged = latest is not None and _has_code_of(latest, workflow.code)
+    keeps_shared_types = has_shared_types and is_unchanged
+    keyed = {request.name for request in requests if request.HasField("correlated_event_config")}
+    for event, place in workflow.untyped_events.items():
+        shared: ExternalEventDef | None = find(call, "GetExternalEventDef", ExternalEventDefId(name=event))
+        if shared is None or not shared.type_information.HasField("return_type"):
+            continue
+        subject = f"Workflow {name}: {shown_path(place.file)}:{place.line}: the event {event}"
+        if keeps_shared_types:
+            warn(f"{subject} has the type that another workflow has registered, until this code changes")
+        elif event in keyed:
+            warn(f"{subject} needs a type, because the HTTP API converts it to that of another workflow")
+        elif has_shared_types:
+            warn(f"{subject} now arrives as it was sent, and no longer in the type of its shared definition")
+    return None if keeps_shared_types else event_types(requests, workflow.untyped_events)
+
+
+def _has_code_of(version: WfSpec, code: OwnCode) -> bool:
+    return is_resumable(version) and digests_in(activation_header(version))[0] == code.bundle.code_digest
 
 
 def _unchanged_form(call: Call, workflow: str, request: PutUserTaskDefRequest) -> UserTaskDef | None:

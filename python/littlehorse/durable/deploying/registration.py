@@ -15,6 +15,7 @@ import grpc
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import calls_on
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse.definitions._event_types import EVENT_TYPES, EventTypes
 from littlehorse.definitions.retention import set_failed_retention
 from littlehorse.definitions.spec_extensions import activation_header, class_name, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
@@ -69,6 +70,8 @@ class Registration(Workflow):
         """The exception classes that the workflow's code names, if it calls functions of other applications."""
         self.form_versions: dict[str, int] = {}
         """The version of each UserTaskDef that the workflow uses, by name."""
+        self.event_types: EventTypes | None = None
+        """The types of its events, unless it uses those of the shared definitions."""
         self.binding = Binding()
         """The schemas and major versions that the workflow expects of other programs (`callees.py`)."""
         self.keeps_callers = False
@@ -108,6 +111,8 @@ class Registration(Workflow):
         for name, needed in self.raised.items():
             # The suffix makes the server pass these schemas to every worker, so that each checks its exceptions.
             tasks[name] |= {"raised": needed, "id": tasks[name]["id"] + FOR_ALL_WORKERS}
+        if self.event_types is not None:
+            schemas[EVENT_TYPES] = self.event_types
         if self.exceptions:
             schemas["exceptions"] = self.exceptions
         if self.caught:

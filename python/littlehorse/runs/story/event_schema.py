@@ -7,11 +7,12 @@ stored with the TaskDef, whereas those of other workflows are in the WfSpec.
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.definitions.spec_schemas import schemas_of, task_of_jobs
-from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, TaskDefId, WfRunId, WfSpec
+from littlehorse.model import ExternalEventNode, GetLatestWfSpecRequest, SearchWfSpecRequest, TaskDefId, WfRunId, WfSpec
 
 if TYPE_CHECKING:
     from littlehorse.values.converter.json_schema import Schema
@@ -20,27 +21,32 @@ _VERSIONS_MAX = 1000
 """Number of versions of workflows among which the receivers of an event are sought."""
 
 
-def fetch_event_schema(call: Call, run: WfRunId, event: str) -> dict[str, Any] | None:
-    """Returns the schema by which a run reads an event, which is empty if it takes any value.
+def event_schema_in(wf_spec: WfSpec, event: str) -> dict[str, Any] | None:
+    """Returns the schema by which a version reads an event, which is empty if it takes any value.
 
-    Returns None if its version stores no schemas or has no such event, or if the caller cannot read it.
+    Returns None if the version stores no schemas or has no such event.
     """
-    return _event_schema(fetch_version(call, run), event)
-
-
-def _event_schema(wf_spec: WfSpec, event: str) -> dict[str, Any] | None:
-    nodes = (node for thread in wf_spec.thread_specs.values() for node in thread.nodes.values())
-    is_received = any(node.external_event.external_event_def_id.name == event for node in nodes)
-    schemas: dict[str, dict[str, dict[str, Any]]] = schemas_of(wf_spec) if is_received else {}
+    schemas: dict[str, dict[str, dict[str, Any]]] = schemas_of(wf_spec) if event_waits(wf_spec, event) else {}
     return schemas.get("events", {}).get(event, {}) if schemas else None
 
 
-def fetch_common_event_schema(call: Call, event: str) -> dict[str, Any] | None:
-    """Returns the schema of an event without a run, if the latest versions of all its receivers agree on it."""
+def event_waits(wf_spec: WfSpec, event: str) -> list[ExternalEventNode]:
+    """Returns the nodes at which a version takes an event."""
+    nodes = (node.external_event for thread in wf_spec.thread_specs.values() for node in thread.nodes.values())
+    return [node for node in nodes if node.external_event_def_id.name == event]
+
+
+def fetch_receivers(call: Call, event: str) -> list[WfSpec]:
+    """Returns the latest versions that take an event; none if there are too many workflows to find out."""
     page = find(call, "SearchWfSpec", SearchWfSpecRequest(limit=_VERSIONS_MAX), *ABSENT_CODES)
     names = {id.name for id in page.results} if page and not page.bookmark else set()
     latest = (find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name), *ABSENT_CODES) for name in names)
-    found = [schema for wf_spec in latest if wf_spec and (schema := _event_schema(wf_spec, event)) is not None]
+    return [wf_spec for wf_spec in latest if wf_spec and event_waits(wf_spec, event)]
+
+
+def common_event_schema(receivers: Iterable[WfSpec], event: str) -> dict[str, Any] | None:
+    """Returns the schema of an event without a run, if all its receivers agree on it."""
+    found = [schema for wf_spec in receivers if (schema := event_schema_in(wf_spec, event)) is not None]
     # A receiver that takes any value has an empty schema, which does not contradict the other receivers.
     found = [schema for schema in found if schema] or found
     return found[0] if found and all(schema == found[0] for schema in found) else None
@@ -74,7 +80,7 @@ def _unchecked(part: Schema, root: Schema) -> Schema:
 
 
 def fetch_variable_schema(call: Call, run: WfRunId, name: str) -> dict[str, Any] | None:
-    """Like `fetch_event_schema`, for an input or a local."""
+    """Like `variable_schema`, for the version of a run."""
     return variable_schema(call, fetch_version(call, run), name)
 
 

@@ -6,11 +6,12 @@ import itertools
 from typing import Any, Generic, TypeVar, cast
 
 from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed, NotFound, RunFailed, TimedOut
-from littlehorse.client.events import read_reply
+from littlehorse.client.events import closed_handler_error, read_reply
 from littlehorse.client.values import read, to_request_value
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX, REQUEST_PREFIX
 from littlehorse.durable.memory.calls import value_of
 from littlehorse.model import ExternalEvent, Node, VariableValue
+from littlehorse.runs.fallback._closed_handlers import is_closed
 from littlehorse.testing.in_memory.director import Director
 from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.failures import CANCELLATION
@@ -18,6 +19,7 @@ from littlehorse.testing.in_memory.rescues import can_rescue, rescue
 from littlehorse.testing.in_memory.runs import ServedRun, Status
 from littlehorse.testing.in_memory.sizes import require_acceptable
 from littlehorse.text.definition_names import event_name
+from littlehorse.text.keys import Key, optional_key_text
 from littlehorse.values.converter import json_text
 from littlehorse.values.passing.answers import omitted_keys, writable_answer
 from littlehorse.values.passing.contents import form_name
@@ -113,9 +115,9 @@ class WorldRun(Generic[R]):
         self._require_use(name)
         return [read(event.content, annotation) for event in self._run.emitted if event.name == name]
 
-    def send_event(self, name: str, content: object = None) -> None:
-        """Sends an event now. Raises InvalidRequest if the workflow has no such event."""
-        self._post(Event(event_name(name), to_request_value(content, name)))
+    def send_event(self, name: str, content: object = None, *, correlation_key: Key | None = None) -> None:
+        """Sends an event now, for any wait or for that with a key. Raises InvalidRequest for an unknown event."""
+        self._post(Event(event_name(name), to_request_value(content, name), optional_key_text(correlation_key) or ""))
 
     def answer(
         self, form: object, *, user: str | None = None, group: str | None = None, actor: str | None = None
@@ -138,12 +140,23 @@ class WorldRun(Generic[R]):
         request_id = str(next(_request_numbers))
         address = REPLY_PREFIX + request_id
         self.send_event(REQUEST_PREFIX + event_name(name), {"id": request_id, "content": content})
+        if address not in run.replies and self._has_closed_handler(REQUEST_PREFIX + event_name(name)):
+            raise closed_handler_error(self.id, name)
         self._director.play(is_done=lambda: address in run.replies or run.status != "RUNNING")
         if address in run.replies:
             return read_reply(ExternalEvent(content=run.replies[address]), reply, f"Run {self.id}", name)
         if run.has_ended_for_good:
             raise Conflict(f"Run {self.id} ended without replying to the request {name}")
         raise self._timeout_error(f"does not reply to {name}")
+
+    def _has_closed_handler(self, event: str) -> bool:
+        run = self._run
+        loop = run.state.loop
+        is_waiting = any(stored.name == event for stored in run.unclaimed.values())
+        if run.status != "RUNNING" or run.inbox or loop.main is None or not is_waiting:
+            return False
+        others = [task.node for task in loop.tasks.values()] + [call.step.node_name for call in run.open.values()]
+        return is_closed(run.version.nodes, event, loop.main.node, others)
 
     def _require_use(self, name: str) -> None:
         if name not in self._run.version.targets:

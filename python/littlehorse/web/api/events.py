@@ -15,7 +15,8 @@ from littlehorse.client.events import SentEvent, repeated_event
 from littlehorse.client.keys import id_of_key, new_id
 from littlehorse.client.start_options import with_options
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunResponse
-from littlehorse.connection.event_ids import BY_KEY, event_metadata
+from littlehorse.connection.event_ids import BY_KEY, event_metadata, with_correlation_key
+from littlehorse.definitions._event_types import EventTypes
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     CorrelatedEventId,
@@ -28,6 +29,7 @@ from littlehorse.model import (
     RunWfRequest,
     VariableValue,
     WfSpec,
+    WfSpecId,
 )
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.text.keys import KEY_PREFIX, key_text
@@ -82,6 +84,18 @@ async def _content(call: Call, event: EventInterface, fields: dict[str, Any]) ->
     return await process(call.body, lambda: event.read_content(fields.get("content")))
 
 
+async def _as_received(call: Call, event: EventInterface, version: WfSpecId | None) -> EventInterface:
+    """Returns an event as the runs of a version read it."""
+    if version is None or not event.definition.HasField("type_information"):
+        return event
+
+    async def adapt(types: EventTypes | None) -> EventInterface:
+        return event.for_version(types)
+
+    name = f"{version.name}/{version.major_version}/{version.revision}"
+    return await call.services.event_types.use(call.connection, name, adapt)
+
+
 async def _post_to_key(call: Call) -> Response:
     name, fields = call.path["event"], await call.fields()
     key = key_text(fields["key"])
@@ -98,16 +112,19 @@ async def _post_to_key(call: Call) -> Response:
 async def _post_to_run(call: Call) -> Response:
     connection, rpcs, fields = call.connection, call.connection.rpcs, await call.fields()
     run, definition, guid = await call.run_id(), ExternalEventDefId(name=call.path["event"]), call.key_id
-    put = connection.with_metadata(BY_KEY if call.path["run"].startswith(KEY_PREFIX) else ()).rpcs.PutExternalEvent
+    version = None
     with suppress(NotAllowed):  # the caller may have the right to send events only
-        await connection.call(rpcs.GetWfRun, run)  # the server would keep an event for a mistyped id
+        version = (await connection.call(rpcs.GetWfRun, run)).wf_spec_id  # the server would accept a mistyped id
 
     async def send(event: EventInterface) -> tuple[ExternalEvent | None, bool]:
-        content = await _content(call, event, fields)
+        content = await _content(call, await _as_received(call, event, version), fields)
         request = PutExternalEventRequest(wf_run_id=run, external_event_def_id=definition, guid=guid, content=content)
+        addressed, metadata = request, BY_KEY if call.path["run"].startswith(KEY_PREFIX) else ()
+        if (key := fields.get("correlation_key")) is not None:
+            addressed, metadata = with_correlation_key(request, key_text(key), metadata)
         try:
             with refusals_at():
-                return await connection.call(put, request), True
+                return await connection.call(connection.with_metadata(metadata).rpcs.PutExternalEvent, addressed), True
         except Conflict as conflict:  # only a duplicate guid has this status (05/E-13)
             id = repeated_event(request, conflict)
             earlier = await connection.read(rpcs.GetExternalEvent, id)
@@ -133,7 +150,7 @@ async def _post_with_start(call: Call) -> Response:
         request.event.external_event_def_id.name, request.event.guid = call.path["event"], id.guid
 
         async def send(event: EventInterface) -> StartWfRunResponse:
-            request.event.content.CopyFrom(await _content(call, event, fields))
+            request.event.content.CopyFrom(await _content(call, event.for_version(workflow.event_types), fields))
             return await start_with_options(call, request)
 
         return await call.services.events.use(connection, call.path["event"], send)
@@ -192,6 +209,7 @@ _SENT = schemas.object_of(
     {"is_lost": {"type": ["boolean", "null"], "description": "Whether its one run has ended without taking it"}},
 )
 _SENT_WITH_START = schemas.object_of(_SENT["properties"] | {"run": schemas.TEXT, "is_new_run": schemas.BOOLEAN})
+_CORRELATION_KEY = _KEY | {"description": "Sends it only to the wait that has this key"}
 _WAIT = {"wait": schemas.described(schemas.WAIT["wait"], "Seconds to wait until the event is taken or lost")}
 _RESPONSES = {201: ("The event is stored", _SENT), 200: ("The event was sent before", _SENT)}
 
@@ -204,7 +222,7 @@ OPERATIONS = [
         _post_to_run,
         _RESPONSES,
         query=_WAIT,
-        body=record_schema({"content": _CONTENT}),
+        body=record_schema({"content": _CONTENT, "correlation_key": _CORRELATION_KEY}),
         has_key=True,
     ),
     Operation(

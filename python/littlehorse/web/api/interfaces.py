@@ -17,8 +17,16 @@ from littlehorse.client.catalog.schemas import StructDefs, invalid_value, schema
 from littlehorse.client.catalog.workflow import Workflow, changed_variables
 from littlehorse.client.errors import InvalidRequest, NotAllowed
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
+from littlehorse.definitions._event_types import EventTypes, own_event_types, with_own_type
 from littlehorse.definitions.searchable_fields import searchable_fields
-from littlehorse.model import ExternalEventDef, ExternalEventDefId, VariableValue, WfRunVariableAccessLevel
+from littlehorse.model import (
+    ExternalEventDef,
+    ExternalEventDefId,
+    VariableValue,
+    WfRunVariableAccessLevel,
+    WfSpec,
+    WfSpecId,
+)
 from littlehorse.runs.search.declared import declared_values
 from littlehorse.runs.search.kinds import ORDERED
 from littlehorse.values.converter import ValueMismatch
@@ -57,6 +65,7 @@ class WorkflowInterface:
         self._workflow = workflow
         self.id = workflow.wf_spec.id
         self.result_schema = workflow.result_schema
+        self.event_types = own_event_types(workflow.wf_spec)
         retention = workflow.wf_spec.retention_policy
         self.retention_seconds = retention.seconds_after_wf_termination if retention.ListFields() else None
         """How long a run is stored after its end; None for ever."""
@@ -184,6 +193,10 @@ class EventInterface:
         self.definition = definition
         self._struct_defs = struct_defs
 
+    def for_version(self, types: EventTypes | None) -> EventInterface:
+        """Returns the event as a version with these types of its own reads it."""
+        return EventInterface(with_own_type(self.definition, types), self._struct_defs)
+
     def read_content(self, data: Any, drops_unknown: bool = False) -> VariableValue:
         """Converts the content. Raises ValueMismatch and InvalidRequest."""
         is_typed = self.definition.type_information.HasField("return_type")
@@ -221,6 +234,13 @@ async def fetch_event_if_permitted(connection: CallerConnection, name: str) -> E
         return await fetch_event(connection, name)
     except NotAllowed:
         return EventInterface(ExternalEventDef(), {})
+
+
+async def fetch_event_types(connection: CallerConnection, version: str) -> EventTypes | None:
+    """Returns the types that the version NAME/MAJOR/REVISION gives to its events, if it has any and can be read."""
+    name, major, revision = version.split("/")
+    id = WfSpecId(name=name, major_version=int(major), revision=int(revision))
+    return own_event_types(await connection.read(connection.rpcs.GetWfSpec, id) or WfSpec())
 
 
 class InterfaceCache(Generic[T]):

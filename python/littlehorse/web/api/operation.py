@@ -35,6 +35,7 @@ from littlehorse.web.api.interfaces import (
     InterfaceCache,
     WorkflowInterface,
     fetch_event_if_permitted,
+    fetch_event_types,
     fetch_workflow,
 )
 from littlehorse.web.api.responses import JSON, Problem
@@ -61,6 +62,7 @@ class Services:
         self.webhooks = webhooks
         self.workflows = InterfaceCache(fetch_workflow)
         self.events = InterfaceCache(fetch_event_if_permitted)
+        self.event_types = InterfaceCache(fetch_event_types)
         self.followers = 0
         """Number of open event streams."""
 

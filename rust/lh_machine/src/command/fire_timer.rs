@@ -181,7 +181,7 @@ fn handle(run: &mut Run, due: &internal::Deadline, was_missed: bool, context: &m
     match &due.kind {
         Some(Kind::Sleep(_)) => sleep::on_timer(run, node_ref, context.now_ms),
         Some(Kind::EventTimeout(_)) => external_event::time_out(run, node_ref, context),
-        Some(Kind::EventRetention(retention)) => events::expire(run, retention),
+        Some(Kind::EventRetention(retention)) => events::expire(run, retention, context.machine_version),
         Some(Kind::TaskRetry(retry)) => {
             let at = TaskRunRef { node_run: node_ref, reminder: retry.reminder };
             if last_attempt_is(run, at, retry.attempt_number, TaskStatus::TaskPending) {

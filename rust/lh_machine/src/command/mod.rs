@@ -17,6 +17,7 @@ mod outbox_acknowledged;
 mod properties;
 pub mod put_checkpoint;
 pub mod put_external_event;
+mod put_keyed_event;
 pub mod receive_message;
 pub mod register_task_worker;
 pub mod report_quota_usage;
@@ -79,6 +80,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::DeleteWfRun(command) => command,
         Kind::PutExternalEvent(command) => command,
         Kind::PutEventByKey(command) => command,
+        Kind::PutKeyedEvent(command) => command,
         Kind::PutCheckpoint(command) => command,
         Kind::StageRows(command) => command,
         Kind::CompleteTaskInputs(command) => command,

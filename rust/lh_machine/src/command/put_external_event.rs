@@ -5,12 +5,13 @@ use std::sync::Arc;
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
+    internal::PostedEvent,
     key,
     missing_records::ancestor_records,
     node::run_child_wf::require_depth,
     pb, request_size,
     run::{advance, early_events::EarlyEvents, edge, events, interrupt, timestamp},
-    schema::entrances,
+    schema::{entrances, event_types},
     spec::CompiledWfSpec,
     value,
     version::REPEATED_VALUE_CHECK,
@@ -33,40 +34,60 @@ impl CommandBehavior for pb::PutExternalEventRequest {
         run.map(|run| edge::queues_after_event(run, &event_def.name)).unwrap_or_default()
     }
 
-    /// Stores the event, triggers interrupts and advances the run. Returns the event in its
-    /// state after that (05/E-17, E-18).
-    ///
-    /// # Errors
-    /// In the order of 05 section 3.1: `INVALID_ARGUMENT` for an unknown definition, `ALREADY_EXISTS`,
-    /// `INVALID_ARGUMENT` for content of the wrong type.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let wf_run_id = wf_run_id(self)?;
-        let run_key = key::run(tenant, wf_run_id);
-        let receiver = state.run(&run_key).map(|run| &run.spec);
-        let (definition, id, content) = accept(self, state, tenant, receiver, MachineVersion::from_stamp(stamp))?;
-        let event = pb::ExternalEvent {
-            id: Some(id.clone()),
-            created_at: Some(timestamp(stamp.now_ms)),
-            content: Some(content),
-            thread_run_number: self.thread_run_number,
-            node_run_position: self.node_run_position,
-            claimed: false,
-        };
-        let Some(mut run) = state.take_run(&run_key) else {
-            let mut early_events = EarlyEvents::take_or_create(state, tenant, wf_run_id);
-            early_events.post(event.clone(), &definition);
-            early_events.put_back(state, stamp, effects);
-            return Ok(Reply::ExternalEvent(Box::new(event)));
-        };
-        let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
-        events::post(&mut run, event.clone(), &definition);
-        interrupt::trigger(&mut run, &event);
-        let run = advance::advance(run, &mut context);
-        let event = run.events.external(&events::names(&id).0, &id.guid).cloned().unwrap_or(event);
-        let related_runs = context.related_runs;
-        state.put_back(run, related_runs);
-        Ok(Reply::ExternalEvent(Box::new(event)))
+        post(self, "", state, stamp, tenant, effects)
     }
+}
+
+/// Stores the event, triggers interrupts and advances the run. Returns the event in its state after that (05/E-17,
+/// E-18). Unless `correlation_key` is empty, only a NodeRun with that key can claim the event (05/E-6401).
+///
+/// # Errors
+/// In the order of 05 section 3.1: `INVALID_ARGUMENT` for an unknown definition, `ALREADY_EXISTS`, `INVALID_ARGUMENT`
+/// for content of the wrong type.
+pub(super) fn post(
+    request: &pb::PutExternalEventRequest,
+    correlation_key: &str,
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    effects: &mut Effects,
+) -> Result<Reply, Rejection> {
+    let wf_run_id = wf_run_id(request)?;
+    let run_key = key::run(tenant, wf_run_id);
+    let receiver = state.run(&run_key).map(|run| &run.spec);
+    let (definition, id, content) = accept(request, state, tenant, receiver, MachineVersion::from_stamp(stamp))?;
+    let event = pb::ExternalEvent {
+        id: Some(id.clone()),
+        created_at: Some(timestamp(stamp.now_ms)),
+        content: Some(content),
+        thread_run_number: request.thread_run_number,
+        node_run_position: request.node_run_position,
+        claimed: false,
+    };
+    let has_key = !correlation_key.is_empty();
+    let posted = PostedEvent {
+        event: Some(event.clone()),
+        key: correlation_key.to_owned(),
+        is_direct: has_key,
+        ..Default::default()
+    };
+    let Some(mut run) = state.take_run(&run_key) else {
+        let mut early_events = EarlyEvents::take_or_create(state, tenant, wf_run_id);
+        early_events.post(posted, &definition);
+        early_events.put_back(state, stamp, effects);
+        return Ok(Reply::ExternalEvent(Box::new(event)));
+    };
+    let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
+    events::store(&mut run, posted, &definition);
+    if !has_key {
+        interrupt::trigger(&mut run, &event);
+    }
+    let run = advance::advance(run, &mut context);
+    let event = run.events.external(&events::names(&id).0, &id.guid).cloned().unwrap_or(event);
+    let related_runs = context.related_runs;
+    state.put_back(run, related_runs);
+    Ok(Reply::ExternalEvent(Box::new(event)))
 }
 
 fn missing(field: &str) -> Rejection {
@@ -141,7 +162,7 @@ fn check_new(
     Ok(())
 }
 
-/// Returns the content as it is stored, checked against the type of the definition, if it has one (05/E-14, E-15),
+/// Returns the content as it is stored, checked against its type, if it has one (05/E-14, E-15, E-6402),
 /// and against the schema of the `receiver`, or else of the versions that take such events (03/E-1243).
 pub(super) fn content(
     state: &State,
@@ -155,7 +176,11 @@ pub(super) fn content(
     let bytes = prost::Message::encoded_len(&content);
     request_size::check("event", bytes, [(format_args!("The content of ExternalEvent {name}"), &content)])?;
     let definitions = state.definitions.of(tenant);
-    let declared = definition.type_information.as_ref().and_then(|declared| declared.return_type.as_ref());
+    let shared = definition.type_information.as_ref().and_then(|declared| declared.return_type.as_ref());
+    let declared = match receiver {
+        Some(spec) => event_types::for_run(spec, name, shared, version),
+        None => event_types::for_any_run(state.definitions.event_receivers(tenant, name), name, shared, version),
+    };
     let typed = declared.map(|declared| (declared, &definitions as &dyn value::StructDefs));
     let content = match receiver {
         Some(spec) => entrances::event(std::iter::once(spec), name, content, typed, version)?,

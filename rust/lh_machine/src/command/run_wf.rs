@@ -1,7 +1,7 @@
 //! Executes RunWf: starts a WfRun and advances it within the same command (spec 03 section 2).
 
 pub(crate) mod key_runs;
-mod put_event_by_key;
+pub(super) mod put_event_by_key;
 mod start_wf_run;
 
 use crate::{
@@ -173,9 +173,9 @@ pub(super) fn delete_refused(state: &mut State, stamp: &Stamp, run: Box<Run>, po
     // Events that were posted in advance remain for the next start with this id (05/E-19).
     let mut early_events = EarlyEvents::take_or_create(state, &tenant, &id);
     posted.sort_by_key(|posted| posted.sequence);
-    for event in posted.into_iter().filter_map(|posted| posted.event) {
-        let (name, _) = event.id.as_ref().map(events::names).unwrap_or_default();
-        early_events.post(event, &state.definitions.external_event_def(&tenant, &name).unwrap_or_default());
+    for posted in posted {
+        let (name, _) = posted.event.as_ref().and_then(|it| it.id.as_ref()).map(events::names).unwrap_or_default();
+        early_events.post(posted, &state.definitions.external_event_def(&tenant, &name).unwrap_or_default());
     }
     early_events.put_back(state, stamp, effects);
 }

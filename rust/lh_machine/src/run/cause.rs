@@ -19,8 +19,9 @@ use crate::{
     node::{task::truncate_message, wait_for_threads},
     operations::cancel::cancellation::CANCELLED,
     pb::{self, LhStatus, TaskStatus, node_run::NodeType},
+    state::Context,
     value::{self, VarSubError, mask},
-    version::{EXCEPTIONS_OF_ALL_RUNS, EXTENSIONS},
+    version::{CHILD_EXCEPTION_ALIASES, EXCEPTIONS_OF_ALL_RUNS, EXTENSIONS},
 };
 
 const TIMEOUT_CLASSES: &[&str] = &["TimeoutError", "OSError", "Exception", "BaseException"];
@@ -32,12 +33,19 @@ pub fn is_read(run: &Run, version: MachineVersion) -> bool {
 }
 
 /// Stores the cause of the failure with which a NodeRun ends its thread.
-pub(super) fn keep(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure, version: MachineVersion) {
+pub(super) fn keep(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure, context: &Context<'_>) {
+    let version = context.machine_version;
     let is_read = is_read(run, version);
     if !is_read && version.is_before(EXCEPTIONS_OF_ALL_RUNS) {
         return;
     }
-    let cause = of_node(run, node_ref, failure);
+    let mut cause = of_node(run, node_ref, failure);
+    if run.wf_run.parent_trigger.is_some() && version.is_at_least(CHILD_EXCEPTION_ALIASES) {
+        let latest = context.definitions.find_wf_spec(&run.tenant, &run.spec.id.name, None, None);
+        for schemas in [Some(&run.spec), latest].into_iter().flatten().filter_map(|spec| spec.schemas()) {
+            schemas.add_own_aliases(&mut cause.classes);
+        }
+    }
     // A cause that `by_name` can derive is not stored. The exception is an error whose cause is read, because it
     // reaches the parent as a CHILD_FAILURE, from which `by_name` would derive other classes.
     let is_derivable =

@@ -105,7 +105,13 @@ pub fn receive_next(
     // `follows` is the guid of the event that the run had received last when the NodeRun asked.
     if message.follows.as_ref().is_none_or(|follows| *follows == latest) {
         let event = pb::ExternalEvent { thread_run_number: None, node_run_position: None, ..event.clone() };
-        events::post_for_key(run, event, message.key.clone(), message.stored_at_key_ms, definition);
+        let posted = internal::PostedEvent {
+            event: Some(event),
+            key: message.key.clone(),
+            stored_at_key_ms: message.stored_at_key_ms,
+            ..Default::default()
+        };
+        events::store(run, posted, definition);
     }
 }
 

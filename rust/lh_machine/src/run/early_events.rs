@@ -8,6 +8,7 @@
 use crate::{
     Effects, Stamp, State,
     command::auxiliary_record,
+    internal::PostedEvent,
     key,
     mutants::{self, Mutant},
     pb::{self, WfRunId},
@@ -51,8 +52,8 @@ impl EarlyEvents {
     }
 
     /// Adds an event and starts its retention period.
-    pub fn post(&mut self, event: pb::ExternalEvent, definition: &pb::ExternalEventDef) {
-        events::post(&mut self.0, event, definition);
+    pub fn post(&mut self, posted: PostedEvent, definition: &pb::ExternalEventDef) {
+        events::store(&mut self.0, posted, definition);
     }
 
     /// Returns the events to the state, with a timer for the end of the first retention period.

@@ -11,10 +11,12 @@ use std::collections::BTreeMap;
 
 use super::{NodeRunRef, Run, TrackedMap, deadline, encoding::archived_parts, milliseconds, timestamp};
 use crate::{
+    MachineVersion,
     internal::{self, deadline::Kind},
     mutants::{self, Mutant},
     pb,
     state::Context,
+    version::UNIQUE_EVENT_SEQUENCES,
 };
 
 /// The events of one WfRunId.
@@ -196,7 +198,7 @@ impl RunEvents {
             found.sort_unstable_by_key(|(_, posted)| std::cmp::Reverse(posted.sequence));
             found.into_iter().take(LATEST_GUIDS_MAX).map(|(names, _)| names.1.clone()).collect::<Vec<_>>()
         };
-        let of_key = latest(&|posted| posted.key == key);
+        let of_key = latest(&|posted| posted.key == key && !posted.is_direct);
         if !of_key.is_empty() {
             return of_key;
         }
@@ -238,18 +240,20 @@ impl RunEvents {
         self.insert(internal::PostedEvent { event, ..posted.clone() });
     }
 
-    fn remove_unclaimed(&mut self, definition: &str, guid: &str) {
+    /// Removes an event unless it is claimed, and returns its sequence number.
+    fn remove_unclaimed(&mut self, definition: &str, guid: &str) -> Option<u64> {
         let key = (definition.to_owned(), guid.to_owned());
         let unclaimed = |posted: &internal::PostedEvent| posted.event.as_ref().is_some_and(|event| !event.claimed);
         if !self.external_events.get(&key).is_some_and(unclaimed) {
-            return;
+            return None;
         }
-        let Some(posted) = self.external_events.remove(&key) else { return };
+        let posted = self.external_events.remove(&key)?;
         self.unclaimed.remove(&(key.0, posted.sequence));
         if posted.sequence == self.last_sequence {
             // A restart computes this value from the remaining events, and both ways must give the same result.
             self.last_sequence = self.external_events.values().map(|posted| posted.sequence).max().unwrap_or(0);
         }
+        Some(posted.sequence)
     }
 }
 
@@ -266,19 +270,13 @@ pub fn workflow_event_def_name(id: &pb::WorkflowEventId) -> &str {
 
 /// Stores a new ExternalEvent and starts its retention period (05/E-27).
 pub fn post(run: &mut Run, event: pb::ExternalEvent, definition: &pb::ExternalEventDef) {
-    post_for_key(run, event, String::new(), None, definition);
+    store(run, internal::PostedEvent { event: Some(event), ..Default::default() }, definition);
 }
 
-/// Stores a new ExternalEvent like [`post`]. Unless `key` is empty, only NodeRuns with that correlation key can claim
-/// it.
-pub fn post_for_key(
-    run: &mut Run,
-    event: pb::ExternalEvent,
-    key: String,
-    stored_at_key_ms: Option<i64>,
-    definition: &pb::ExternalEventDef,
-) {
+/// Stores a new ExternalEvent like [`post`], with what else `posted` says about it. It gets the next sequence number.
+pub fn store(run: &mut Run, posted: internal::PostedEvent, definition: &pb::ExternalEventDef) {
     use pb::external_event_retention_policy::ExtEvtGcPolicy::SecondsAfterPut;
+    let Some(event) = &posted.event else { return };
     let policy = definition.retention_policy.as_ref().and_then(|policy| policy.ext_evt_gc_policy);
     if let (Some(SecondsAfterPut(seconds)), Some(id), Some(created)) = (policy, &event.id, &event.created_at) {
         let (external_event_def, guid) = names(id);
@@ -286,9 +284,9 @@ pub fn post_for_key(
         let kind = Kind::EventRetention(internal::deadline::EventRetention { external_event_def, guid });
         deadline::add(run, deadline::RUN_LEVEL, due_ms, kind);
     }
-    run.add_grown_bytes(prost::Message::encoded_len(&event) + key.len());
-    let sequence = run.events.last_sequence + 1;
-    run.events.insert(internal::PostedEvent { event: Some(event), sequence, key, stored_at_key_ms });
+    run.add_grown_bytes(prost::Message::encoded_len(event) + posted.key.len());
+    let sequence = run.events.last_sequence.max(run.history.last_expired_event) + 1;
+    run.events.insert(internal::PostedEvent { sequence, ..posted });
 }
 
 /// Returns the oldest unclaimed event of a definition that this NodeRun may claim (05/E-23, E-24, E-88).
@@ -346,8 +344,14 @@ fn clear_retention(run: &mut Run, id: &pb::ExternalEventId) {
 }
 
 /// Deletes an event whose retention period has ended, unless it was claimed (05/E-27).
-pub fn expire(run: &mut Run, retention: &internal::deadline::EventRetention) {
-    run.events.remove_unclaimed(&retention.external_event_def, &retention.guid);
+///
+/// The outcomes of a Python workflow name events by their sequence numbers, and may outlast them. So the number of the
+/// event is retired (03/E-6400).
+pub fn expire(run: &mut Run, retention: &internal::deadline::EventRetention, version: MachineVersion) {
+    let Some(sequence) = run.events.remove_unclaimed(&retention.external_event_def, &retention.guid) else { return };
+    if run.history.activations.is_some() && version.is_at_least(UNIQUE_EVENT_SEQUENCES) {
+        run.history.last_expired_event = run.history.last_expired_event.max(sequence);
+    }
 }
 
 /// Returns the id of the next WorkflowEvent of a definition (05/E-59).

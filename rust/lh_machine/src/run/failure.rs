@@ -38,7 +38,7 @@ pub fn fail_node(run: &mut Run, node_ref: NodeRunRef, failure: pb::Failure, cont
             _ => handler::schedule_handler(run, node_ref, handler_name),
         },
         None => {
-            cause::keep(run, node_ref, &failure, context.machine_version);
+            cause::keep(run, node_ref, &failure, context);
             fail_thread(run, node_ref.thread, failure, context);
         }
     }

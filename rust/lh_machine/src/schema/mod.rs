@@ -11,6 +11,7 @@
 mod data;
 mod decimal;
 pub mod entrances;
+pub mod event_types;
 mod formats;
 pub mod masked_fields;
 mod offsets;
@@ -42,6 +43,7 @@ pub struct Schemas {
     /// The results that the version expects of its child runs, by the names of their workflows.
     child_results: BTreeMap<String, Schema>,
     events: BTreeMap<String, Schema>,
+    event_types: Option<event_types::OwnEventTypes>,
     forms: BTreeMap<String, Schema>,
     /// For the Structs in the result: the names that their fields have in JSON, by StructDef and field.
     attributes: Json,
@@ -52,6 +54,8 @@ pub struct Schemas {
     delegated_options: BTreeMap<String, DelegatedOptions>,
     /// For each task: the classes that its owner raises or the version catches, by their former names.
     exception_aliases: Json,
+    /// For each class that the version may raise and that has aliases: all its names.
+    own_aliases: Vec<Vec<String>>,
 }
 
 #[derive(Debug)]
@@ -91,9 +95,14 @@ impl Schemas {
                 .filter_map(|(name, child)| Some((name.clone(), compile(&child["result"]).ok()?)))
                 .collect(),
             events: named("events")?,
+            event_types: event_types::parse(&json["event_types"]),
             forms: named("forms")?,
             attributes: json["attributes"].clone(),
             exception_aliases: json["exception_aliases"].clone(),
+            own_aliases: members("exceptions")
+                .flat_map(|(_, class)| class["aliases"].as_array().into_iter().flatten())
+                .filter_map(|names| serde_json::from_value(names.clone()).ok())
+                .collect(),
             masked_fields: MaskedFields::parse(&json),
             owner_options: OwnerOptions::parse(&json),
             delegated_options: members("tasks")
@@ -112,6 +121,16 @@ impl Schemas {
         for name in lists.into_iter().flatten().filter_map(Json::as_str) {
             if !classes.iter().any(|class| class == name) {
                 classes.push(name.to_owned());
+            }
+        }
+    }
+
+    /// Adds to the classes of a workflow's exception the other names that they have in this version (03/E-6410).
+    pub(crate) fn add_own_aliases(&self, classes: &mut Vec<String>) {
+        for names in &self.own_aliases {
+            let (known, missing): (Vec<_>, Vec<_>) = names.iter().partition(|name| classes.contains(name));
+            if !known.is_empty() {
+                classes.extend(missing.into_iter().cloned());
             }
         }
     }

@@ -18,6 +18,7 @@ mod calls;
 mod child_keys;
 mod deadlines;
 mod dispatch;
+mod events;
 mod history;
 mod housekeeping;
 mod inbox;
@@ -37,9 +38,9 @@ mod values;
 mod weights;
 
 pub use self::{
-    applications::*, calls::*, child_keys::*, deadlines::*, dispatch::*, history::*, housekeeping::*, inbox::*,
-    interfaces::*, joins::*, order::*, outages::*, releases::*, replays::*, retries::*, searches::*, signatures::*,
-    timers::*, up_to_9::*, up_to_18::*, values::*, weights::*,
+    applications::*, calls::*, child_keys::*, deadlines::*, dispatch::*, events::*, history::*, housekeeping::*,
+    inbox::*, interfaces::*, joins::*, order::*, outages::*, releases::*, replays::*, retries::*, searches::*,
+    signatures::*, timers::*, up_to_9::*, up_to_18::*, values::*, weights::*,
 };
 use crate::{
     Stamp,

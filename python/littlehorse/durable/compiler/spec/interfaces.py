@@ -55,6 +55,8 @@ class Interfaces:
         self.requests: list[DefinitionRequest] = []
         self.unchecked: set[str] = set()
         """The events and requests whose types only a run knows, so that its worker checks them (03/E-1550)."""
+        self.untyped: dict[str, Location] = {}
+        """The events whose contents the code reads as they come, each with the first line that does so."""
         self._table = table
         self._forms: dict[str, type] = {}
         """The classes of the forms, by the names of their UserTaskDefs."""
@@ -76,15 +78,16 @@ class Interfaces:
         call = call_site.call
         assert call is not None
         assert call_site.unit is not None
-        written = (
-            _handler_annotation(call, call_site.unit) if call_site.kind == HANDLE else next(iter(call.args[1:]), None)
-        )
+        parameter = _handler_parameter(call, call_site.unit) if call_site.kind == HANDLE else None
+        written = parameter.annotation if parameter else next(iter(call.args[1:]), None)
         annotation = evaluated(written, call_site.unit, with_bounds=True)
         is_typed = annotation not in (UNKNOWN, None)
         self._contents.setdefault(name, []).append(annotation if is_typed else Any)
         is_request = static_value(call.func) is on_request
         if written is not None and annotation is UNKNOWN:
             self.unchecked.add(name.removeprefix(REQUEST_PREFIX) if is_request else name)
+        if (written or parameter) and not is_request and any(annotation is it for it in (UNKNOWN, Any, object)):
+            self.untyped.setdefault(name, Location(call_site.unit.file, call_site.line))
         request = PutExternalEventDefRequest(name=name)
         if is_request:
             self._request_events.add(name)
@@ -186,12 +189,12 @@ class Interfaces:
         return schemas
 
 
-def _handler_annotation(decorator: ast.Call, unit: Unit) -> ast.expr | None:
-    """Returns the annotation of the first parameter of the function that a call decorates."""
+def _handler_parameter(decorator: ast.Call, unit: Unit) -> ast.arg | None:
+    """Returns the first parameter of the function that a call decorates."""
     assert unit.tree is not None
     for function in walk(unit.tree):
         if isinstance(function, NamedFunction) and decorator in function.decorator_list:
-            return next((node.annotation for node in walk(function.args) if isinstance(node, ast.arg)), None)
+            return next((node for node in walk(function.args) if isinstance(node, ast.arg)), None)
     return None
 
 

@@ -20,6 +20,7 @@ from littlehorse.client.catalog.schemas import (
 from littlehorse.client.catalog.workflow import Workflow, needs_source
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.reads import PERMISSION_DENIED
+from littlehorse.definitions._event_types import own_event_types, with_own_type
 from littlehorse.model import (
     ExternalEventDef,
     ExternalEventDefId,
@@ -31,7 +32,7 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.runs.story.event_schema import fetch_event_schema, fetch_task_schemas, variable_schema
+from littlehorse.runs.story.event_schema import event_schema_in, fetch_task_schemas, fetch_version, variable_schema
 from littlehorse.runs.story.run_data import fetch_source
 from littlehorse.values.converter.json_schema import Schema, record_schema
 from littlehorse.values.readers.schema_values import (
@@ -80,11 +81,12 @@ def answer_form(task: InboxTask) -> Form:
 
 def event_form(client: ServerClient, name: str, run: WfRunId | None) -> Form:
     """Returns the form for the content of an event that a run waits for. For the builder, the default type is text."""
-    schema = None if run is None else fetch_event_schema(client.call, run, name)
+    version = WfSpec() if run is None else fetch_version(client.call, run)
+    schema = event_schema_in(version, name)
     if schema:
         return _content_form(schema)
     definition: ExternalEventDef = client.call("GetExternalEventDef", ExternalEventDefId(name=name))
-    declared = definition.type_information.return_type
+    declared = with_own_type(definition, own_event_types(version)).type_information.return_type
     has_type = declared.WhichOneof("defined_type") is not None
     if schema is not None and not has_type:
         return _content_form(schema)

@@ -171,7 +171,7 @@ pub struct Caller {
     pub group_principals: Box<[String]>,
     /// Place in a trace of the run that the call starts, if that run is traced.
     pub trace: Option<Box<lh_machine::internal::TraceContext>>,
-    /// The sender's id of the correlated event that the call puts (05/E-86).
+    /// The sender's id of the event with a correlation key that the call puts (05/E-86, E-6401).
     pub event_id: Option<Box<[u8]>>,
     /// Whether the sender of an event has addressed the run by a key that the user chose, and not by its id
     /// (03/E-1810).

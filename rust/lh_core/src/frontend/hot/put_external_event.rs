@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use lh_machine::{
     Reply,
-    internal::{PutEventByKey, command},
+    internal::{PutEventByKey, PutKeyedEvent, command},
     pb,
 };
 use tonic::{Code, Status};
@@ -26,6 +26,15 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     required_text(name, "external_event_def_id")?;
     require_id_length(request.guid.as_deref().unwrap_or_default(), "guid")?;
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
+    if let Some((event_id, key)) = caller.event_id.as_deref().zip(request.guid().strip_prefix('/')) {
+        // The contract has no field for a correlation key. It comes in place of the guid, behind a slash for which
+        // earlier servers refuse the event, and the guid comes in the metadata (05/E-6401).
+        let correlation_key = key.to_owned();
+        request.guid = Some(String::from_utf8_lossy(event_id).into_owned());
+        require_id_length(request.guid(), "lh-event-id")?;
+        let put = PutKeyedEvent { request: Some(request), correlation_key, is_by_key: caller.is_by_key };
+        return encoded(Box::pin(frontend.propose(&shard, caller, command::Kind::PutKeyedEvent(put))).await?);
+    }
     if request.guid().is_empty() {
         request.guid = Some(generate_wf_run_id(frontend.parts.clock.as_ref(), frontend.parts.entropy.as_ref()));
     } else if caller.is_by_key {

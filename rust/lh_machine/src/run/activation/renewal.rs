@@ -128,12 +128,15 @@ fn pass_events(old: &Run, unread: Vec<UnreadEvent>, run: &mut Run, context: &Con
         // The event keeps its id, because its sender uses the id to follow it (03/E-1800).
         if let Some(original) = unfinished_events::claimed(old, &event).filter(|_| released.insert(event)) {
             let created_at = Some(timestamp(context.now_ms));
-            return (pb::ExternalEvent { claimed: false, created_at, ..original.clone() }, key);
+            let event = pb::ExternalEvent { claimed: false, created_at, ..original.clone() };
+            return PostedEvent { event: Some(event), key, ..Default::default() };
         }
         let guid = format!("unread-{}-{index}", old.history.generation);
         let external_event_def_id = Some(pb::ExternalEventDefId { name });
         let id = Some(pb::ExternalEventId { wf_run_id: Some(old.id()), external_event_def_id, guid });
-        (pb::ExternalEvent { id, content, created_at: Some(timestamp(context.now_ms)), ..Default::default() }, key)
+        let event =
+            pb::ExternalEvent { id, content, created_at: Some(timestamp(context.now_ms)), ..Default::default() };
+        PostedEvent { event: Some(event), key, ..Default::default() }
     });
     let mut posted: Vec<&PostedEvent> = old.events.external_events().collect();
     posted.sort_unstable_by_key(|posted| std::cmp::Reverse(posted.sequence));
@@ -142,18 +145,20 @@ fn pass_events(old: &Run, unread: Vec<UnreadEvent>, run: &mut Run, context: &Con
         let Some(event) = posted.event.as_ref().filter(|event| event.claimed) else { return true };
         let name = event.id.as_ref().map(|id| events::names(id).0);
         claimed += 1;
+        let is_of_series = !posted.key.is_empty() && !posted.is_direct;
         let is_latest_of_key =
-            !posted.key.is_empty() && series.len() < KEPT_EVENTS_MAX && series.insert((name, posted.key.clone()));
+            is_of_series && series.len() < KEPT_EVENTS_MAX && series.insert((name, posted.key.clone()));
         claimed <= KEPT_EVENTS_MAX || is_latest_of_key
     });
-    let kept = posted.into_iter().rev().filter_map(|posted| Some((posted.event.clone()?, posted.key.clone())));
-    for (event, key) in unread.chain(kept) {
+    let kept = posted.into_iter().rev().map(|posted| PostedEvent { stored_at_key_ms: None, ..posted.clone() });
+    for mut posted in unread.chain(kept) {
+        let Some(event) = &mut posted.event else { continue };
         let (name, guid) = event.id.as_ref().map(events::names).unwrap_or_default();
         if run.events.external(&name, &guid).is_some() && context.machine_version.is_at_least(UNFINISHED_EVENTS) {
             continue;
         }
         let definition = context.definitions.external_event_def(&run.tenant, &name).filter(|_| !event.claimed);
-        let event = pb::ExternalEvent { thread_run_number: None, node_run_position: None, ..event };
-        events::post_for_key(run, event, key, None, &definition.unwrap_or_default());
+        (event.thread_run_number, event.node_run_position) = (None, None);
+        events::store(run, posted, &definition.unwrap_or_default());
     }
 }
