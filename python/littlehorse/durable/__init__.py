@@ -69,6 +69,7 @@ from littlehorse.durable.primitives import (
     shielded,
     started_by,
     until,
+    wait_for_handlers,
 )
 from littlehorse.durable.schedule import Schedule
 from littlehorse.durable.task_defaults import set_task_defaults
@@ -116,6 +117,7 @@ __all__ = [
     "started_by",
     "task",
     "until",
+    "wait_for_handlers",
     "workflow",
 ]
 

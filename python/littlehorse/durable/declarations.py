@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from functools import cached_property
 from inspect import Signature
-from types import FrameType
+from types import FrameType, FunctionType
 from typing import TYPE_CHECKING, Any, NoReturn
-from weakref import WeakValueDictionary
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from littlehorse.durable.awaited_calls import require_await
 from littlehorse.values.classes import claim_package_of
@@ -23,6 +23,14 @@ called_as_function: ContextVar[Any] = ContextVar("called_as_function", default=N
 
 call_in_world: ContextVar[Callable[..., Awaitable[Any]] | None] = ContextVar("call_in_world", default=None)
 """The function that executes direct calls of tasks during an attempt in a test world. It gets the task first."""
+
+stray_handlers: WeakKeyDictionary[FunctionType, str] = WeakKeyDictionary()
+"""The methods and functions that have `@on` or `@on_request` outside a workflow, each with that decorator's call."""
+
+TASK_START = (
+    "{name} is a task, and only a workflow has start(). To run it beside the workflow, write "
+    "asyncio.create_task({name}(...)); to let it outlive the run, start a workflow that awaits it"
+)
 
 
 def declare(definition: object) -> None:
@@ -75,6 +83,10 @@ def _celery_method(method: str) -> cached_property[NoReturn]:
     return cached_property(refuse)  # unlike a property, it lets a program assign a method of its own
 
 
+def _refuse_start(task: object) -> NoReturn:
+    raise AttributeError(TASK_START.format(name=getattr(task, "__name__", "function")))
+
+
 class NeedsCall:
     """A base class that makes `mock.patch` replace a task or a workflow with an AsyncMock.
 
@@ -85,10 +97,12 @@ class NeedsCall:
     if not TYPE_CHECKING:
         delay = _celery_method("delay")
         apply_async = _celery_method("apply_async")
+        start = cached_property(_refuse_start)  # a workflow overrides it
 
         def __dir__(self) -> list[str]:
             """Leaves out the missing methods, so that a mock with this spec lacks them too."""
-            return [name for name in super().__dir__() if name not in ("delay", "apply_async") or name in vars(self)]
+            missing = {name for name in ("delay", "apply_async", "start") if not hasattr(self, name)}
+            return [name for name in super().__dir__() if name not in missing]
 
         def __await__(self) -> NoReturn:
             raise TypeError(f"{self.__name__} must be called before it is awaited: write `await {self.__name__}(...)`")

@@ -350,6 +350,9 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         masked = name_set(options.get("masked", ()))
         super().__init__(function, options.get("name"), "workflow", masked)
         require_known(options, WorkflowArguments.__annotations__, "workflow")
+        if isinstance(function, type):
+            advice = "write an `async` function that creates the object, and registers its methods with on(...)(...)"
+            raise TypeError(f"The class {function.__name__} cannot be a workflow: {advice}")
         if not inspect.iscoroutinefunction(inspect.unwrap(function, stop=inspect.iscoroutinefunction)):
             raise TypeError(f"{function_name(function)} cannot be a workflow: write `async def`, without yield")
         retention, release = options.get("retention"), options.get("release")

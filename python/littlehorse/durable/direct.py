@@ -59,7 +59,8 @@ CANCELLED_HANDLER = (
 )
 
 _OPTION_NAMES = {"timeout_seconds": "timeout", "exponential_backoff": "backoff"}
-_INLINE_ADVICE = "Call it from the workflow, or start it with a client"
+WAITING_ADVICE = "Only a workflow can do that: wait there, and pass the result to the task"
+INLINE_ADVICE = "Call it from the workflow, or start it with a client"
 
 _direct_task: contextvars.ContextVar[str | None] = contextvars.ContextVar("direct_task", default=None)
 """The name of the task that is being called without a worker, as in a unit test."""
@@ -113,20 +114,21 @@ def check_inline_call(callee: str, overrides: Collection[str], limits: Sequence[
     Only the calls of a workflow reach the server. Inside a task, the same call is a plain function call, which has no
     attempts, no permit and no key of its own (09/E-5140).
     """
-    caller = _calling_task() if overrides or limits else None
+    caller = calling_task() if overrides or limits else None
     if caller is None:
         return
     if overrides:
         options = ", ".join(_OPTION_NAMES.get(name, name) for name in overrides)
         raise RuntimeError(
             f"The task {caller} calls {callee} as a plain function, which cannot have options ({options}). "
-            f"{_INLINE_ADVICE}"
+            f"{INLINE_ADVICE}"
         )
     if caller != callee:  # a decorator above `@task` calls the task under the permit of its own attempt
         _warn_once(caller, callee, ", ".join(limit.name for limit in limits))
 
 
-def _calling_task() -> str | None:
+def calling_task() -> str | None:
+    """Returns the name of the task whose code is executing, if any."""
     attempt = current_task.get()
     return _direct_task.get() if attempt is None else attempt.task.task_def_id.name
 
@@ -134,7 +136,7 @@ def _calling_task() -> str | None:
 @cache
 def _warn_once(caller: str, callee: str, limits: str) -> None:
     text = "The task %s calls %s as a plain function, so its limits (%s) do not apply. %s"
-    logging.getLogger("littlehorse.workflow").warning(text, caller, callee, limits, _INLINE_ADVICE)
+    logging.getLogger("littlehorse.workflow").warning(text, caller, callee, limits, INLINE_ADVICE)
 
 
 @dataclass(frozen=True)
@@ -190,6 +192,13 @@ class DirectAnswer(NamedTuple):
     actor: str
 
 
+def _is_overdue() -> bool:
+    """Returns whether a timeout will cancel the current task at its next suspension, which asyncio does not say."""
+    ready = list(getattr(asyncio.get_running_loop(), "_ready", ()))
+    owners = (getattr(handle._callback, "__self__", None) for handle in ready)
+    return any(isinstance(it, asyncio.Timeout) and vars(it)["_task"] is asyncio.current_task() for it in owners)
+
+
 class Mailbox:
     """What has been sent to a direct run and its children, and what they have emitted and started.
 
@@ -227,7 +236,9 @@ class Mailbox:
 
     async def take(self, address: object) -> Any:
         """Returns the oldest item with this address, as soon as there is one."""
-        await asyncio.sleep(0)  # on a server, every step lets other branches run
+        # On a server, every step lets other branches run. But a stored event wins against a deadline that has passed.
+        if not (isinstance(address, tuple) and self._items[address] and _is_overdue()):
+            await asyncio.sleep(0)
         while not self._items[address]:
             await self.wait_for_change()
         return self._items[address].popleft()
@@ -260,6 +271,11 @@ class Mailbox:
         finally:
             self.busy_handlers[id] -= 1
             self.notify()
+
+    def has_items_for_handlers(self, id: str) -> bool:
+        """Returns whether an event or a request waits for one of the handlers of a run."""
+        own = (name for name, (_, context) in self.handlers.items() if id_of_call(context.get(current_call)) == id)
+        return any(self._items[name, None] for name in own)
 
     def remove_handlers(self, id: str) -> None:
         """Removes the handlers of a run, so that further events are kept."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
+import sys
 import time
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from contextvars import Context, ContextVar, copy_context
@@ -16,12 +17,15 @@ from datetime import timedelta
 from typing import Any, TypeVar, cast, overload
 
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse.durable.declarations import stray_handlers
 from littlehorse.durable.direct import (
     POLL_SECONDS,
+    WAITING_ADVICE,
     DirectAnswer,
     Mailbox,
     NoSender,
     RunIdentity,
+    calling_task,
     current_call,
     current_mailbox,
     id_of_call,
@@ -42,9 +46,19 @@ class UserTaskCancelled(Exception):
 
 def _mailbox(what: str) -> Mailbox:
     mailbox = current_mailbox.get()
+    if mailbox is None and (caller := calling_task()) is not None:
+        raise NoSender(f"The task {caller} cannot wait for {what}. {WAITING_ADVICE}")
     if mailbox is None:
         raise NoSender(f"Nothing can send {what} to this call: deploy the workflow, or run it in a DirectRun")
     return mailbox
+
+
+def _within(timeout: float | timedelta | None) -> contextlib.AbstractAsyncContextManager[object]:
+    if timeout is None:
+        return contextlib.nullcontext()
+    from littlehorse.durable.library._timed_waits import seconds_in  # slow to import
+
+    return asyncio.timeout(seconds_in(timeout))
 
 
 def _read_event(name: str, content: Any, annotation: Any) -> Any:
@@ -56,18 +70,24 @@ def _read_event(name: str, content: Any, annotation: Any) -> Any:
 
 
 @overload
-async def receive(name: str, /, *, key: Key | None = None) -> Any: ...
+async def receive(name: str, /, *, key: Key | None = None, timeout: float | timedelta | None = None) -> Any: ...
 
 
 @overload
-async def receive(name: str, annotation: None, /, *, key: Key | None = None) -> None: ...
+async def receive(
+    name: str, annotation: None, /, *, key: Key | None = None, timeout: float | timedelta | None = None
+) -> None: ...
 
 
 @overload
-async def receive(name: str, annotation: type[T], /, *, key: Key | None = None) -> T: ...
+async def receive(
+    name: str, annotation: type[T], /, *, key: Key | None = None, timeout: float | timedelta | None = None
+) -> T: ...
 
 
-async def receive(name: str, annotation: Any = Any, /, *, key: Key | None = None) -> Any:
+async def receive(
+    name: str, annotation: Any = Any, /, *, key: Key | None = None, timeout: float | timedelta | None = None
+) -> Any:
     """Waits for an event, and returns its content. Events that arrived earlier count too, oldest first.
 
         payment = await receive("paid", Payment)
@@ -76,8 +96,11 @@ async def receive(name: str, annotation: Any = Any, /, *, key: Key | None = None
         name: Name of the event, as in `run.send_event(name, content)`.
         annotation: Type of the content. Without it, any value is accepted. With None, the content is ignored.
         key: Waits for `client.send_event(name, key, content)` instead, so the sender does not need a run id.
+            `run.send_event` chooses this wait with `correlation_key`.
+        timeout: Seconds or a timedelta after which it raises TimeoutError. With 0, only a stored event is returned.
     """
-    content = await _mailbox(f"the event {name}").take((name, optional_key_text(key)))
+    async with _within(timeout):
+        content = await _mailbox(f"the event {name}").take((name, optional_key_text(key)))
     return None if annotation is None else _read_event(name, content, annotation)
 
 
@@ -94,12 +117,20 @@ def on(name: str, /) -> Callable[[Handler], Handler]:
     """
 
     def register(handler: Any) -> Any:
+        _note_if_stray(handler, f"on({name!r})")
         mailbox = current_mailbox.get()
         if mailbox is not None:
             mailbox.add_handler(name, lambda content: _call_handler(handler, name, content))
         return handler
 
     return register
+
+
+def _note_if_stray(handler: object, decorator: str) -> None:
+    """Records a function that the body of a module or a class decorates, where no run can get the handler."""
+    is_at_import = not sys._getframe(2).f_code.co_flags & inspect.CO_OPTIMIZED
+    if inspect.isfunction(handler) and "<locals>" not in handler.__qualname__ and is_at_import:
+        stray_handlers[handler] = decorator
 
 
 def _call_handler(handler: Any, name: str, content: Any) -> Any:
@@ -128,6 +159,7 @@ def on_request(name: str, /) -> Callable[[Handler], Handler]:
             finally:
                 request[1].cancel()
 
+        _note_if_stray(handler, f"on_request({name!r})")
         if (mailbox := current_mailbox.get()) is not None:
             mailbox.add_handler(REQUEST_PREFIX + name, answer)
         return handler
@@ -187,19 +219,36 @@ async def send_event(
         mailbox.put((name, text), sent)
 
 
+async def wait_for_handlers() -> None:
+    """Waits until the handlers have finished with all events and requests that have arrived. They stay open.
+
+    await wait_for_handlers()
+    await charge(total)
+    """
+    run_id, mailbox = _own_run()
+    await until(lambda: not (mailbox.busy_handlers[run_id] or mailbox.has_items_for_handlers(run_id)))
+
+
+def _own_run() -> tuple[str, Mailbox]:
+    """Returns the id and the mailbox of the run whose workflow function is executing. Raises RuntimeError."""
+    call = current_call.get()
+    if call is None or call[2] is not asyncio.current_task():
+        raise RuntimeError("Only the workflow function itself can wait for its handlers")
+    return call[0], current_mailbox.get() or Mailbox()
+
+
 async def finish_handlers() -> None:
-    """Stops taking events and requests for handlers, and waits until the running ones have ended.
+    """Closes all handlers, and waits until the running ones have ended. To keep them open, use `wait_for_handlers`.
 
         await finish_handlers()
         cart.continue_as_new(total)
 
-    Further events are kept for the next `receive` or handler, also after `continue_as_new`.
+    Further events are kept for the next `receive` or handler, also after `continue_as_new`. If neither can
+    follow, a request is refused.
     """
-    call, mailbox = current_call.get(), current_mailbox.get() or Mailbox()
-    if call is None or call[2] is not asyncio.current_task():
-        raise RuntimeError("Only the workflow function itself can wait for its handlers")
-    mailbox.remove_handlers(call[0])
-    await until(lambda: not mailbox.busy_handlers[call[0]])
+    run_id, mailbox = _own_run()
+    mailbox.remove_handlers(run_id)
+    await until(lambda: not mailbox.busy_handlers[run_id])
 
 
 async def until(condition: Callable[[], object], /) -> None:
@@ -223,6 +272,7 @@ async def ask(
     prefill: T | Mapping[str, object] | None = None,
     remind: Callable[[], object] | None = None,
     remind_after: float | timedelta | Iterable[float | timedelta] | None = None,
+    timeout: float | timedelta | None = None,
 ) -> T:
     """Assigns a user task to a user or a group, and returns their answers.
 
@@ -243,10 +293,12 @@ async def ask(
         remind: A function that is called while the task is open, such as `lambda: send_mail(user)`. Its result is
             awaited. An exception is logged, and the task stays open.
         remind_after: Seconds or a timedelta after which `remind` is called; several for several reminders.
+        timeout: Seconds or a timedelta after which the task is withdrawn, and TimeoutError is raised.
     """
     if user is None and group is None:
         raise ValueError("ask() needs a user or a group")
-    given = await _take_answer(form, prefill, remind, remind_after)
+    async with _within(timeout):
+        given = await _take_answer(form, prefill, remind, remind_after)
     return cast(T, given.form)
 
 
@@ -264,6 +316,7 @@ async def ask_signed(
     prefill: T | Mapping[str, object] | None = None,
     remind: Callable[[], object] | None = None,
     remind_after: float | timedelta | Iterable[float | timedelta] | None = None,
+    timeout: float | timedelta | None = None,
 ) -> Signed[T]:
     """Works like `ask`, but also returns who answered and when, and can restrict who may answer.
 
@@ -285,6 +338,7 @@ async def ask_signed(
         prefill: As in `ask`.
         remind: As in `ask`.
         remind_after: As in `ask`.
+        timeout: As in `ask`.
     """
     if user is None and group is None:
         raise ValueError("ask_signed() needs a user or a group")
@@ -297,7 +351,8 @@ async def ask_signed(
         raise PermissionError(refusal)
     forms.append(opened)
     try:
-        given = await _take_answer(form, prefill, remind, remind_after)
+        async with _within(timeout):
+            given = await _take_answer(form, prefill, remind, remind_after)
     finally:
         opened.holder = ""
     if refusal := opened.restriction(forms).refusal(given.user, given.actor):

@@ -66,6 +66,19 @@ LIBRARIES = {
 }
 """By the names of their packages, with which the names of their encodings begin."""
 
+PORTABLE_CONTEXTS = (
+    "contextlib.suppress", "contextlib.closing", "_io.StringIO", "_io.BytesIO", "littlehorse",
+    "django.utils.translation", "django.utils.timezone", "stamina", "tenacity", "httpx", "httpx2", "requests",
+    "_pytest", "unittest.case",
+    # logging, tracing and metrics
+    "datadog", "ddtrace", "elasticapm", "logfire", "logging", "loguru", "newrelic", "opentelemetry",
+    "prometheus_client", "sentry_sdk", "statsd", "structlog", "tqdm",
+)  # fmt: skip
+"""The packages, modules and classes of context managers that another process may leave (03/E-6430)."""
+
+THREAD_BOUND_CONTEXTS = {"django": ("atomic", "Atomic"), "filelock": ("BaseFileLock",)}
+"""The context managers whose state is local to a thread, and the functions that make them, by their packages."""
+
 FAKE_DATES_MODULE = "freezegun.api"
 """Its subclasses replace `date` and `datetime` during a test, also in the annotations that are resolved meanwhile."""
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import ast
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 _COMPREHENSIONS = (ast.ListComp, ast.SetComp, ast.GeneratorExp)
@@ -26,26 +26,32 @@ def explanation(callee: str) -> str:
     return f"{callee}() is never awaited, so it does nothing: put `await` before it"
 
 
-def unawaited_calls(tree: ast.AST, is_identity: Callable[[ast.Call], bool] = lambda call: False) -> list[ast.Call]:
+def unawaited_calls(
+    tree: ast.AST, is_identity: Callable[[ast.Call], bool] = lambda call: False, data: Container[ast.AST] = ()
+) -> list[ast.Call]:
     """Returns those of the calls in a tree that do nothing if their function is `async`.
 
-    `is_identity` recognises the calls that only return their first argument.
+    `is_identity` recognises the calls that only return their first argument. `data` has further expressions whose
+    values nothing awaits.
     """
-    uses = _Uses(tree, is_identity)
+    uses = _Uses(tree, is_identity, data)
     return [node for node in ast.walk(tree) if isinstance(node, ast.Call) and not uses.may_await(node)]
 
 
 class _Uses:
     """What a tree does with the values of its expressions."""
 
-    def __init__(self, tree: ast.AST, is_identity: Callable[[ast.Call], bool]) -> None:
+    def __init__(self, tree: ast.AST, is_identity: Callable[[ast.Call], bool], data: Container[ast.AST]) -> None:
         self._is_identity = is_identity
+        self._data = data
         self._parents = {child: node for node in ast.walk(tree) for child in ast.iter_child_nodes(node)}
         self._names: dict[ast.AST, dict[str, list[ast.AST]]] = {}
         self._followed: set[tuple[ast.AST, str]] = set()
 
     def may_await(self, node: ast.AST) -> bool:
         """Returns whether the value of an expression can reach an `await`. In doubt, it returns True."""
+        if node in self._data:
+            return False
         parent = self._parents.get(node)
         match parent:
             case ast.IfExp():

@@ -193,7 +193,6 @@ def test_a_worker_declines_a_version_without_its_backend(tmp_path: Path, monkeyp
 @pytest.mark.parametrize(
     ("statements", "body", "advice"),
     [
-        (ORDERS, "alias = orders; await alias.charge()", "write `await Orders.charge(...)`"),
         ("def get(): return importlib.import_module('backends').Card()", "await get().pay()", "choose from a dict"),
         ("import pkgutil", "await pkgutil.resolve_name('flows:echo')(1)", "choose from a dict"),
     ],

@@ -453,7 +453,10 @@ class Entries(Table):
         """Executes the `def` or `class` statement of a unit, and returns the object that it defines."""
         located = self.bundle.lines["units"][entry]
         namespace = vars(self._modules[unit["namespace"]])
-        compiled = codes_of(unit["tree"], located["file"], located["lines"], unit["is_lazy"], is_debugged())
+        is_workflow = entry == self.facts["main"] and self.facts["main_step"] is not None
+        compiled = codes_of(
+            unit["tree"], located["file"], located["lines"], unit["is_lazy"], is_debugged(), is_workflow
+        )
         definition, *further = [self._renamed(code, namespace, compiled.numbers) for code in compiled.statements]
         defined: dict[str, Any] = {}
         self._exec(definition, namespace, defined)

@@ -43,6 +43,8 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
 from littlehorse.definitions.calls import PLAIN_CALLS
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
+from littlehorse.durable.activation._open_contexts import note_open_contexts, require_own_contexts
+from littlehorse.durable.activation._unstarted_calls import check_unstarted_calls, recall_unstarted_calls
 from littlehorse.durable.activation.arguments.inputs import take_call_input
 from littlehorse.durable.activation.boundaries import raise_conversion_fault, validate_inputs
 from littlehorse.durable.activation.call_trace import call_trace, has_failed_call
@@ -56,7 +58,7 @@ from littlehorse.durable.activation.repairs import may_fail_later
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
 from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, call_path, frames_of
-from littlehorse.durable.activation.unstorable import require_no_shared_effect, require_present, require_storable
+from littlehorse.durable.activation.unstorable import require_present, require_storable
 from littlehorse.durable.activation.variables import Variables
 from littlehorse.durable.activation.worker_supplied import MissingVariable
 from littlehorse.durable.machine.failures import is_rescuable
@@ -219,6 +221,11 @@ class _Activation:
         delivery = self._delivery
         if self._state.heap.has_absent:
             require_present(self._state)
+        notes = self._state.notes
+        if "entered" in notes:
+            require_own_contexts(self._state, self._request)
+        if "unstarted" in notes:
+            recall_unstarted_calls(self._state)
         if self._validated:
             validate_inputs(self._request.variables, self._validated)
         if variables := self._request.variables[:]:
@@ -268,12 +275,14 @@ class _Activation:
         """Adds the Variables of a run that continues."""
         self.next_stage = _Activation.complete_result
         state = self._state
+        if self._scope.unstarted:
+            check_unstarted_calls(state, self._is_over)
         if self._is_over:
             if state.aliases is not None:
                 state.aliases.forget()
             return
         if self._scope.entered:
-            require_no_shared_effect(state)
+            note_open_contexts(state)
         if state.heap.lost:
             require_storable(state)
         if self._delivery.is_rescued:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
@@ -12,7 +12,7 @@ from littlehorse.durable.activation.exceptions import ExceptionReader
 from littlehorse.durable.activation.masks import MASKED_FAILURE, Masks
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.machine.failures import SOURCE, is_rescuable, own_failure
-from littlehorse.durable.machine.scope import Fault
+from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.primitives import UserTaskCancelled
 from littlehorse.durable.state import tracebacks
 from littlehorse.integrations import EXPIRED_ROW_ADVICE, EXPIRED_ROW_ERROR
@@ -66,6 +66,8 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
     first = json.loads(sources[0][1]) if sources else {}
     origin = first["origin"] | {"exception": "".join(first["classes"][:1])} if first.get("origin") else None
     failure = first if SOURCE in vars(error) else own_failure(error) | {"origin": origin}
+    if (host := getattr(scope, "host", None)) is not None and SOURCE not in vars(error):
+        failure["classes"] = _with_aliases(failure["classes"], host.program.facts.get("aliases", {}))
     if type(error).__name__ == EXPIRED_ROW_ERROR and SOURCE not in vars(error):
         failure["text"] += f". {EXPIRED_ROW_ADVICE}"
     if not isinstance(error, Fault):
@@ -73,6 +75,11 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
         failure["fields"] = fields_of(error, failure["fields"], has_causes=has_causes)
     failure["fields"][WORKFLOW_FRAMES] = tracebacks.entries_of(error.__traceback__)
     return failure, [operation for operation, _ in sources]
+
+
+def _with_aliases(classes: list[str], aliases: Mapping[str, str]) -> list[str]:
+    """Adds the aliases of a version's classes, which the program of an earlier worker lacks (03/E-6410)."""
+    return list(dict.fromkeys([*classes, *(alias for alias, name in aliases.items() if name in classes)]))
 
 
 def is_own(error: BaseException) -> bool:

@@ -48,9 +48,20 @@ class WorkflowLogger(NamedTuple):
             text = f"{record.levelname} The record of line {record.lineno} is invalid: {type(error).__name__}"
         if host.masks.is_active:
             text = _masked(record, text, host.masks)
-        if host.log is None:
-            host.log = TaskLog()
-        host.log.add_lines(f"[{datetime.now()}] {text}".encode(errors="backslashreplace"))
+        _add_text(host, text)
+
+
+def add_warning(text: str) -> None:
+    """Adds a warning about the workflow's code to the log of the current activation, and to that of the worker."""
+    logging.getLogger("littlehorse.workflow").warning("%s (run %s)", text, scope.host.run_id)
+    if scope.logger is not None and isinstance(scope.host, RunHost):
+        _add_text(scope.host, f"WARNING {text}")
+
+
+def _add_text(host: RunHost, text: str) -> None:
+    if host.log is None:
+        host.log = TaskLog()
+    host.log.add_lines(f"[{datetime.now()}] {text}".encode(errors="backslashreplace"))
 
 
 def _masked(record: logging.LogRecord, text: str, masks: Masks) -> str:

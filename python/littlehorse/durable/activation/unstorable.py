@@ -18,15 +18,13 @@ from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.worker_supplied import MissingVariable
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.machine.statements import affects_process
-from littlehorse.durable.state.instances import described
 from littlehorse.durable.state.placeholders import Absent
 from littlehorse.values.notes.stand_ins import advice_for
 
 _ADVICE = "take what you need from it before, use it in a task, or describe its class with register_type()"
 
 
-class _Holder(NamedTuple):
+class Holder(NamedTuple):
     """The innermost call of the user's code that leads to an object, and its variable, if any."""
 
     frame: Frame | None = None
@@ -36,32 +34,23 @@ class _Holder(NamedTuple):
 def require_storable(state: RunState) -> None:
     """Raises Fault, with the variable and the line, if the workflow may read an object that was just lost."""
     lost = state.heap.lost
-    for value, holder in _readable(state):
+    for value, holder in readable(state):
         if id(value) in lost:
             raise _fault(lost[id(value)], type(value), holder)
 
 
 def require_present(state: RunState) -> None:
     """Raises MissingVariable if the workflow may read an object of another worker's program that this one lacks."""
-    for value, _ in _readable(state):
+    for value, _ in readable(state):
         if type(value) is Absent:
             raise MissingVariable(f"The run holds {value.description}, which this worker does not have. {value.advice}")
     state.heap.has_absent = False
 
 
-def require_no_shared_effect(state: RunState) -> None:
-    """Raises Fault if the workflow waits inside a `with` statement that affects all runs of the worker."""
-    for method in scope.entered.values():
-        manager = getattr(method, "__self__", None)
-        # A lost manager is left to `require_storable`, whose error also names the line.
-        if affects_process(cls := type(manager)) and id(manager) not in state.heap.lost:
-            raise Fault(f"The workflow waits inside {described(cls)}, which affects the whole worker: leave it before")
-
-
-def _readable(state: RunState) -> Iterator[tuple[Any, _Holder]]:
+def readable(state: RunState) -> Iterator[tuple[Any, Holder]]:
     """Yields the objects that the workflow may read again."""
     seen = {id(state.loop)}
-    pending = [(state.loop, _Holder())]
+    pending = [(state.loop, Holder())]
     while pending:
         value, holder = pending.pop()
         yield value, holder
@@ -71,7 +60,7 @@ def _readable(state: RunState) -> Iterator[tuple[Any, _Holder]]:
                 pending.append((part, owner))
 
 
-def _readable_parts(state: RunState, value: Any, holder: _Holder) -> list[tuple[Any, _Holder]]:
+def _readable_parts(state: RunState, value: Any, holder: Holder) -> list[tuple[Any, Holder]]:
     """Returns the parts of an object with their holders. Of a frame's variables, only the live ones are included."""
     if (stored := state.heap.parts_of(value)) is None:
         return []
@@ -84,15 +73,21 @@ def _readable_parts(state: RunState, value: Any, holder: _Holder) -> list[tuple[
     if value.pc is not None:
         # A frame that has not begun has no site, and may read all of its variables.
         live = cells if site is None else site["live"]
-    parts = [(part, _Holder(value if is_shown else holder.frame)) for part in (value.inner, value.blocks)]
-    return parts + [(cells[name], _Holder(value, name) if is_shown else holder) for name in cells if name in live]
+    parts = [(part, Holder(value if is_shown else holder.frame)) for part in (value.inner, value.blocks)]
+    return parts + [(cells[name], Holder(value, name) if is_shown else holder) for name in cells if name in live]
 
 
-def _fault(description: str, cls: type, holder: _Holder) -> Fault:
+def _fault(description: str, cls: type, holder: Holder) -> Fault:
     frame, name = holder
     is_temporary = name.startswith("_") and name.endswith("_")
     subject = f"The variable {name} holds" if name and not is_temporary else "This statement needs"
-    fault = Fault(f"{subject} {description}, which a run cannot keep across an await: {advice_for(cls, _ADVICE)}")
+    text = f"{subject} {description}, which a run cannot keep across an await: {advice_for(cls, _ADVICE)}"
+    return fault_at(frame, text)
+
+
+def fault_at(frame: Frame | None, text: str) -> Fault:
+    """Returns a Fault whose traceback has the line at which a frame waits."""
+    fault = Fault(text)
     if frame is not None:
         fault.__traceback__ = scope.host.traceback(frame.step.__code__, frame.pc or 0, None)
     return fault

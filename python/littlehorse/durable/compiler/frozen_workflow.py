@@ -25,7 +25,7 @@ from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults
 from littlehorse.durable.compiler.spec.signatures import require_signature
 from littlehorse.durable.compiler.spec.variables import assigned_results, local_annotations, shown_locals
-from littlehorse.durable.definitions import AnyWorkflow
+from littlehorse.durable.definitions import AnyTask, AnyWorkflow
 from littlehorse.durable.format.bundle import Interface
 from littlehorse.durable.format.rows import ConstantRows
 from littlehorse.values.passing.annotations import is_optional
@@ -63,6 +63,8 @@ class FreezingChoices:
     """Whether `isinstance` with a protocol sees the `async` methods that the code never names."""
     keeps_tuple_slices: bool = False
     """Whether the slice of a tuple stays a tuple. Up to 0.3.0, a shortcut made it a list."""
+    task_methods: tuple[AnyTask, ...] = ()
+    """The tasks that the code may read from a variable with their class. Up to 0.4.0, that failed the run."""
 
 
 @dataclass(frozen=True)
@@ -104,6 +106,7 @@ def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
             has_services=choices.has_services,
             follows_holders=choices.follows_holders,
             keeps_protocol_methods=choices.keeps_protocol_methods,
+            task_methods=choices.task_methods,
             replaces_decorators=choices.replaces_decorators,
         )
         workflow = _freeze_project(definition, project, revisions)

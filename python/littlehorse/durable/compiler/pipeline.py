@@ -41,6 +41,7 @@ from littlehorse.definitions.spec_extensions import class_name, other_class_name
 from littlehorse.definitions.spec_schemas import set_schemas
 from littlehorse.durable.compiler._failures import optional_analysis
 from littlehorse.durable.compiler.bundling import shared_caches, shared_classes, store_code, stored_nodes, uses_context
+from littlehorse.durable.compiler.freezing._task_methods import indirect_tasks
 from littlehorse.durable.compiler.freezing.constants import call_rules, compiled_application
 from littlehorse.durable.compiler.freezing.settings._stored import Setting, stored_settings, varying_data
 from littlehorse.durable.compiler.freezing.settings.choices import Choice, frozen_choices, settings_in_definitions
@@ -70,6 +71,8 @@ from littlehorse.durable.compiler.shortcuts.annotations import executes_code
 from littlehorse.durable.compiler.shortcuts.expansion import Expansion, expand
 from littlehorse.durable.compiler.shortcuts.search import NeedsWorker, ShortcutsResult, add_shortcuts, may_stand_alone
 from littlehorse.durable.compiler.shortcuts.survey import Survey, survey
+from littlehorse.durable.compiler.spec._closed_handlers import early_closings
+from littlehorse.durable.compiler.spec._first_attempts import first_attempts
 from littlehorse.durable.compiler.spec._undeployed import undeployed_calls
 from littlehorse.durable.compiler.spec._untyped_events import annotate_as_any, untyped_receives
 from littlehorse.durable.compiler.spec.annotations import Annotation, helper_types
@@ -79,7 +82,12 @@ from littlehorse.durable.compiler.spec.graph import Graph
 from littlehorse.durable.compiler.spec.guessed_types import guess_types
 from littlehorse.durable.compiler.spec.interfaces import DefinitionRequest, Interfaces
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults, without_defaults
-from littlehorse.durable.compiler.spec.mistakes import forgotten_awaits, nested_definitions, refuse_unknown_syntax
+from littlehorse.durable.compiler.spec.mistakes import (
+    forgotten_awaits,
+    nested_definitions,
+    refuse_unknown_syntax,
+    waits_in_transactions,
+)
 from littlehorse.durable.compiler.spec.searchable_fields import add_index
 from littlehorse.durable.compiler.spec.signatures import require_signature
 from littlehorse.durable.compiler.spec.source_map import map_source
@@ -163,6 +171,8 @@ class CompiledWorkflow:
     """Whether `keeps_protocol_methods` changes its code."""
     has_tuple_slices: bool = False
     """Whether `keeps_tuple_slices` may change its shortcuts."""
+    indirect_tasks: tuple[AnyTask, ...] = ()
+    """The tasks that it can only await if they are among the `task_methods` of its choices."""
     choices: FreezingChoices = field(default_factory=FreezingChoices)
     """The choices with which the workflow was compiled."""
 
@@ -218,11 +228,13 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     freezer = workflow.freezer
     refuse_unknown_syntax(freezer.own_trees(), freezer.refusals)
     mistakes = _find_mistakes(workflow)
+    indirect = indirect_tasks(freezer)
     untyped = untyped_receives(freezer.own_trees().values())
     if choices.reads_untyped_events:
         annotate_as_any(untyped)
     expansion = _expand(workflow) if may_expand and may_stand_alone(freezer) and not _masks_paths(workflow) else None
     analysis = _analyse(workflow, expansion)
+    closings = tuple(early_closings(analysis.call_sites, analysis.flow))
     lowered = _lower(workflow, analysis, expansion)
     interfaces = Interfaces(freezer)
     graph = Graph(definition, analysis.call_sites.all, interfaces)
@@ -275,18 +287,25 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         differs_from_folders=freezer.project.differs_from_folders,
         replaced_packages=frozenset(freezer.replaced_packages),
         forgotten_awaits=mistakes,
-        warnings=_mask_warnings(workflow, analysis, graph, masks),
+        warnings=(*closings, *_mask_warnings(workflow, analysis, graph, masks)),
         has_exact_masks=analysis.derivation.is_exact,
         asks_for_secrets=any(map(asks_for_secret, graph.steps)),
         has_protocol_methods=bool(freezer.protocol_methods),
         has_tuple_slices=shortcuts.has_tuple_slices,
+        indirect_tasks=indirect,
         choices=choices,
     )
 
 
 def _find_mistakes(workflow: FrozenWorkflow) -> tuple[CompileError, ...]:
     trees = workflow.freezer.own_trees()
-    return *forgotten_awaits(trees), *nested_definitions(trees), *undeployed_calls(workflow.freezer)
+    return (
+        *first_attempts(workflow.freezer),
+        *forgotten_awaits(trees),
+        *nested_definitions(trees),
+        *waits_in_transactions(trees),
+        *undeployed_calls(workflow.freezer),
+    )
 
 
 def _expand(workflow: FrozenWorkflow) -> Expansion:

@@ -45,6 +45,10 @@ def _with_earlier_variants(definition: AnyWorkflow) -> CompiledWorkflow:
         earlier = earlier.with_newest(compiled.code)
         compiled = _corrected(definition, compiled)
     assert compiled.code is not None
+    if compiled.indirect_tasks:
+        earlier = earlier.with_newest(compiled.code)
+        compiled = apply_passes(definition, replace(compiled.choices, task_methods=compiled.indirect_tasks))
+    assert compiled.code is not None
     settings = tuple(setting for setting in compiled.stored_settings if not setting.is_constant)
     return replace(compiled, stored_settings=settings, code=replace(compiled.code, earlier_variants=earlier))
 

@@ -240,10 +240,12 @@ class Deployment:
         note that the runs were not checked. The grpc.RpcError is raised instead if the check `is_required`, if the
         deployment `prunes`, if the server cannot be reached, or if it refuses the request of an application.
         """
-        from littlehorse.durable.deploying.check.comparison import DeploymentCheck  # workers do not need it
+        from littlehorse.durable.deploying.check._task_bodies import misplaced_calls  # workers need neither
+        from littlehorse.durable.deploying.check.comparison import DeploymentCheck
 
         self._describe_exceptions()
         findings = Findings()
+        findings.notes += misplaced_calls(self.tasks.values())
         try:
             plan = Plan(self, config, prunes)
             findings.changes += plan.releases.describe()

@@ -30,7 +30,7 @@ RELIED_ON: Final = "relied_on"
 """A key of `Lines`, as is the following constant."""
 WORKER_SUPPLIED_PARAMETERS: Final = "live_parameters"
 
-COMPILER: Final = 1
+COMPILER: Final = 2
 """The version of the compiler. It grows whenever a release compiles an unchanged workflow to different code."""
 
 _BUNDLE_BYTES_MAX = 128 << 20

@@ -3,7 +3,8 @@
 Fixing the compiler's output instead would change the digests of unchanged workflows, and would not reach the versions
 that are already stored. There are three fixes:
 
-* A call that nothing can await fails if it returns a coroutine or the call of a task.
+* A call that nothing can await fails if it returns a coroutine or the call of a task. Any other call that is not
+  awaited at once has such a result recorded.
 * `async for` ends normally if `__anext__` raises StopAsyncIteration before it returns an awaitable.
 * Each exception handler can tell the machine which classes it catches.
 
@@ -14,9 +15,11 @@ corrections of variables.
 from __future__ import annotations
 
 import ast
+import builtins
 import copy
 import logging
 from collections import deque
+from collections.abc import Iterator
 
 from littlehorse.durable.format.functions import STEP_NAME
 from littlehorse.durable.format.handlers import blocks_of, catchers_of, except_handlers
@@ -29,58 +32,115 @@ CORRECTIONS = "_fix_"
 _PLAIN_METHODS = frozenset(name for cls in (str, bytes, list, dict, set, deque, logging.Logger) for name in dir(cls))
 """Methods whose results are not checked. They create no calls, and `pending.pop()` may drop a call on purpose."""
 
+_LOGGING_METHODS = frozenset(("debug", "info", "warning", "error", "exception", "critical"))
 
-def correct(tree: ast.AST, is_library: bool) -> ast.AST:
-    """Returns a tree with all corrections."""
-    forgotten = set() if is_library else _checked_calls(tree)
-    corrected: ast.AST = _Corrector(forgotten, is_library).visit(tree)
+
+def correct(tree: ast.AST, is_library: bool, is_workflow: bool = False) -> ast.AST:
+    """Returns a tree with all corrections. `is_workflow` says that the tree is the function that a run calls."""
+    checks = {} if is_library else _checks_of_calls(tree, is_workflow)
+    corrected: ast.AST = _Corrector(checks, is_library).visit(tree)
     return corrected
 
 
-def _checked_calls(tree: ast.AST) -> set[ast.Call]:
-    """Returns the calls that nothing awaits, and whose callee only a run knows (03/E-2251).
+def _checks_of_calls(tree: ast.AST, is_workflow: bool) -> dict[ast.Call, str]:
+    """Returns the calls that are not awaited at once, each with the function that checks its result (03/E-2251).
 
-    The deployment could not tell whether such a call lacks an `await`, so the run checks its result.
+    The deployment cannot tell whether such a call lacks an `await`: even a plain function may return a task's call.
     """
     variables = {node.arg for node in ast.walk(tree) if isinstance(node, ast.arg)}
     for node in ast.walk(tree):
         if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
             variables.add(node.id)
-        elif isinstance(node, ast.FunctionDef) and node is not tree:
+        elif isinstance(node, ast.FunctionDef):
             variables.add(node.name)
-    return {call for call in unawaited_calls(tree, _is_tracking) if _is_chosen_by_run(call.func, variables)}
+    skipped = {*_awaited_calls(tree), *_annotations(tree)}
+    data = {*_data(tree), *(_results(tree) if is_workflow else ())}
+    forgotten = set(unawaited_calls(tree, _is_wrapper, data))
+    calls = (node for node in ast.walk(tree) if isinstance(node, ast.Call) and node not in skipped)
+    return {call: "unawaited" if call in forgotten else "kept" for call in calls if _may_be_async(call.func, variables)}
 
 
-def _is_tracking(call: ast.Call) -> bool:
-    """Returns whether a call only reports that its argument is used."""
+def _is_wrapper(call: ast.Call) -> bool:
+    """Returns whether a call only reports that its first argument is used, or gives it the number of its call site."""
     match call.func:
         case ast.Attribute(value=ast.Name(id="_rt_"), attr=name):
-            return name in RUNTIME["tracking"]
+            return name == "placed" or name in RUNTIME["tracking"]
     return False
 
 
-def _is_chosen_by_run(callee: ast.expr, variables: set[str]) -> bool:
-    """Returns whether only a run knows what a callee is, as for a local variable or a method.
+def _unwrapped(node: ast.expr) -> ast.expr:
+    while isinstance(node, ast.Call) and _is_wrapper(node):
+        node = node.args[0]
+    return node
 
-    `_rt_`, `_f_` and `_live_` are the machine, the frame and the worker-supplied variables in lowered code.
+
+def _awaited_calls(tree: ast.AST) -> Iterator[ast.AST]:
+    """Yields the operands of the awaits, which lowering has turned into actions."""
+    for node in ast.walk(tree):
+        match node:
+            case ast.Return(ast.Tuple([ast.Constant("await"), operand, _])):
+                yield _unwrapped(operand)
+
+
+def _annotations(tree: ast.AST) -> Iterator[ast.AST]:
+    """Yields the parts of the annotations, whose text the code may read."""
+    for node in ast.walk(tree):
+        if (annotation := getattr(node, "annotation", None) or getattr(node, "returns", None)) is not None:
+            yield from ast.walk(annotation)
+
+
+def _data(tree: ast.AST) -> Iterator[ast.AST]:
+    """Yields the expressions that are only serialized or logged: the arguments of tasks, child runs and loggers."""
+    pending: list[ast.expr] = []
+    for node in ast.walk(tree):
+        match node:
+            case ast.Call(ast.Attribute(ast.Name("_rt_"), "placed"), [ast.Call() as call, _]):
+                pending += _arguments(call)
+            case ast.Call(ast.Attribute(attr=name)) if name in _LOGGING_METHODS:
+                pending += _arguments(node)
+    for part in pending:
+        yield part
+        match _unwrapped(part):
+            case ast.Dict(values=items) | ast.List(items) | ast.Tuple(items):
+                pending += items
+            case ast.Call(ast.Name(name)) as call if name == "dict" or name.rpartition("__")[2][:1].isupper():
+                pending += _arguments(call)
+
+
+def _arguments(call: ast.Call) -> list[ast.expr]:
+    return [*call.args, *(keyword.value for keyword in call.keywords)]
+
+
+def _results(workflow: ast.AST) -> Iterator[ast.AST]:
+    """Yields the parts of the expressions with which the workflow function returns. Nothing can await them."""
+    steps = [node for node in ast.iter_child_nodes(workflow) if getattr(node, "name", "") == STEP_NAME]
+    pending: list[ast.AST] = [statement for step in steps for statement in ast.iter_child_nodes(step)]
+    for node in pending:
+        match node:
+            case ast.Return(ast.Tuple([ast.Constant("return") | ast.Call(), result])):
+                yield from ast.walk(result)
+            case ast.If() | ast.match_case() | ast.Match():
+                pending += ast.iter_child_nodes(node)
+
+
+def _may_be_async(callee: ast.expr, variables: set[str]) -> bool:
+    """Returns whether a callee may return a call that does nothing until it is awaited.
+
+    `_rt_` and `_f_` are the machine and the frame in lowered code.
     """
-    match callee:
-        case ast.Name():
-            return callee.id in variables
-        case ast.Call() if _is_tracking(callee):
-            return _is_chosen_by_run(callee.args[0], variables)
+    match _unwrapped(callee):
+        case ast.Name(name):
+            return name in variables or not hasattr(builtins, name)
         case ast.Attribute(value=ast.Name(id="_rt_" | "_f_")):
             return False
-        case ast.Attribute():
-            return callee.attr not in _PLAIN_METHODS
-        case ast.Subscript(value=ast.Name(id="_live_")):
-            return False
+        case ast.Attribute(attr=name):
+            return name not in _PLAIN_METHODS and name != "__anext__"  # `async for` awaits it
     return True
 
 
 class _Corrector(ast.NodeTransformer):
-    def __init__(self, forgotten: set[ast.Call], is_library: bool) -> None:
-        self._forgotten = forgotten
+    def __init__(self, checks: dict[ast.Call, str], is_library: bool) -> None:
+        self._checks = checks
         self._is_library = is_library
 
     def visit_FunctionDef(self, node: ast.FunctionDef) -> ast.AST:
@@ -94,7 +154,7 @@ class _Corrector(ast.NodeTransformer):
             case ast.Call(args=[ast.Call(func=ast.Attribute(attr="__anext__")) as step, _, _]):
                 if ast.unparse(node.func).endswith("Awaiting"):
                     node.args[0] = _call("next_item", step.func)
-        return _call("unawaited", node) if node in self._forgotten else node
+        return _call(self._checks[node], node) if node in self._checks else node
 
 
 def _call(function: str, argument: ast.expr) -> ast.Call:

@@ -29,6 +29,12 @@ class Notes(TypedDict, total=False):
     cancelled_in: str
     """The id of the run, once it was cancelled (03/E-2906). A rerun has another id."""
 
+    unstarted: bool
+    """A variable holds a call that has not started, and that gets a warning if it is dropped (03/E-6420)."""
+    entered: dict[str, str]
+    """For each class of context managers that may hold something of a process: the process and the id of the run that
+    have last waited inside one (03/E-6430)."""
+
     # Inputs (03/E-3310)
     omitted: list[str]
     """The parameters that the start has omitted, until the workflow function is called."""

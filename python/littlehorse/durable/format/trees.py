@@ -176,20 +176,23 @@ class CompiledTree(NamedTuple):
     numbers: dict[int, int]
 
 
-def codes_of(tree: TreeData, file: str, lines: list[int], is_lazy: bool, is_debugged: bool = False) -> CompiledTree:
+def codes_of(
+    tree: TreeData, file: str, lines: list[int], is_lazy: bool, is_debugged: bool = False, is_workflow: bool = False
+) -> CompiledTree:
     """Compiles each statement of a stored tree separately. A tree that is an expression is assigned to `_`.
 
-    `is_lazy` says that the module has `from __future__ import annotations`.
+    `is_lazy` says that the module has `from __future__ import annotations`, and `is_workflow` that a run calls this
+    function itself.
     """
-    arguments = tree, file, lines, is_lazy, is_debugged
+    arguments = tree, file, lines, is_lazy, is_debugged, is_workflow
     return _compiled(marshal.dumps(arguments, 2))  # a cache key; marshal versions above 2 vary with refcounts
 
 
 @lru_cache(maxsize=256)  # workflows share their helpers and `library/`, and versions most of their code
 def _compiled(arguments: bytes) -> CompiledTree:
-    data, file, lines, is_lazy, is_debugged = marshal.loads(arguments)
+    data, file, lines, is_lazy, is_debugged, is_workflow = marshal.loads(arguments)
     real_lines: dict[int, int] = {}
-    tree = correct(tree_of(data, iter(lines), real_lines), is_library=file.startswith("<littlehorse"))
+    tree = correct(tree_of(data, iter(lines), real_lines), file.startswith("<littlehorse"), is_workflow)
     if is_debugged:
         stop_once_per_line(tree)
     if isinstance(tree, ast.expr):

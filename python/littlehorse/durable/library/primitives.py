@@ -207,3 +207,11 @@ async def each(calls: Any, /, *, at_once: int) -> list[Any]:
     if failures:
         raise failures[0]
     return [results[index] for index in range(len(results))]
+
+
+async def wait_for_handlers() -> None:
+    if scope.task is not scope.loop.main:
+        raise RuntimeError("Only the workflow function itself can wait for its handlers")
+    if scope.loop.listeners():  # the server delivers the events that it has stored before it ends a timer
+        await _call("sleep", None, (due_time(0),), None)
+    await until(lambda: not scope.loop.busy_handlers)

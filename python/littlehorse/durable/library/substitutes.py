@@ -13,6 +13,7 @@ from typing import Any
 
 from littlehorse.durable import primitives as direct
 from littlehorse.durable.library import (
+    _timed_waits,
     contexts,
     iterators,
     locks,
@@ -61,3 +62,11 @@ def substitute(value: Any) -> Any:
     is_code = inspect.isclass(value) or inspect.isfunction(value) or inspect.isbuiltin(value)
     is_hashable = is_code and isinstance(getattr(value, "__self__", None), (type, type(time), type(None)))
     return _SUBSTITUTES.get(value, value) if is_hashable else value
+
+
+_TIMED = [(getattr(direct, name), getattr(_timed_waits, name)) for name in ("receive", "ask", "ask_signed")]
+
+
+def substitute_with_timeout(value: Any) -> Any:
+    """Returns the replacement for a call of a function with the keyword `timeout`; None if it needs no other one."""
+    return next((timed for original, timed in _TIMED if original is value), None)

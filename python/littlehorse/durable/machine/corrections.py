@@ -13,12 +13,15 @@ from collections.abc import Callable
 from types import CoroutineType
 from typing import Any
 
+from littlehorse.durable.machine._unstarted import UnstartedCall
 from littlehorse.durable.machine.catchers import QUESTION as QUESTION
 from littlehorse.durable.machine.frames import Coroutine
 from littlehorse.durable.machine.futures import Future
 from littlehorse.durable.machine.operations import Call
-from littlehorse.durable.machine.scope import Fault
+from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.text.forgotten_awaits import explanation
+
+_LAZY_CALLS = frozenset((Call, Coroutine))
 
 
 def _count_references(value: object) -> int:
@@ -43,21 +46,27 @@ def next_item(method: Callable[[], Any]) -> Any:
         return ended
 
 
+def kept(result: Any) -> Any:
+    """Records the result of a call if that is itself a call, which the code may await later. Returns the result."""
+    if type(result) in _LAZY_CALLS and result.is_unstarted():
+        scope.current.unstarted.setdefault(id(result), UnstartedCall(result, sys._getframe(1)))
+    return result
+
+
 def unawaited(result: Any) -> Any:
     """Checks a call that the code does not await, and returns its result.
 
     If the result is a coroutine or an operation that has not begun, and nothing else refers to it, the `await` was
     forgotten, and the work would silently never happen. The function then raises a Fault with the line of the call.
     """
-    if isinstance(result, Call) and result.args is not None:
-        name = getattr(result.target, "__name__", result.kind)
-    elif (type(result) is Coroutine and result.pc == 0) or type(result) is CoroutineType:
-        name = result.__name__
-    else:
+    is_native = type(result) is CoroutineType
+    if not (is_native or (type(result) in _LAZY_CALLS and result.is_unstarted())):
         return result
-    if sys.getrefcount(result) > _REFERENCES_OF_ARGUMENT:  # the function has also kept it for later
+    has_record = id(result) in scope.current.unstarted
+    if sys.getrefcount(result) > _REFERENCES_OF_ARGUMENT + has_record:  # the function has also kept it for later
         return result
-    if type(result) is CoroutineType:
+    if is_native:
         result.close()  # or else Python would warn of it too
+    name = result.__name__ if is_native else result.callee_name()
     caller = sys._getframe(1)
     raise Fault(f"{caller.f_code.co_filename}:{caller.f_lineno}: {explanation(name)}")

@@ -28,6 +28,7 @@ from collections import abc
 from types import CellType, CoroutineType, FunctionType, GeneratorType
 from typing import Any, NoReturn, Self
 
+from littlehorse.durable.machine._unstarted import LazyCall
 from littlehorse.durable.machine.catchers import could_handle_cancellation
 from littlehorse.durable.machine.scope import Fault, ScopeState, scope
 from littlehorse.durable.machine.starts import note_failure
@@ -124,6 +125,7 @@ class Frame(Tracked):
             _count_open_handlers(current, stack, 1)
         if self.inner is None:
             current.begun.add(id(self))
+            current.unstarted.pop(id(self), None)  # the record would keep its variables alive after its end
         stacks = current.stacks
         stacks.append(stack)
         try:
@@ -359,7 +361,9 @@ def _delegate(stack: list[Frame], action: Action) -> BaseException | None:
         return error.with_traceback(None)
     while isinstance(inner := stack[-1].inner, _Delegate) and inner.pc is not None and not inner.is_running:
         stack.append(inner._entered())
-        scope.begun.add(id(inner))
+        current = scope.current
+        current.begun.add(id(inner))
+        current.unstarted.pop(id(inner), None)
     return None
 
 
@@ -496,10 +500,19 @@ class _Delegate(Frame):
     _next, send, throw, close = Resumable._next, Resumable.send, Resumable.throw, Resumable.close
 
 
-class Coroutine(_Delegate):
+class Coroutine(LazyCall, _Delegate):
     """The call of a lowered `async def`."""
 
     __slots__ = ()
+    _describe = Frame.__repr__
+
+    def is_unstarted(self) -> bool:
+        """See `LazyCall`."""
+        return self.pc == 0 and not self.is_running
+
+    def callee_name(self) -> str:
+        """See `LazyCall`."""
+        return self.__name__
 
     def __await__(self) -> Awaiting:
         return Awaiting(self)

@@ -289,8 +289,28 @@ class Handle:
 
     def __call__(self, _: Any = None) -> None:
         """Makes the call unless it was cancelled."""
-        if self.callback is not None:
+        if self.callback is not None and not self._waits_for_stored_event():
             self.callback(*self.arguments)
+
+    def _waits_for_stored_event(self) -> bool:
+        """Delays a timeout whose deadline has passed, if its task has just begun a `receive` (03/E-6406).
+
+        Like an item of a queue, a stored event must win. Only the server knows whether there is one, so it gets the
+        `receive` together with a timer that is due now. The end of the `receive` cancels that timer, which calls this
+        handle again, for the next `await` inside the timeout.
+        """
+        if self.timer is not None and not self.timer.cancelled():
+            return False
+        if getattr(self.callback, "__qualname__", "") != "Timeout._expire":  # each version has its own frozen class
+            return False
+        timeout = self.callback.__self__
+        wait = timeout._task.waiter
+        if not isinstance(wait, Operation) or wait.kind != RECEIVE or wait.arguments is None or wait.done():
+            return False
+        self.at(scope.now, timeout._place, timeout._task)
+        assert self.timer is not None
+        wait.add_done_callback(self.timer.cancel)
+        return True
 
     def cancel(self) -> None:
         """Prevents the call."""

@@ -14,7 +14,9 @@ from asyncio import CancelledError
 from inspect import Parameter, Signature
 from typing import Any, NoReturn
 
+from littlehorse.durable.declarations import TASK_START
 from littlehorse.durable.direct import UNFINISHED_HANDLER
+from littlehorse.durable.machine._unstarted import LazyCall
 from littlehorse.durable.machine.frames import Awaiting, Resumable, throw
 from littlehorse.durable.machine.futures import CANCELLED, FINISHED, PENDING, Future
 from littlehorse.durable.machine.scope import Fault, Request, scope
@@ -92,6 +94,8 @@ class Definition(Tracked):
 
     def start(self, /, *args: Any, **kwargs: Any) -> Call:
         """Returns a call that starts an independent run when it is awaited."""
+        if self.kind == TASK:
+            raise Fault(TASK_START.format(name=self.__name__))
         return Call(START, self, args, kwargs or None)
 
     def continue_as_new(self, /, *args: Any, **kwargs: Any) -> NoReturn:
@@ -130,7 +134,7 @@ class _Docstring:
 Definition.__doc__ = _Docstring(Definition.__doc__)  # type: ignore[assignment]
 
 
-class Call(Resumable):
+class Call(LazyCall, Resumable):
     """An operation that starts when it is awaited, like a coroutine.
 
     `target` is a Definition, the name of an event, or a form. `place` numbers the call in the frozen code, if known.
@@ -149,8 +153,16 @@ class Call(Resumable):
         self.place: int | None = None
         self.operation: Operation | None = None
 
-    def __repr__(self) -> str:
-        return f"<coroutine object {getattr(self.target, '__name__', self.kind)} at {id(self):#x}>"
+    def _describe(self) -> str:
+        return f"<coroutine object {self.callee_name()} at {id(self):#x}>"
+
+    def is_unstarted(self) -> bool:
+        """See `LazyCall`."""
+        return self.args is not None
+
+    def callee_name(self) -> str:
+        """See `LazyCall`."""
+        return getattr(self.target, "__name__", self.kind)
 
     def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
         """As `Frame.resume`."""

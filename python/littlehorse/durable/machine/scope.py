@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from littlehorse.connection.admin.inbox_pb2 import AnswerAuthor
     from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime
     from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
+    from littlehorse.durable.machine._unstarted import UnstartedCall
     from littlehorse.durable.machine.frames import Frame
     from littlehorse.durable.machine.futures import Task
     from littlehorse.durable.machine.loop import Loop
@@ -174,6 +175,8 @@ class ScopeState:
     begun: set[int]
     """Ids of the frames that were called, or resumed after a `yield`, and that no entry of `starts` has yet."""
     starts: list[Start | FailedCall]
+    unstarted: dict[int, UnstartedCall]
+    """The calls that were not awaited where they were made, by their ids. Some may have started since."""
 
     edited: dict[int, list[Any]]
     """See `tracking.Reads`."""
@@ -190,7 +193,8 @@ class ScopeState:
         "assignments", "began", "begun", "blocked_handlers", "callback", "cancelled", "cancelled_again", "edited",
         "entered", "event", "fault", "generators", "handlers", "has_loaded", "host", "is_deadline", "is_run_cancelled",
         "logger", "loop", "moved", "new_handlers", "next_event", "now", "outcome", "paths", "paused", "pinned",
-        "postponed", "raised", "ready", "recorded_values", "return_line", "stacks", "starts", "task", "yields",
+        "postponed", "raised", "ready", "recorded_values", "return_line", "stacks", "starts", "task", "unstarted",
+        "yields",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -223,6 +227,7 @@ class ScopeState:
         self.stacks = []
         self.begun = set()
         self.starts = []
+        self.unstarted = {}
         self.edited = {}
         self.generators = set()
         self.entered = {}

@@ -8,6 +8,7 @@ import sys
 from typing import Any, NoReturn
 
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.integrations import THREAD_BOUND_CONTEXTS
 from littlehorse.values.registry.contexts import storable_scope
 
 _GENERATOR_MANAGER = contextlib._GeneratorContextManager
@@ -26,6 +27,13 @@ _PROCESS_WIDE = {
 def affects_process(maker: Any) -> bool:
     """Returns whether a class or a function makes context managers whose effect other runs would notice."""
     return getattr(maker, "__name__", "") in _PROCESS_WIDE.get(getattr(maker, "__module__", ""), ())
+
+
+def belongs_to_thread(maker: object) -> bool:
+    """Returns whether a class or a function makes context managers that only the entering thread can leave."""
+    makers = maker.__mro__ if isinstance(maker, type) else (maker,)
+    names = ((str(getattr(it, "__module__", "")).partition(".")[0], getattr(it, "__name__", "")) for it in makers)
+    return any(name in THREAD_BOUND_CONTEXTS.get(package, ()) for package, name in names)
 
 
 def entered(method: Any) -> Any:

@@ -90,7 +90,7 @@ class Checks(Lookup):
 
     def _check_contexts(self, statement: ast.With) -> None:
         """Refuses an `await` inside a context manager whose effect other runs would notice."""
-        if self._coroutine is None or not _awaits(statement):
+        if self._coroutine is None or not has_await(statement):
             return
         for item in statement.items:
             maker = without_call(item.context_expr)
@@ -159,7 +159,8 @@ class Checks(Lookup):
         return binding
 
 
-def _awaits(statement: ast.With) -> bool:
+def has_await(statement: ast.With) -> bool:
+    """Returns whether the body of a `with` statement awaits anything."""
     return any(isinstance(node, (ast.Await, ast.AsyncFor, ast.AsyncWith)) for node in own_nodes(*statement.body))
 
 

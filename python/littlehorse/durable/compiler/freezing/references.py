@@ -24,12 +24,16 @@ from types import ModuleType
 from littlehorse.durable.analysis.names import Definition, Function, NamedFunction, is_lowered
 from littlehorse.durable.analysis.trees import NodeT, Replacement, children, path_of, walk, without_call
 from littlehorse.durable.analysis.variables import Global, is_unbound_proxy
+from littlehorse.durable.compiler.freezing._task_methods import tasks_behind
 from littlehorse.durable.compiler.freezing.checks import CONTEXT_METHODS, NOT_A_VARIABLE, needs_event_loop
 from littlehorse.durable.compiler.freezing.decorator_uses import DecoratorUses
 from littlehorse.durable.compiler.freezing.lookup import Binding, CannotFreeze, Import
 from littlehorse.durable.compiler.freezing.methods import DeferredMethod
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, keep_annotation, resolve
+from littlehorse.durable.compiler.syntax.templates import expression
 from littlehorse.durable.format.units import Entry
+from littlehorse.durable.library._task_methods import is_task
+from littlehorse.durable.library.substitutes import substitute_with_timeout
 from littlehorse.text.python_syntax import parse_expression
 
 _READERS_OF_ANNOTATIONS = ("__annotations__", "annotation", "get_annotations", "get_type_hints", "return_annotation")
@@ -164,6 +168,27 @@ class References(DecoratorUses):
             self._methods.named.add(node.value)
         return node
 
+    def visit_Call(self, node: ast.Call) -> Replacement:
+        """Chooses the function of `library/` for a wait with a timeout. Later passes still see the original."""
+        callee = self._static(node.func) if any(keyword.arg == "timeout" for keyword in node.keywords) else None
+        self.generic_visit(node)
+        if (timed := substitute_with_timeout(callee)) is not None:
+            node.func = self._library_name(timed, node.func)
+            resolve(node.func, callee)
+        return self._maybe_task(node)
+
+    def _maybe_task(self, node: ast.Attribute | ast.Call) -> ast.expr:
+        """Lets an expression that only the run resolves give the stand-in of a task's method (03/E-6408)."""
+        tasks = self._table.revisions.task_methods
+        if not tasks or self._unit.is_library or self._annotation_depth:
+            return node
+        choice = expression("_member_", node)
+        for task in (candidates := tasks_behind(node, tasks)):
+            stand_in = self._name(f"_task_{task.__name__}_", self._entry_of(task, None, True, node.lineno), node)
+            test = self._library_name(is_task, node)
+            choice = expression(f"T if F(_member_, {task.name!r}) else C", node, T=stand_in, F=test, C=choice)
+        return expression("(lambda _member_: C)(V)", node, C=choice, V=node) if candidates else node
+
     def visit_Subscript(self, node: ast.Subscript) -> Replacement:
         """Adds the class that Pydantic makes for `Page[Item]`, so that a run can store its instances."""
         if "__pydantic_generic_metadata__" in getattr(self._static(node.value), "__dict__", ()):
@@ -208,7 +233,7 @@ class References(DecoratorUses):
             resolve(node, binding.value)
             if binding.variable is not None and (callable(binding.value) or isinstance(binding.value, ModuleType)):
                 self._entry_of(binding.value, binding.variable)  # so that a run can store it
-        return node
+        return self._maybe_task(node)
 
     def _reference(self, node: ast.Name | ast.Attribute, binding: Binding) -> ast.expr:
         """Returns the expression by which frozen code gets an object: a global name, or a lookup in `_live_`."""

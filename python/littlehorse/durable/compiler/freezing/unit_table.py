@@ -21,7 +21,7 @@ from littlehorse.durable.analysis.variables import Global, VariableKey
 from littlehorse.durable.compiler.freezing.methods import Methods
 from littlehorse.durable.compiler.freezing.units import Cells, Unit
 from littlehorse.durable.compiler.refusal import Location, Refusals
-from littlehorse.durable.definitions import AnyDefinition
+from littlehorse.durable.definitions import AnyDefinition, AnyTask
 from littlehorse.durable.format.units import (
     UNIT_PREFIX,
     Entry,
@@ -55,6 +55,8 @@ class Revisions:
     follows_holders: bool = False
     """As in `FreezingChoices`."""
     keeps_protocol_methods: bool = False
+    """As in `FreezingChoices`."""
+    task_methods: tuple[AnyTask, ...] = ()
     """As in `FreezingChoices`."""
     replaces_decorators: bool = True
     """As in `FreezingChoices`."""

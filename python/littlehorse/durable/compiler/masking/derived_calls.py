@@ -267,7 +267,8 @@ class Calls(Values):
             parameters = list(target.signature.parameters)
         else:
             source = f"#{number}"
-            parameters = list(inspect.signature(target).parameters)
+            # A timeout is no argument of the operation, but a timer around it.
+            parameters = [name for name in inspect.signature(target).parameters if name != "timeout"]
         chain = self._call.chain if self._call else ()
         if not chain and at not in self._named_calls:
             self._unnamed.add(source)

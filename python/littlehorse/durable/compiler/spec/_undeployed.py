@@ -1,7 +1,7 @@
 """Finds the awaits of methods that the version does not have, which would fail in the middle of a run (03/E-4506).
 
-    backend = import_string(PATH)()         service = orders
-    await backend.pay()                     await service.charge()      # a task method
+    backend = import_string(PATH)()
+    await backend.pay()
 
 The source does not show the class of an object. So an await is refused only if nothing in the version has the name of
 the awaited method.
@@ -12,13 +12,11 @@ from __future__ import annotations
 import ast
 from collections import deque
 from collections.abc import Iterator
-from typing import cast
 
 from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee
-from littlehorse.durable.definitions import TaskMethod
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.services import attributes_in
 
@@ -29,16 +27,12 @@ _CHOSEN_BY_PATH = (
     "{name}() is not deployed with the workflow, because its object is imported by a path during the run: choose from "
     'a dict that names the classes, as in `BACKENDS = {{"card": Card}}`'
 )
-_BEHIND_ALIAS = "a run cannot reach the task {task} through another variable: write `await {task}(...)`"
 
 
 def undeployed_calls(table: UnitTable) -> Iterator[CompileError]:
     """Yields an error for each await of a method that the version does not have. Call it before lowering."""
-    classes = [cast(type, unit.value) for unit in table.units if issubclass(type(unit.value), type)]
-    members = (item for cls in classes for base in cls.__mro__ for item in vars(base).items())
-    task_methods = {name: member.__qualname__ for name, member in members if type(member) is TaskMethod}
     importers = {id(unit.value) for unit in table.units if unit.stored.get("path") in _IMPORTERS}
-    if not (task_methods or importers):
+    if not importers:
         return
     deployed = set(_deployed_names(table))
     for unit, tree in table.own_trees().items():
@@ -49,11 +43,8 @@ def undeployed_calls(table: UnitTable) -> Iterator[CompileError]:
                         _CHOSEN_BY_PATH.format(name=ast.unparse(finder)), Location(unit.file, node.lineno)
                     )
                 case ast.Await(ast.Call(ast.Attribute(attr=name) as method)) if not is_resolved(method):
-                    location = Location(unit.file, node.lineno)
-                    if name in task_methods and name not in deployed:
-                        yield CompileError(_BEHIND_ALIAS.format(task=task_methods[name]), location)
-                    elif importers and name not in deployed:
-                        yield CompileError(_CHOSEN_BY_PATH.format(name=name), location)
+                    if name not in deployed:
+                        yield CompileError(_CHOSEN_BY_PATH.format(name=name), Location(unit.file, node.lineno))
 
 
 def _deployed_names(table: UnitTable) -> Iterator[str]:

@@ -7,12 +7,14 @@ import inspect
 from collections.abc import Iterator, Mapping
 
 from littlehorse.durable.analysis.names import NamedFunction
-from littlehorse.durable.analysis.trees import line_of, walk
+from littlehorse.durable.analysis.trees import line_of, walk, without_call
+from littlehorse.durable.compiler.freezing.checks import has_await
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.refusal import CompileError, Location, Refusals
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition, external_task, task, workflow
 from littlehorse.durable.external_workflows import external_workflow
+from littlehorse.durable.machine.statements import belongs_to_thread
 from littlehorse.text.forgotten_awaits import explanation, unawaited_calls
 
 _KNOWN_CLASSES = frozenset("""
@@ -64,6 +66,20 @@ def forgotten_awaits(trees: Mapping[Unit, ast.AST]) -> Iterator[CompileError]:
         for call in sorted(unawaited_calls(tree), key=lambda call: call.lineno):
             if (name := _async_callee(call.func)) is not None:
                 yield CompileError(explanation(name), Location(unit.file, call.lineno))
+
+
+def waits_in_transactions(trees: Mapping[Unit, ast.AST]) -> Iterator[CompileError]:
+    """Yields an error for each `with` statement that has a wait inside a manager of its thread (03/E-6430)."""
+    for unit, tree in trees.items():
+        statements = (node for node in walk(tree) if isinstance(node, ast.With) and has_await(node))
+        for statement in statements:
+            for maker in (static_value(without_call(item.context_expr)) for item in statement.items):
+                if belongs_to_thread(maker):
+                    reason = (
+                        f"a run cannot wait inside {getattr(maker, '__name__', '')}(), which belongs to a thread of "
+                        "its worker: move the `with` statement into a task, or end it before the `await`"
+                    )
+                    yield CompileError(reason, Location(unit.file, statement.lineno))
 
 
 def nested_definitions(trees: Mapping[Unit, ast.AST]) -> Iterator[CompileError]:

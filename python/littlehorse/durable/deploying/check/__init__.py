@@ -14,6 +14,7 @@ each version expects with what the new program provides.
 | `removals.py` | finds the functions that have left an application, and are still needed |
 | `boundaries.py` | compares the schemas of tasks, children, events, forms and schedules |
 | `exceptions.py` | compares the exceptions of functions with those that other applications catch |
+| `_task_bodies.py` | finds what a task does although only a workflow can |
 | `shared_events.py` | finds the events that several applications receive by a key |
 | `deadlocks.py` | finds the limits that a workflow shares with a child that it awaits |
 | `task_defs.py` | compares the tasks with their TaskDefs |
