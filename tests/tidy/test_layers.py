@@ -168,7 +168,7 @@ UPWARD = {
         "durable.deploying.deployment",
         "durable.deploying.job_options",
     },
-    "durable.primitives": {"durable.library.primitives"},
+    "durable.primitives": {"durable.library.primitives", "durable.library._timed_waits"},
     "durable.direct": {"durable.machine.scope"},
 }
 

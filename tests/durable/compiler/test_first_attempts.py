@@ -98,7 +98,7 @@ def test_a_deployment_names_what_a_task_cannot_do(
         assert f"flows.py:{marked_line(module)}: the task outer {note}" in caplog.text
 
 
-def test_a_task_that_waits_for_an_event_is_told_where_to_wait(tmp_path: Path) -> None:
+def test_a_task_that_waits_for_an_event_gets_advice(tmp_path: Path) -> None:
     module = program("@task\nasync def outer() -> None: await receive('paid')", "await outer()", tmp_path)
     with pytest.raises(NoSender, match=r"The task outer cannot wait for the event paid\. Only a workflow"):
         asyncio.run(module.main())

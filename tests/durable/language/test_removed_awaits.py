@@ -68,10 +68,7 @@ SCENES: dict[str, list[Scene]] = {
         scene("document", lambda _: ["contract", "text"], event("replaced", "other"), event("signed", "Ada")),
         scene("document", lambda _: ["contract", "text"], event("withdrawn")),
     ],
-    "examples/approvals/process.py": [
-        scene("invoice", lambda _: ["7"], approve_all),
-        scene("invoice", lambda _: ["7"]),
-    ],
+    "examples/approvals/process.py": [scene("invoice", lambda _: ["7"], approve_all)],
     "examples/fan_out/process.py": [scene("book", lambda _: [["one two", "", "three"]])],
     "examples/llm_review/process.py": [
         scene("article", lambda _: ["tea"], answer("Review", False, "shorter"), answer("Review", True))
@@ -86,6 +83,7 @@ SCENES: dict[str, list[Scene]] = {
         scene(
             "sell",
             lambda it: [it.Order(number="7", item="tea", amount=9.5)],
+            answer("Approval", True, user="ada"),
             event("paid", 9.5, "payment-of-7"),
         )
     ],

@@ -117,3 +117,15 @@ def test_an_old_worker_raises_the_renamed_exception(company: Company, client: Cl
     copy = {"payments": renamed} if way == "imported" else {}
     company.release(orders=(head + CHECKOUT).replace("Declined", "Refused"), **copy).roll_out()
     assert client.start("checkout").result(timeout=DEADLINE_SECONDS) == "stolen"
+
+
+@pytest.mark.parametrize("caught", ["Declined", "Refused"])
+def test_an_old_worker_raises_the_renamed_exception_in_a_child(company: Company, client: Client, caught: str) -> None:
+    """03/E-6410: the child's own code raises it, and the caller knows the class by either name."""
+    payments = PAYMENTS.replace("@task", "@workflow")
+    company.release(payments=payments).roll_out()
+    renamed = payments.replace("Declined", "Refused") + "Declined = Refused"
+    company.release(payments=renamed).deploy()
+    orders = f"{CLASSES}\n@external_workflow\nasync def pay() -> None: ...{CHECKOUT}"
+    company.release(orders=orders.replace("Declined", caught)).roll_out()
+    assert client.start("checkout").result(timeout=DEADLINE_SECONDS) == "stolen"

@@ -248,23 +248,8 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     source.form_descriptions.update(interfaces.form_descriptions())
     bundle = _bundle(workflow, interface, analysis.call_sites, lowered, graph, interfaces, masks, shortcuts)
     graph.finish(bundle.header)
-    live = {unit.entry: unit.variable for unit in freezer.units if unit.variable and unit.kind == "live"}
+    code = _own_code(workflow, analysis, shortcuts, bundle)
     callees = freezer.definitions.values()
-    originals = {(TASK if isinstance(callee, TaskDefinition) else CHILD, callee.name): callee for callee in callees}
-    events = frozenset(name for call_site in analysis.call_sites.all for name in call_site.written_names)
-    code = OwnCode(
-        bundle,
-        analysis.shared_classes,
-        live,
-        originals,
-        caches=analysis.shared_caches,
-        provenance=provenance_of(freezer, freezer.main, shortcuts.embedded),
-        stored_data=tuple(varying_data(freezer)),
-        event_names=events,
-        reading_lines=freezer.reading_lines,
-        global_names=freezer.global_names,
-        replaced_globals=replaced_globals(freezer),
-    )
     defaults = settings_in_definitions(definition, freezer, inlines_helpers=expansion is not None)
     return CompiledWorkflow(
         request=graph.request,
@@ -280,7 +265,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         stored_choices=analysis.choices,
         stored_defaults=() if choices.follows_worker else tuple(defaults),
         embeds_mutable=shortcuts.embeds_mutable,
-        written_events=events,
+        written_events=code.event_names,
         has_untyped_events=bool(untyped),
         untyped_events=interfaces.untyped,
         is_standalone=expansion is not None,
@@ -294,6 +279,27 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         has_tuple_slices=shortcuts.has_tuple_slices,
         indirect_tasks=indirect,
         choices=choices,
+    )
+
+
+def _own_code(workflow: FrozenWorkflow, analysis: _Analysis, shortcuts: ShortcutsResult, bundle: Bundle) -> OwnCode:
+    freezer = workflow.freezer
+    live = {unit.entry: unit.variable for unit in freezer.units if unit.variable and unit.kind == "live"}
+    callees = freezer.definitions.values()
+    originals = {(TASK if isinstance(callee, TaskDefinition) else CHILD, callee.name): callee for callee in callees}
+    events = frozenset(name for call_site in analysis.call_sites.all for name in call_site.written_names)
+    return OwnCode(
+        bundle,
+        analysis.shared_classes,
+        live,
+        originals,
+        caches=analysis.shared_caches,
+        provenance=provenance_of(freezer, freezer.main, shortcuts.embedded),
+        stored_data=tuple(varying_data(freezer)),
+        event_names=events,
+        reading_lines=freezer.reading_lines,
+        global_names=freezer.global_names,
+        replaced_globals=replaced_globals(freezer),
     )
 
 
