@@ -60,6 +60,9 @@ def cases_of(path: str) -> list[Scene]:
     return [scene(name) for name, value in vars(module).items() if isinstance(value, WorkflowDefinition)]
 
 
+ONLY_WARNED = ("(item, await echo(1))[0]",)
+"""Expressions that drop a call without using it. As in Python, only a warning tells that its effect is missing."""
+
 SAMPLES = "tests/durable/samples/"
 MEAL_EVENTS = [event(name) for name in ("cooked", "courier-found", "picked-up", "handed-over")]
 SCENES: dict[str, list[Scene]] = {
@@ -173,7 +176,7 @@ def affected(scenes: list[Scene], module: ModuleType, original: list[Any]) -> It
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("path", SCENES)
-def test_no_removed_await_goes_unnoticed(path: str, tmp_path: Path) -> None:
+def test_no_removed_await_goes_unnoticed(path: str, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     source = (ROOT / path).read_text()
     awaits = list(awaits_of_workflows(ast.parse(source)))
     with imported(source, tmp_path / "original" / "program.py") as module:
@@ -183,5 +186,9 @@ def test_no_removed_await_goes_unnoticed(path: str, tmp_path: Path) -> None:
     unnoticed = []
     for number, removed in enumerate(random.Random(path).sample(awaits, min(COUNT, len(awaits)))):
         with imported(without(source, removed), tmp_path / str(number) / "program.py") as module:
-            unnoticed += [f"{path}:{removed.lineno}: {it}" for it in affected(SCENES[path], module, original)]
+            changes = [f"{path}:{removed.lineno}: {it}" for it in affected(SCENES[path], module, original)]
+        if any(text in source.splitlines()[removed.lineno - 1] for text in ONLY_WARNED):
+            assert f"program.py:{removed.lineno}: coroutine" in caplog.text
+        else:
+            unnoticed += changes
     assert not unnoticed, "\n".join(unnoticed)
