@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists the main ones. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-bench advisories test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-cost check-cost check-sweep bench-goals bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
+.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-bench advisories test-wheel test-last-release test-packaging test-versions verify verify-macos image-test fix bench bench-cost check-cost check-sweep bench-goals bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -61,7 +61,7 @@ MAIN_PARTS := test-durable test-sdk test-cli test-web test-server test-wire
 SLOW_PARTS := $(addprefix test-slow-,durable sdk cli web server faults cluster)
 # A part with & runs beside those that follow it. The tests of faults and clusters need a calm machine, and come last.
 REST_PARTS := 'test-rust-slow&' test-slow-durable 'docs&' 'check-peers&' test-slow-cli 'test-packaging&' \
-	$(addprefix test-slow-,sdk server web faults cluster)
+	test-last-release $(addprefix test-slow-,sdk server web faults cluster)
 .PHONY: $(SLOW_PARTS)
 # Number of concurrent Python tests: two more than processors, because tests often wait. Each process costs a collection.
 TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2) --dist worksteal
@@ -336,6 +336,10 @@ $(SLOW_PARTS) test-bench: ready
 test-wheel: build
 	@echo "== The README's first commands with an installed wheel"
 	$(PY) -m pytest tests/packaging/test_install.py -k "readme or annotations"
+
+test-last-release: ready
+	@echo "== The last release's own tests against this build"
+	$(PY) -m tests.released.own_tests $(TOGETHER)
 
 # In one process, because the tests share their wheels.
 test-packaging: build
