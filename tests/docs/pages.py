@@ -13,6 +13,7 @@ from pathlib import Path
 
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
+from tests.docs.redeployment import Redeployments
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
 # A code block with the paragraph above it.
@@ -74,7 +75,10 @@ def _with_expected_failures(block: Block) -> str:
 
 
 class Reader:
-    """Follows a page in an empty directory, with the programs of a folder `bin`."""
+    """Follows a page in an empty directory, with the programs of a folder `bin`.
+
+    Each program that the page deploys is deployed again while its first run is open.
+    """
 
     def __init__(self, folder: Path, programs: Path = Path(sys.executable).parent) -> None:
         self.folder = folder
@@ -84,9 +88,12 @@ class Reader:
         self._typed = ""
         path = f"{programs}{os.pathsep}{os.environ['PATH']}"
         self._environment = os.environ | {"PATH": path, "no_proxy": "127.0.0.1"}
+        self.redeployments = Redeployments(folder, self._execute, self.client)
 
     def follow(self, block: Block) -> None:
         """Executes a block. Raises AssertionError if a command fails or its output differs."""
+        if block.language == "sh":
+            self.redeployments.note_programs(block.text)
         if block.language == "python":
             self._write(block)
         elif block.language == "diff":
@@ -155,6 +162,9 @@ class Reader:
         if _DASHBOARD in commands:
             commands = commands.replace(_DASHBOARD, self.dashboard())
         self._typed = commands
+        self.printed = self.redeployments.execute(commands, [worker.pid for worker in self._workers.values()])
+
+    def _execute(self, commands: str) -> str:
         done = subprocess.run(
             ["bash", "-e", "-c", commands],
             cwd=self.folder,
@@ -162,10 +172,10 @@ class Reader:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=DEADLINE_SECONDS * len(commands.splitlines()),
+            timeout=DEADLINE_SECONDS * (len(commands.splitlines()) + 1),
         )
-        self.printed = done.stdout
-        assert done.returncode == 0, f"{commands}\n{self.printed}"
+        assert done.returncode == 0, f"{commands}\n{done.stdout}"
+        return done.stdout
 
     def _compare(self, expected: str) -> None:
         """Checks that the last output contains these lines in this order; the page may omit others."""

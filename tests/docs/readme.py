@@ -26,6 +26,7 @@ def following_readme(repository: Path, folder: Path, programs: Path) -> Iterator
         for block in (program, develop, start):
             reader.follow(block)
         assert "receipt for Acme" in reader.printed
+        assert reader.redeployments.missing() == set()
         # The dashboard's lists may be a second old.
         eventually(lambda: _listed_runs(reader) == [("order", "COMPLETED")], "the dashboard lists the completed run")
         reader.type(f"curl -sS --fail {reader.dashboard()}")

@@ -22,5 +22,6 @@ def test_the_example_can_be_followed(repository: Path, tmp_path: Path) -> None:
             reader.follow(block)
         with reader.client() as client:
             assert "refunded 0.0 with key" in client.run("first").result(str, timeout=30)
+        assert reader.redeployments.missing() == set()
     finally:
         reader.leave()

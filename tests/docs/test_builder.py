@@ -16,5 +16,6 @@ def test_the_page_can_be_followed(repository: Path, tmp_path: Path) -> None:
     try:
         for block in blocks((repository / "docs/compatibility/builder.md").read_text(encoding="utf-8")):
             reader.follow(block)
+        assert reader.redeployments.missing() == set()
     finally:
         reader.leave()

@@ -20,6 +20,7 @@ def test_the_tutorial_can_be_followed(repository: Path, tmp_path: Path) -> None:
         calls = re.findall(r"^[├└]─ ([\w-]+)", reader.printed, re.MULTILINE)
         assert calls[:3] + calls[5:] == ["brew", "check", "raise", "charge"], reader.printed
         assert sorted(calls[3:5]) == ["migration", "rescue"], reader.printed
+        assert reader.redeployments.missing() == set()
     finally:
         reader.leave()
 

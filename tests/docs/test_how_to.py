@@ -28,6 +28,11 @@ def test_the_task_pages_can_be_followed(repository: Path, tmp_path: Path) -> Non
         for page in sorted(pages, key=lambda page: page.name):
             for block in all_blocks(page):
                 reader.follow(replace(block, text=block.text.replace("lh dev", "lh work --deploy")))
+        # These two pages start no run.
+        reader.type("lh schedules run mornings")
+        reader.follow(Block("", "sh", "lh work --deploy sales.py"))
+        reader.type("lh tasks start sell --var order=7 --wait")
+        assert reader.redeployments.missing() == set()
         with reader.client() as client:
             results = [client.run(key).result(timeout=60) for key in ("march", "summer")]
             assert results == [9.5, True]

@@ -12,6 +12,7 @@ def test_the_page_can_be_followed(repository: Path, tmp_path: Path) -> None:
         for block in blocks((repository / "docs/run/jobs.md").read_text(encoding="utf-8")):
             reader.follow(block)
             printed.append(reader.printed)
+        assert reader.redeployments.missing() == set()
     finally:
         reader.leave()
     assert "Status    completed" in "".join(printed)

@@ -20,6 +20,7 @@ def follow(reader: Reader, page: Path) -> None:
     """Executes every block of a page."""
     for block in all_blocks(page):
         reader.follow(block)
+    assert reader.redeployments.missing() == set()
 
 
 def test_versions_and_settings(reader: Reader, repository: Path) -> None:
@@ -79,7 +80,13 @@ def test_the_ported_workflow(reader: Reader, repository: Path) -> None:
 
 def test_teams(reader: Reader, repository: Path) -> None:
     """The page ends with the roles that it grants."""
-    follow(reader, repository / "docs/run/teams.md")
+    for block in all_blocks(repository / "docs/run/teams.md"):
+        if "--id first" in block.text:
+            # The server executes these workflows by itself, so only a delay keeps a run open.
+            for workflow in ("checkout", "ship"):
+                reader.type(f"lh runs start {workflow} --delay 10s --var country=jp --wait")
+        reader.follow(block)
+    assert reader.redeployments.missing() == set()
     assert "rescue the runs of the application shipping" in reader.printed
 
 

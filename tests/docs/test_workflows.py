@@ -14,6 +14,7 @@ def test_the_page_can_be_followed(repository: Path, tmp_path: Path) -> None:
     try:
         for block in blocks((repository / "docs/reference/workflows.md").read_text(encoding="utf-8")):
             reader.follow(block)
+        assert reader.redeployments.missing() == set()
     finally:
         reader.leave()
     assert reader.printed

@@ -9,7 +9,8 @@ import httpx
 import pytest
 
 from examples.agent.app import create_app
-from examples.agent.support import agent
+from examples.agent.support import agent, support
+from littlehorse.durable import deploy
 from littlehorse.testing import async_until
 from tests.pydantic_ai.scripted_model import ScriptedModel
 
@@ -35,6 +36,7 @@ def test_the_office_decides_on_a_refund(approved: bool, result: str) -> None:
         assert run is not None
         (refund,) = run["approvals"]
         assert refund["call"] == 'refund(number="7", amount=9.9)'
+        await asyncio.to_thread(deploy, support, check=True)
         decision = {"user": "ada", "approved": approved, "reason": "not yet"}
         assert (await web.post(f"/approvals/{refund['id']}", json=decision)).status_code == 204
 

@@ -44,5 +44,6 @@ def test_it_starts_with_one_command(example: Project) -> None:
 
         page = post("/sign-up/", email="ada@example.com")
         eventually(lambda: "Subject: Welcome to your trial" in log.read_text(), "the mail", pause=0.1)
+        example.manage("lh", "deploy")
         post(re.findall(r"/cancel/[^\"]+", page)[0])
         eventually(lambda: "<td>cancelled</td>" in browser.get("/").text, "the cancellation", pause=0.2)

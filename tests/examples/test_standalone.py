@@ -85,5 +85,6 @@ def test_the_readme_can_be_followed(example: str, tmp_path: Path) -> None:
         for block in steps:
             await_forms(reader, block.text)
             reader.follow(block)
+        assert reader.redeployments.missing() == set()
     finally:
         reader.leave()

@@ -103,6 +103,7 @@ def test_the_example_can_be_followed(reader: Reader) -> None:
     assert download.text.startswith("mvn")
     for block in steps:
         reader.follow(block)
+    assert reader.redeployments.missing() == set()
 
 
 @pytest.mark.slow

@@ -35,9 +35,13 @@ PAYMENTS, SHIPPING, ORDERS = ((EXAMPLE / f"{name}.py").read_text() for name in (
 def test_the_readme_can_be_followed(tmp_path: Path) -> None:
     shutil.copytree(EXAMPLE, tmp_path, dirs_exist_ok=True)
     reader = Reader(tmp_path)
+    # Only `lh dev` takes several applications at once.
+    deployments = [f"lh deploy {name}.py" for name in ("payments", "shipping", "orders")]
+    reader.redeployments.commands["everything.py"] = "\n".join(deployments)
     try:
         for block in all_blocks(EXAMPLE / "README.md"):
             reader.follow(block)
+        assert "everything.py" not in reader.redeployments.missing()
     finally:
         reader.leave()
 

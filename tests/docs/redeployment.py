@@ -1,0 +1,102 @@
+"""Deploys the programs of a page again while one of their runs is open, as a team does every day."""
+
+import contextlib
+import os
+import re
+import signal
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from littlehorse.client import Client, Run
+from tests.support.driver import eventually
+
+_PROGRAM = re.compile(r"^(LHC_CODE_KEY=\S+ )?(?:\w+=\S+ )*lh (?:dev|work|deploy)(?: --deploy)? (\w+\.py)", re.MULTILINE)
+# A line that may start a run. It ends where a line ends without a backslash.
+_START = re.compile(
+    r"^(?:lh (?:runs start|tasks start|schedules run)|python \w+\.py|curl )(?:.*\\\n)*.*$", re.MULTILINE
+)
+
+
+def _workers_below(process_id: int) -> Iterator[int]:
+    """Yields a process and its descendants, except for a server and those below it."""
+    with contextlib.suppress(FileNotFoundError):  # the process has ended
+        if b"server\0start" in Path(f"/proc/{process_id}/cmdline").read_bytes():
+            return
+        yield process_id
+        for thread in Path(f"/proc/{process_id}/task").iterdir():
+            for child in (thread / "children").read_text().split():
+                yield from _workers_below(int(child))
+
+
+@contextlib.contextmanager
+def _frozen(commands: Iterable[int]) -> Iterator[None]:
+    """Stops the workers of some commands during the block, so that no run can end."""
+    workers = [worker for command in commands for worker in _workers_below(command)]
+
+    def send(number: int) -> None:
+        for worker in workers:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(worker, number)
+
+    send(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        send(signal.SIGCONT)
+
+
+class Redeployments:
+    """Knows which programs of a page have been deployed, and which of them again. `execute` runs a shell's commands."""
+
+    def __init__(self, folder: Path, execute: Callable[[str], str], connect: Callable[[], Client]) -> None:
+        self._folder = folder
+        self._execute = execute
+        self._connect = connect
+        self.commands: dict[str, str] = {}
+        """The command that deploys each program that the page has deployed."""
+        self._redeployed: set[str] = set()
+
+    def missing(self) -> set[str]:
+        """Returns the programs that have not been deployed again with an open run."""
+        return self.commands.keys() - self._redeployed
+
+    def note_programs(self, commands: str) -> None:
+        """Remembers the programs that some commands deploy."""
+        for key, program in _PROGRAM.findall(commands):
+            self.commands.setdefault(program, f"{key}lh deploy {program}")
+
+    def execute(self, commands: str, workers: Iterable[int]) -> str:
+        """Runs commands, and returns their output. A start among them gets a deployment before its run can end."""
+        start = _START.search(commands)
+        if start is None or not self.missing():
+            return self._execute(commands)
+        before, after = commands[: start.start()].strip(), commands[start.end() :].strip()
+        printed = self._execute(before) if before else ""
+        printed += self._start_and_redeploy(start[0], workers)
+        return printed + (self.execute(after, workers) if after else "")
+
+    def _start_and_redeploy(self, command: str, workers: Iterable[int]) -> str:
+        with self._connect() as client, ThreadPoolExecutor(1) as terminal:
+            with _frozen(workers):
+                started = terminal.submit(self._execute, command)
+                eventually(lambda: started.done() or self._open_runs(client), "a run is open", pause=0.1)
+                open_runs = self._open_runs(client)
+                for program in open_runs:
+                    self._execute(self.commands[program])
+            for program, run in open_runs.items():
+                # The run now reaches its first wait, where a deployment finds other things to check.
+                if run.status() == "RUNNING":
+                    self._execute(self.commands[program])
+                self._redeployed.add(program)
+            return started.result()
+
+    def _open_runs(self, client: Client) -> dict[str, Run[object]]:
+        """Returns an open run for each missing program that has one."""
+        found = {}
+        for row in client.list_runs("", status=["STARTING", "RUNNING"]).rows:
+            name = re.sub("[-_]", "[-_]", row.workflow.removeprefix("task-"))
+            for program in self.missing():
+                if re.search(rf"\b{name}\b", (self._folder / program).read_text()):
+                    found[program] = client.run_by_id(row.id)
+        return found
