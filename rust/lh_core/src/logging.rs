@@ -17,12 +17,16 @@ use std::{
 };
 
 use jiff::Timestamp;
+use lh_machine::invariants::{self, InvariantViolation};
 
 /// Name of the engine among the loggers of Python.
 const LOGGER: &str = "littlehorse.engine";
 
 /// Lines that may wait for standard error. Further ones are dropped and counted.
 const QUEUED_LINES_MAX: usize = 1024;
+
+/// Number of broken invariants that each get a line, which is enough to show how a fault has begun.
+const VIOLATIONS_LOGGED_IN_FULL: u64 = 16;
 
 /// Longest wait for the queued lines. A log that takes longer hangs, and must not keep a dying server alive.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -50,6 +54,15 @@ pub fn init(as_json: bool) {
         write("CRITICAL", format_args!("{panic}"));
         flush();
     }));
+    invariants::set_reporter(log_violation);
+}
+
+/// Logs the first violations, and then ever fewer, because each command of a damaged run may cause one.
+fn log_violation(violation: &InvariantViolation) {
+    let count = violation.count;
+    if count <= VIOLATIONS_LOGGED_IN_FULL || count.is_power_of_two() {
+        write("ERROR", format_args!("{violation}, and skipped a step (violation {count}). Please report this bug."));
+    }
 }
 
 /// Waits until the queued lines are written, at most for a second.

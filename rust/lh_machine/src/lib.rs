@@ -25,6 +25,7 @@ pub mod effects;
 pub mod extensions;
 pub mod incompatible_tasks;
 pub mod index;
+pub mod invariants;
 pub mod key;
 pub mod limits;
 pub mod missing_records;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use lh_machine::MachineConfig;
+use lh_machine::{MachineConfig, invariants};
 use tonic::Code;
 
 use crate::{
@@ -35,6 +35,7 @@ pub fn shard_samples(metrics: &ServerMetrics, samples: &mut Vec<Sample>) {
     samples.push(("lh_log_write_seconds_sum", Vec::new(), seconds(metrics.log_writes.total_ns())));
     samples.push(disk_space_sample(metrics));
     samples.push(pending_write_sample(metrics));
+    samples.push(("lh_invariant_violations_total", Vec::new(), invariants::violation_count() as f64));
 }
 
 /// Returns for how long the present write of the log has been waiting for the disk.

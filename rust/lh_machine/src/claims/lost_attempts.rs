@@ -6,6 +6,7 @@
 
 use crate::{
     internal::{TaskState, deadline::ClaimState},
+    invariants::invariant_broken,
     pb::{self, task_attempt},
     run::{Run, TaskRunRef},
 };
@@ -29,7 +30,7 @@ fn is_reconciled_by_worker(claim: ClaimState) -> bool {
 /// Records that the worker of a running attempt is gone, before the attempt times out. `evidence` is the start of the
 /// attempt's error message.
 pub(crate) fn record_loss(run: &mut Run, at: TaskRunRef, claim: ClaimState, evidence: &str) {
-    let Some((task_run, task)) = run.task_mut(at) else { return };
+    let Some((task_run, task)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     // A quarantined attempt that has not announced its start was only waiting, so it cannot have killed the worker.
     let has_waited = is_quarantined(task, claim) && !claim.has_begun_apart;
     if !has_waited {

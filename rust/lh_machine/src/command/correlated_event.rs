@@ -14,6 +14,7 @@ use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{self, correlation::Message as Sent, deadline::Kind, receive_message::Message},
+    invariants::invariant_broken,
     key, outbox, pb, placement,
     run::{Run, correlation, deadline, encoding::tree_record, milliseconds, timestamp},
     version::{EVENT_ARRIVAL_ORDER, EVENT_SERIES},
@@ -163,7 +164,9 @@ pub(super) fn await_key(
     message: &internal::AwaitCorrelation,
     effects: &mut Effects,
 ) {
-    let (Some(id), Some(node_run_id)) = (&message.id, &message.node_run_id) else { return };
+    let (Some(id), Some(node_run_id)) = (&message.id, &message.node_run_id) else {
+        return invariant_broken("the message has its ids");
+    };
     let record = state.take_auxiliary(&record_key(tenant, id));
     let mut record = record.unwrap_or_else(|| Box::new(empty(tenant, id)));
     let first_new = record.kind.as_key().waiting.len();

@@ -12,6 +12,7 @@ use crate::{
     command::{AdmissionClass, CommandBehavior, CommandProperties, run_wf::key_runs},
     index,
     internal::{ChildRun, Deadline, NodeRecord, deadline::Kind},
+    invariants::invariant_broken,
     key, limits,
     missing_records::ancestor_records,
     mutants::{self, Mutant},
@@ -233,7 +234,9 @@ fn detach_from_parent(
 
 /// Deletes the WorkflowEvent with this index among the thrown ones.
 fn delete_workflow_event(state: &mut State, run: &mut Run, ordinal: i32) {
-    let Some((definition, number)) = run.events.workflow_event_at(ordinal) else { return };
+    let Some((definition, number)) = run.events.workflow_event_at(ordinal) else {
+        return invariant_broken("the run has thrown that many events");
+    };
     let (definition, id) = (definition.to_owned(), run.id());
     if run.events.remove_workflow_event(&definition, number).is_some() {
         // Its index entry is in `run.stored.index`, and is deleted with the run.

@@ -17,6 +17,7 @@ use crate::{
         self,
         deadline::{ClaimState, Kind},
     },
+    invariants::invariant_broken,
     key,
     limits::{permit_pools, run_start},
     missing_records::ancestor_records,
@@ -231,7 +232,7 @@ pub(crate) fn time_out(
 ) {
     let claim = claim.and_then(|claim| claims::describe(run, at, claim));
     task_run_ref::clear_deadlines(run, at);
-    let Some((task_run, _)) = run.task_mut(at) else { return };
+    let Some((task_run, _)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     if let Some(attempt) = task_run.attempts.last_mut() {
         attempt.set_status(pb::TaskStatus::TaskTimeout);
         attempt.end_time = Some(run::timestamp(deadline_ms));

@@ -10,6 +10,7 @@ use crate::{
         NodeRecord,
         deadline::{Kind, TaskTimeout},
     },
+    invariants::invariant_broken,
     key,
     missing_records::{run_record, spilled_task},
     pb::{self, TaskStatus, put_checkpoint_response::FlowControlContinue},
@@ -133,7 +134,7 @@ fn next_number(node: &NodeRecord, at: TaskRunRef, id: &pb::TaskRunId, attempt: i
 
 fn move_timeout(run: &mut Run, at: TaskRunRef, attempt_number: i32, now_ms: i64) {
     let claim = crate::claims::state_of(run, at);
-    let Some((task_run, _)) = run.task_mut(at) else { return };
+    let Some((task_run, _)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     task_run.total_checkpoints += 1;
     let due_ms = now_ms.saturating_add(i64::from(task_run.timeout_seconds) * 1000);
     let timeout = TaskTimeout { attempt_number, checkpoints: task_run.total_checkpoints, reminder: at.reminder, claim };

@@ -7,6 +7,7 @@ use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{self, PermitDecision, node_request::Target, permit_decision, receive_message::Message},
+    invariants::invariant_broken,
     key,
     limits::{Requester, attempt, permit_pools, run_start},
     missing_records::{ancestor_records, family_records},
@@ -199,15 +200,17 @@ fn recheck(state: &mut State, stamp: &Stamp, tenant: &str, id: &pb::WfRunId, eff
 /// Returns a key check to its run. A run sends a check to the shard of a correlation key to learn that no earlier event
 /// is still in transit: messages keep their order, so the check arrives after those events (03/E-2904).
 fn return_check(state: &mut State, tenant: &str, check: &internal::KeyCheck, effects: &mut Effects) {
-    let Some(id) = check.node_run_id.as_ref().and_then(|waiting| waiting.wf_run_id.as_ref()) else { return };
+    let Some(id) = check.node_run_id.as_ref().and_then(|waiting| waiting.wf_run_id.as_ref()) else {
+        return invariant_broken("the message has its ids");
+    };
     let target_shard = state.slots.route(tenant, key::root_id(id));
     outbox::send(state, target_shard, tenant, Message::KeyChecked(check.clone()), effects);
 }
 
 /// Advances a run once all its key checks (see [`return_check`]) have returned.
 fn on_key_checked(state: &mut State, stamp: &Stamp, tenant: &str, check: &internal::KeyCheck, effects: &mut Effects) {
-    let Some(waiting) = &check.node_run_id else { return };
-    let Some(id) = &waiting.wf_run_id else { return };
+    let Some(waiting) = &check.node_run_id else { return invariant_broken("the message has its ids") };
+    let Some(id) = &waiting.wf_run_id else { return invariant_broken("the message has its ids") };
     let Some(mut run) = state.take_run(&key::run(tenant, id)) else { return };
     let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
     if correlation::on_checked(&mut run, NodeRunRef::new(waiting.thread_run_number, waiting.position)) {
@@ -227,9 +230,9 @@ fn deliver_event(
     message: &internal::DeliverCorrelatedEvent,
     effects: &mut Effects,
 ) {
-    let Some(event) = &message.event else { return };
-    let Some(id) = &event.id else { return };
-    let Some(wf_run_id) = &id.wf_run_id else { return };
+    let Some(event) = &message.event else { return invariant_broken("the message has an event") };
+    let Some(id) = &event.id else { return invariant_broken("an event has an id") };
+    let Some(wf_run_id) = &id.wf_run_id else { return invariant_broken("the message has its ids") };
     let (name, _) = events::names(id);
     let run_key = key::run(tenant, wf_run_id);
     let node_ref = NodeRunRef::new(event.thread_run_number(), event.node_run_position());

@@ -9,7 +9,9 @@ use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     claims::late_reports,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
-    internal, key,
+    internal,
+    invariants::invariant_broken,
+    key,
     missing_records::{ancestor_records, spilled_task},
     mutants::{self, Mutant},
     node::{task, task_backoff::RetryAdvice},
@@ -280,7 +282,7 @@ fn record_result(
     // The worker does not know that the node masks the output, so its error message may quote the output.
     let hides_error = reported.status == TaskStatus::TaskOutputSerdeError && masking::is_marked(run, at.node_run);
     let spec = run.spec_of(at.node_run.thread).clone();
-    let Some((task_run, task_state)) = run.task_mut(at) else { return };
+    let Some((task_run, task_state)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     let return_type = task_state.return_type.as_ref();
     let masked = task::is_masked(task_state);
     let ReportedOutcome { mut status, mut result } = reported;

@@ -8,7 +8,9 @@ use crate::{
     admin::Misfit,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     extensions::COMPUTING_TASK,
-    incompatible_tasks, internal, key,
+    incompatible_tasks, internal,
+    invariants::invariant_broken,
+    key,
     limits::{Requester, attempt, permits},
     missing_records::ancestor_records,
     node::task,
@@ -142,7 +144,7 @@ pub(crate) fn revert(
 /// Puts the last attempt before the others in its queue.
 pub(crate) fn return_to_front(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     let (id, tenant) = (run.id(), run.tenant.clone());
-    let Some((task_run, state)) = run.task_mut(at) else { return };
+    let Some((task_run, state)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     let queue = step_queues::of_attempt(task_run, state);
     if let Some(order) = state.limits.as_mut().and_then(|limits| limits.order.as_mut()) {
         context.queues.set_first_round(&tenant, &queue, order);

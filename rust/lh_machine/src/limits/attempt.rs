@@ -7,6 +7,7 @@ use crate::{
     Effects, Stamp, State,
     command::unclaim_task::return_to_front,
     internal::{LimitState, PermitDecision},
+    invariants::invariant_broken,
     key,
     node::task::{self, QueueEnd},
     run::{Run, TaskRunRef},
@@ -19,7 +20,7 @@ use crate::{
 pub fn schedule(run: &mut Run, at: TaskRunRef, task_def: &str, end: QueueEnd, context: &mut Context<'_>) {
     let requester = Requester::Attempt { at, task_def };
     let order = requester.order(run, context);
-    let Some((_, state)) = run.task_mut(at) else { return };
+    let Some((_, state)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     state.limits = order.map(|order| Box::new(LimitState { order: Some(order), ..Default::default() }));
     if permits::request_missing(run, requester, false, context) {
         match end {
@@ -32,7 +33,7 @@ pub fn schedule(run: &mut Run, at: TaskRunRef, task_def: &str, end: QueueEnd, co
 /// Appends the last attempt to its queue.
 pub(crate) fn enqueue(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     let (id, tenant) = (run.id(), run.tenant.clone());
-    let Some((task_run, state)) = run.task_mut(at) else { return };
+    let Some((task_run, state)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     let queue = step_queues::of_attempt(task_run, state);
     if let Some(order) = state.limits.as_mut().and_then(|limits| limits.order.as_mut()) {
         context.queues.set_next_round(&tenant, &queue, order);
@@ -49,7 +50,7 @@ pub(crate) fn on_granted(
     message: &PermitDecision,
     effects: &mut Effects,
 ) {
-    let Some(holder) = &message.holder else { return };
+    let Some(holder) = &message.holder else { return invariant_broken("the message has a holder") };
     let requester = Requester::of_holder(holder);
     let (Requester::Attempt { at, .. }, Some(id)) = (requester, &holder.wf_run_id) else { return };
     let Some(mut run) = state.take_run(&key::run(tenant, id)) else { return };

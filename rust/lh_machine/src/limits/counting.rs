@@ -7,6 +7,7 @@ use super::{Requester, permits, requester::MAIN_THREAD, run_start};
 use crate::{
     admin::Limit,
     internal::{CountPermit, HeldPermit, ReturnPermit, receive_message::Message},
+    invariants::invariant_broken,
     node::task,
     pb::TaskStatus,
     run::{Run, TaskRunRef, milliseconds},
@@ -84,7 +85,7 @@ fn count(run: &mut Run, requester: Requester<'_>, limit: &str, started_ms: i64, 
     if needed.is_none() && requester.state(run).is_none() {
         return;
     }
-    let Some(state) = requester.state_mut(run) else { return };
+    let Some(state) = requester.state_mut(run) else { return invariant_broken("the requester exists") };
     let is_other = |held: &mut HeldPermit| {
         run_start::limit_name(&held.pool) == limit && needed.as_ref().is_none_or(|needed| needed.pool != held.pool)
     };

@@ -34,6 +34,7 @@ use crate::{
     MachineVersion, Stamp,
     admin::{Limit, limit::WhenFull},
     internal::{CountPermit, PermitHolder, PermitRecord, RequestPermit, permit_decision::Kind},
+    invariants::invariant_broken,
     mutants::{self, Mutant},
     state::packed_records::PackedRecords,
     version::{EARLY_REFUSALS, LIMIT_KEY_REMOVAL, RUNNING_WORK_COUNTS, WEIGHTED_STARTS},
@@ -434,7 +435,7 @@ impl PermitPool {
     }
 
     fn change(&mut self, sequence: u64, change: impl FnOnce(&mut PermitRecord)) {
-        let Some(mut record) = self.records.get(sequence) else { return };
+        let Some(mut record) = self.records.get(sequence) else { return invariant_broken("the permit has a record") };
         self.count(sequence, &record, false);
         change(&mut record);
         self.count(sequence, &record, true);

@@ -30,6 +30,7 @@ use crate::{
         CountPermit, PermitDecision, PermitRecord, RequestPermit, ReturnPermit, StoredRecord, UsePermit,
         receive_message::Message,
     },
+    invariants::invariant_broken,
     key::{self, MetaKind},
     mutants::{self, Mutant},
     pb,
@@ -130,13 +131,13 @@ pub(crate) fn on_count(state: &mut State, stamp: &Stamp, tenant: &str, message: 
 
 /// Counts the start of an attempt.
 pub(crate) fn on_use(state: &mut State, stamp: &Stamp, tenant: &str, message: &UsePermit, effects: &mut Effects) {
-    let Some(holder) = &message.holder else { return };
+    let Some(holder) = &message.holder else { return invariant_broken("the message has a holder") };
     with_pool(state, stamp, tenant, &message.pool, effects, |pool| pool.on_started(holder, stamp.now_ms));
 }
 
 /// Takes back the permit of an attempt that has ended, or its request.
 pub(crate) fn on_return(state: &mut State, stamp: &Stamp, tenant: &str, message: &ReturnPermit, effects: &mut Effects) {
-    let Some(holder) = &message.holder else { return };
+    let Some(holder) = &message.holder else { return invariant_broken("the message has a holder") };
     with_pool(state, stamp, tenant, &message.pool, effects, |pool| {
         pool.give_back(holder, message.has_started, message.hold_ms, stamp);
     });
@@ -216,7 +217,9 @@ pub(crate) fn import(
 
 /// Deletes the pool to which a record belongs, because another shard has it now.
 pub(crate) fn release(state: &mut State, key: &[u8], effects: &mut Effects) {
-    let Some((tenant, name, _)) = key::parse_numbered(key) else { return };
+    let Some((tenant, name, _)) = key::parse_numbered(key) else {
+        return invariant_broken("a permit has a numbered key");
+    };
     let Some(mut pool) = state.permit_pools.take(&tenant, &name) else { return };
     cancel_timer(state, &tenant, &name, &mut pool, effects);
     pool.clear();

@@ -23,6 +23,7 @@ use crate::{
     command::unclaim_task,
     extensions::COMPUTING_TASK,
     internal::{self, deadline},
+    invariants::invariant_broken,
     limits,
     operations::{
         correct::corrected_inputs,
@@ -83,7 +84,7 @@ const SUPPLYING_WORKER: &str = "rescue";
 /// Gives a new TaskRun an attempt that has succeeded.
 fn succeed_with(run: &mut Run, at: TaskRunRef, result: pb::VariableValue, context: &Context<'_>) {
     run.add_grown_bytes(prost::Message::encoded_len(&result));
-    let Some((task_run, state)) = run.task_mut(at) else { return };
+    let Some((task_run, state)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     let now = Some(timestamp(context.now_ms));
     task_run.attempts.push(pb::TaskAttempt {
         status: TaskStatus::TaskSuccess as i32,
@@ -250,7 +251,7 @@ pub enum QueueEnd {
 
 /// Does what [`schedule_attempt`] does, at either end of the queue.
 pub fn schedule_attempt_at(run: &mut Run, at: TaskRunRef, end: QueueEnd, context: &mut Context<'_>) {
-    let Some((task_run, state)) = run.task_mut(at) else { return };
+    let Some((task_run, state)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     let is_corrected = state.corrected.is_some();
     if task_run.status() != TaskStatus::TaskPending {
         push_pending_attempt(task_run);
@@ -263,7 +264,7 @@ pub fn schedule_attempt_at(run: &mut Run, at: TaskRunRef, end: QueueEnd, context
     }
     let tenant = run.tenant.clone();
     let id = run.id();
-    let Some((task_run, state)) = run.task_mut(at) else { return };
+    let Some((task_run, state)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     if let Some(attempt) = task_run.attempts.last_mut() {
         attempt.set_status(TaskStatus::TaskScheduled);
         attempt.schedule_time = Some(timestamp(context.now_ms));
@@ -301,7 +302,7 @@ pub(super) fn end_unstarted(
     message: &str,
     context: &mut Context<'_>,
 ) {
-    let Some((task_run, _)) = run.task_mut(at) else { return };
+    let Some((task_run, _)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     task_run.set_status(status);
     if let Some(attempt) = task_run.attempts.last_mut() {
         let error = pb::LhTaskError { r#type: kind as i32, message: message.to_owned() };

@@ -4,6 +4,7 @@ use super::gate::{self, Access, Change, Operation};
 use crate::{
     Effects, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
+    invariants::invariant_broken,
     missing_records::ancestor_records,
     pb::{self, ThreadType, thread_halt_reason::Reason},
     run::{Run, advance, halt, is_terminal},
@@ -56,9 +57,10 @@ impl Operation for pb::ResumeWfRunRequest {
 /// Removes the manual halt. A child whose parent has ended meanwhile stays halted, because it
 /// would run as an orphan (03/E-703).
 fn release(run: &mut Run, number: i32) {
-    let Some(thread) = run.thread(number) else { return };
+    let Some(thread) = run.thread(number) else { return invariant_broken("the ThreadRun exists") };
     let parent = (thread.r#type() == ThreadType::Child).then_some(thread.parent_thread_id).flatten();
     let orphan_of = parent.filter(|parent| run.thread(*parent).is_some_and(|parent| is_terminal(parent.status())));
+    // An archived thread has completed, and does not change.
     let Some(thread) = run.thread_mut(number) else { return };
     let before = thread.halt_reasons.len();
     thread.halt_reasons.retain(|present| !matches!(present.reason, Some(Reason::ManualHalt(_))));

@@ -14,6 +14,7 @@ use crate::{
     MachineVersion,
     effects::PendingMessage,
     internal::{self, receive_message::Message},
+    invariants::invariant_broken,
     pb::{self, LhStatus, node_run::NodeType},
     placement,
     state::Context,
@@ -97,8 +98,8 @@ pub fn receive_next(
     definition: &pb::ExternalEventDef,
     context: &mut Context<'_>,
 ) {
-    let Some(event) = &message.event else { return };
-    let Some((name, _)) = event.id.as_ref().map(events::names) else { return };
+    let Some(event) = &message.event else { return invariant_broken("the message has an event") };
+    let Some((name, _)) = event.id.as_ref().map(events::names) else { return invariant_broken("an event has an id") };
     // If the NodeRun still waits after this command, it registers again.
     unregister(run, node_ref, context);
     let latest = run.events.latest_of_key(&name, &message.key).into_iter().next().unwrap_or_default();

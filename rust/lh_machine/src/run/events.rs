@@ -13,6 +13,7 @@ use super::{NodeRunRef, Run, TrackedMap, deadline, encoding::archived_parts, mil
 use crate::{
     MachineVersion,
     internal::{self, deadline::Kind},
+    invariants::invariant_broken,
     mutants::{self, Mutant},
     pb,
     state::Context,
@@ -179,8 +180,10 @@ impl RunEvents {
     }
 
     fn insert(&mut self, posted: internal::PostedEvent) {
-        let Some(event) = &posted.event else { return };
-        let Some((definition, guid)) = event.id.as_ref().map(names) else { return };
+        let Some(event) = &posted.event else { return invariant_broken("a posted event has its event") };
+        let Some((definition, guid)) = event.id.as_ref().map(names) else {
+            return invariant_broken("an event has an id");
+        };
         self.last_sequence = self.last_sequence.max(posted.sequence);
         if !event.claimed || mutants::is_on(Mutant::EventClaimedAgain) {
             self.unclaimed.insert((definition.clone(), posted.sequence), guid.clone());

@@ -3,7 +3,9 @@
 //! The failure starts a handler, or else ends the ThreadRun. If that is thread 0, the WfRun ends with it.
 
 use super::{NodeRunRef, Run, activation, cause, finish, halt, handler, history, interrupt, is_terminal, timestamp};
-use crate::{extensions, operations::cancel::cancellation, pb, state::Context, value::VarSubError};
+use crate::{
+    extensions, invariants::invariant_broken, operations::cancel::cancellation, pb, state::Context, value::VarSubError,
+};
 
 /// Creates a technical failure from an evaluation error.
 pub fn value_failure(name: &str, error: VarSubError) -> pb::Failure {
@@ -46,7 +48,7 @@ pub fn fail_node(run: &mut Run, node_ref: NodeRunRef, failure: pb::Failure, cont
 
 /// Appends the failure to the NodeRun. Every failure sets the end time and the message (03/E-231).
 pub fn record(run: &mut Run, node_ref: NodeRunRef, failure: pb::Failure, context: &Context<'_>) {
-    let Some(node_run) = run.node_run_mut(node_ref) else { return };
+    let Some(node_run) = run.node_run_mut(node_ref) else { return invariant_broken("the NodeRun exists") };
     node_run.set_status(status_of(&failure.failure_name));
     node_run.end_time.get_or_insert(timestamp(context.now_ms));
     node_run.error_message = Some(failure.message.clone());
@@ -62,7 +64,7 @@ pub fn fail_thread(run: &mut Run, number: i32, failure: pb::Failure, context: &m
         return cancellation::finish_cleanup(run, Some(&failure), context);
     }
     let status = status_of(&failure.failure_name);
-    let Some(thread) = run.thread_mut(number) else { return };
+    let Some(thread) = run.thread_mut(number) else { return invariant_broken("the ThreadRun exists") };
     if is_terminal(thread.status()) {
         return;
     }

@@ -3,6 +3,7 @@
 use super::{NodeRunRef, Run, activation, edge, events, handler, is_terminal, scope::masking, thread_limit, timestamp};
 use crate::{
     internal::deadline::{Kind, Retention},
+    invariants::invariant_broken,
     mutants::{self, Mutant},
     operations::{cancel::cancellation, migrate},
     pb,
@@ -18,7 +19,7 @@ pub fn finish_node(
     end_ms: i64,
     context: &mut Context<'_>,
 ) {
-    let Some(node_run) = run.node_run_mut(node_ref) else { return };
+    let Some(node_run) = run.node_run_mut(node_ref) else { return invariant_broken("the NodeRun exists") };
     node_run.set_status(pb::LhStatus::Completed);
     node_run.end_time = Some(timestamp(end_ms));
     let is_exit = matches!(node_run.node_type, Some(pb::node_run::NodeType::Exit(_)));
@@ -58,7 +59,9 @@ pub fn finish_node(
 /// Continues after a NodeRun whose failure was handled: it has no output, and its edges
 /// apply no mutations (03/E-530, E-323).
 pub fn pass_handled_failure(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
-    let Some(node_name) = run.node_run(node_ref).map(|node_run| node_run.node_name.clone()) else { return };
+    let Some(node_name) = run.node_run(node_ref).map(|node_run| node_run.node_name.clone()) else {
+        return invariant_broken("the NodeRun exists");
+    };
     store_output(run, node_ref.thread, &node_name, None, context);
     edge::take_edge(run, node_ref, context);
 }
@@ -72,7 +75,9 @@ pub(crate) fn store_output(
     output: Option<pb::VariableValue>,
     context: &Context<'_>,
 ) {
-    let Some(thread_name) = run.thread(thread).map(|thread| &thread.thread_spec_name) else { return };
+    let Some(thread_name) = run.thread(thread).map(|thread| &thread.thread_spec_name) else {
+        return invariant_broken("the ThreadRun exists");
+    };
     let referenced = run
         .spec_of(thread)
         .threads
@@ -91,7 +96,7 @@ pub(crate) fn store_output(
 
 fn complete_thread(run: &mut Run, number: i32, output: Option<pb::VariableValue>, context: &mut Context<'_>) {
     let now = timestamp(context.now_ms);
-    let Some(thread) = run.thread_mut(number) else { return };
+    let Some(thread) = run.thread_mut(number) else { return invariant_broken("the ThreadRun exists") };
     thread.set_status(pb::LhStatus::Completed);
     thread.end_time = Some(now);
     thread.output = output;

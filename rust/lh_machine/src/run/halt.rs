@@ -6,6 +6,7 @@
 
 use super::{NodeRunRef, Run, TaskRunRef, control::withdrawal, failure, is_terminal, task_run_ref};
 use crate::{
+    invariants::invariant_broken,
     limits::run_start,
     node::task,
     pb::{self, LhStatus, ThreadType, thread_halt_reason::Reason},
@@ -20,6 +21,7 @@ pub fn parent_halted(parent_thread_id: i32) -> Reason {
 /// Adds a reason to the thread and halts its subtree. A thread that has ended does not change, nor
 /// do the threads below it (03/E-602).
 pub fn halt(run: &mut Run, number: i32, reason: Reason) {
+    // An archived thread has completed, and does not change.
     let Some(thread) = run.thread_mut(number) else { return };
     let has_it = thread.halt_reasons.iter().any(|present| present.reason.as_ref() == Some(&reason));
     if is_terminal(thread.status()) || has_it {
@@ -45,7 +47,7 @@ pub fn halt(run: &mut Run, number: i32, reason: Reason) {
 
 /// Halts the children of a halted or failed thread to which the condition applies.
 pub fn halt_children(run: &mut Run, number: i32, applies: impl Fn(&pb::ThreadRun) -> bool) {
-    let Some(thread) = run.thread(number) else { return };
+    let Some(thread) = run.thread(number) else { return invariant_broken("the ThreadRun exists") };
     let children = run.unarchived_children(thread).filter(|child| applies(child));
     let children: Vec<i32> = children.map(|child| child.number).collect();
     for child in children {

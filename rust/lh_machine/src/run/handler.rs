@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     extensions,
+    invariants::invariant_broken,
     mutants::{self, Mutant},
     operations::cancel::cancellation::CANCELLED,
     pb::{self, failure_handler_def::FailureToCatch, node_run::NodeType, thread_halt_reason::Reason},
@@ -134,10 +135,12 @@ pub(super) fn start_pending(run: &mut Run, context: &mut Context<'_>) -> bool {
 
 fn start_handler(run: &mut Run, pending: &pb::PendingFailureHandler, context: &mut Context<'_>) {
     let failed = pending.failed_thread_run;
-    let Some(node_ref) = run.current_node_ref(failed) else { return };
+    let Some(node_ref) = run.current_node_ref(failed) else {
+        return invariant_broken("a failed thread has a current node");
+    };
     let last =
         run.node_run(node_ref).and_then(|node_run| Some((node_run.failures.len() - 1, node_run.failures.last()?)));
-    let Some((failure_number, failure)) = last else { return };
+    let Some((failure_number, failure)) = last else { return invariant_broken("a failed node has a failure") };
     let spec = run.spec_for_children(failed, context.machine_version);
     let values = values_with_input(&spec, &pending.handler_spec_name, failure.content.clone());
     let failure = failure.clone();
@@ -190,7 +193,7 @@ pub fn values_with_input(
 /// WAIT_FOR_THREADS node waited for (03/E-530, E-456). The thread continues with its next step.
 pub(super) fn on_handler_completed(run: &mut Run, handled: &pb::FailureBeingHandled) {
     let node_ref = NodeRunRef::new(handled.thread_run_number, handled.node_run_position);
-    let Some(node_run) = run.node_run_mut(node_ref) else { return };
+    let Some(node_run) = run.node_run_mut(node_ref) else { return invariant_broken("the NodeRun exists") };
     if let Some(failure) = node_run.failures.get_mut(handled.failure_number as usize) {
         failure.was_properly_handled = true;
     }
@@ -206,7 +209,7 @@ pub(super) fn on_handler_completed(run: &mut Run, handled: &pb::FailureBeingHand
 
 /// Adds children whose failures the EXIT node of this thread must ignore (03/E-206).
 pub fn add_handled_children(run: &mut Run, thread: i32, numbers: impl IntoIterator<Item = i32>) {
-    let Some(thread) = run.thread_mut(thread) else { return };
+    let Some(thread) = run.thread_mut(thread) else { return invariant_broken("the ThreadRun exists") };
     for number in numbers {
         if !thread.handled_failed_children.contains(&number) {
             thread.handled_failed_children.push(number);

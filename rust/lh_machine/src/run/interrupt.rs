@@ -4,6 +4,7 @@
 
 use super::{Run, events, failure, halt, handler, is_terminal, scope::masking, start};
 use crate::{
+    invariants::invariant_broken,
     pb::{self, LhStatus, thread_halt_reason::Reason},
     spec::INPUT,
     state::Context,
@@ -69,7 +70,7 @@ pub(super) fn start_pending(run: &mut Run, context: &mut Context<'_>) -> bool {
 
 fn start_handler(run: &mut Run, pending: &pb::PendingInterrupt, context: &mut Context<'_>) {
     let interrupted = pending.interrupted_thread_id;
-    let Some(id) = &pending.external_event_id else { return };
+    let Some(id) = &pending.external_event_id else { return invariant_broken("an interrupt has an event") };
     let (definition, guid) = events::names(id);
     let content = run.events.external(&definition, &guid).and_then(|event| event.content.clone());
     let name = &pending.handler_spec_name;
@@ -83,7 +84,7 @@ fn start_handler(run: &mut Run, pending: &pb::PendingInterrupt, context: &mut Co
     if let Some(thread) = run.thread_mut(number) {
         thread.interrupt_trigger_id = Some(id.clone());
     }
-    let Some(thread) = run.thread_mut(interrupted) else { return };
+    let Some(thread) = run.thread_mut(interrupted) else { return invariant_broken("the ThreadRun exists") };
     for present in &mut thread.halt_reasons {
         if matches!(&present.reason, Some(Reason::PendingInterrupt(reason)) if reason.external_event_id.as_ref() == Some(id))
         {

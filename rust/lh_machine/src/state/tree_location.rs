@@ -10,6 +10,7 @@ use crate::{
     Command, Read,
     command::{behavior, correlated_event, receive_message, receive_message::MessageTarget},
     internal::{self, LimitRead, ReceiveMessage, SlotMove, TreeMove, command::Kind, limit_read},
+    invariants::invariant_broken,
     key,
     mutants::{self, Mutant},
     placement::{PARKED, SlotTable, correlation_root, permit_root, schedule_root, shard_of},
@@ -159,8 +160,9 @@ impl State {
 
     /// Replaces the slot table.
     pub(crate) fn set_slot_table(&mut self, value: &[u8]) {
-        // Only the server writes this entry, so it can always be decoded.
-        let Ok(record) = internal::SlotTable::decode(value) else { return };
+        let Ok(record) = internal::SlotTable::decode(value) else {
+            return invariant_broken("the slot table can be decoded");
+        };
         self.slots = SlotTable::of_record(&record);
         self.applied.slot_table = Some(record);
     }

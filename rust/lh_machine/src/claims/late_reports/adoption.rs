@@ -7,6 +7,7 @@
 use super::{attempt_mut, error_result, has_late_report, task_of};
 use crate::{
     internal::{DescribeFailure, TimedOutAttempt, timed_out_attempt::Word},
+    invariants::invariant_broken,
     mutants::{self, Mutant},
     pb::{self, TaskStatus},
     run::{
@@ -72,7 +73,7 @@ fn is_unstarted_repetition(run: &Run, at: TaskRunRef) -> bool {
 
 /// Moves a late result to the last attempt of a task, and ends the task with it.
 fn adopt(run: &mut Run, at: TaskRunRef, entry: TimedOutAttempt, context: &mut Context<'_>) {
-    let Some(late) = attempt_mut(run, &entry) else { return };
+    let Some(late) = attempt_mut(run, &entry) else { return invariant_broken("the late attempt exists") };
     let note = error_result(pb::LhErrorType::Timeout, "The worker has reported late. The next attempt has its result.");
     let now = Some(timestamp(context.now_ms));
     let adopted = pb::TaskAttempt {
@@ -89,7 +90,7 @@ fn adopt(run: &mut Run, at: TaskRunRef, entry: TimedOutAttempt, context: &mut Co
         withdrawal::unschedule(run, at, context);
     }
     task_run_ref::clear_deadlines(run, at);
-    let Some((task_run, state)) = run.task_mut(at) else { return };
+    let Some((task_run, state)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     task_run.attempts.pop();
     let attempt_number = task_run.attempts.len() as i32;
     // A version that the run has moved to may mask the result.

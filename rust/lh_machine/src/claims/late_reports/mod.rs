@@ -17,6 +17,7 @@ use crate::{
     Effects, Stamp, State,
     admin::TaskClaim,
     internal::{FailureCause, TimedOutAttempt, timed_out_attempt::Word},
+    invariants::invariant_broken,
     mutants::{self, Mutant},
     pb::{self, LhStatus, TaskStatus, task_attempt},
     run::{NodeRunRef, Run, TaskRunRef, advance, milliseconds, scope::masking, task_run_ref::is_open},
@@ -177,7 +178,7 @@ pub(crate) fn store_report(
     if let Some((task_run, _)) = run.task_mut(at) {
         task_run.set_status(task_status);
     }
-    let Some(attempt) = attempt_mut(run, &entry) else { return };
+    let Some(attempt) = attempt_mut(run, &entry) else { return invariant_broken("the late attempt exists") };
     let finished = std::mem::replace(&mut attempt.end_time, timed_out);
     entry.status = std::mem::replace(&mut attempt.status, TaskStatus::TaskTimeout as i32);
     // If the function has finished in time, only its report was late.

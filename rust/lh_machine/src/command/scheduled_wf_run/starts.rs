@@ -37,6 +37,7 @@ use crate::{
     command::run_wf::key_runs,
     effects::{PendingMessage, RefusedStart},
     internal::{CancelWfRun, RunWf, Schedule, ScheduledRun, StartRefused, receive_message::Message},
+    invariants::invariant_broken,
     key, pb, placement,
     run::Run,
     state::Context,
@@ -375,7 +376,7 @@ pub(crate) fn on_due(record: &mut Run, due_ms: i64, was_missed: bool, context: &
 
 /// Exempts the waiting starts from the policy for overlaps that the schedule is about to get (07/E-1882).
 pub(super) fn keep_waiting(record: &mut Run, new: Overlap) {
-    let Some(schedule) = record.kind.schedule_mut() else { return };
+    let Some(schedule) = record.kind.schedule_mut() else { return invariant_broken("the record is a schedule") };
     let old = schedule.options.unwrap_or_default().overlap();
     for start in schedule.starts.iter_mut().filter(|it| old != new && it.outcome() == Outcome::Waiting) {
         KEPT.clone_into(&mut start.reason);
@@ -461,7 +462,7 @@ pub(crate) fn send_refusal(state: &State, tenant: &str, run_wf: &RunWf, refused:
 
 /// Answers whether a run of a schedule is open. If so, its end is reported, too.
 pub(crate) fn on_watch(state: &mut State, tenant: &str, watch: &ScheduledRun, effects: &mut Effects) {
-    let Some(id) = &watch.wf_run_id else { return };
+    let Some(id) = &watch.wf_run_id else { return invariant_broken("the message has its ids") };
     if watch.is_relayed {
         let message = Message::WatchScheduledRun(ScheduledRun { is_relayed: false, ..watch.clone() });
         return effects.pending_messages.push(to_run(&state.slots, tenant, id, message));

@@ -18,6 +18,7 @@ use std::borrow::Cow;
 use super::NodeProgress;
 use crate::{
     internal::UserTaskState,
+    invariants::invariant_broken,
     operations::rescue::resumable_rescue,
     pb::{self, LhStatus, UserTaskRunStatus, node::Node, node_run::NodeType, user_task_event::Event},
     run::{
@@ -204,8 +205,8 @@ fn cancellation_failure(name: &str) -> pb::Failure {
 
 /// Ends the UserTaskRun as CANCELLED. Its NodeRun fails with `failure` in the next step of its thread (06/U-40).
 pub fn cancel(run: &mut Run, node_ref: NodeRunRef, failure: pb::Failure, at_ms: i64) {
-    let Some(record) = run.nodes.get_mut(&node_ref) else { return };
-    let Some(task) = record.user_task_run.as_mut() else { return };
+    let Some(record) = run.nodes.get_mut(&node_ref) else { return invariant_broken("the NodeRun exists") };
+    let Some(task) = record.user_task_run.as_mut() else { return invariant_broken("the UserTaskRun exists") };
     task.set_status(UserTaskRunStatus::Cancelled);
     let message = "The user task was cancelled.".to_owned();
     log(task, at_ms, Event::Cancelled(pb::user_task_event::UteCancelled { message }));
@@ -252,7 +253,7 @@ pub fn resume(run: &mut Run, node_ref: NodeRunRef, cancelled: pb::UserTaskRun, c
         Err(_) if user_task(run, node_ref).is_some_and(is_open) => return,
         Err(_) => earlier,
     };
-    let Some(task) = user_task_mut(run, node_ref) else { return };
+    let Some(task) = user_task_mut(run, node_ref) else { return invariant_broken("the UserTaskRun exists") };
     task.results = results;
     if !is_open(task) || (&task.user_id, &task.user_group) != (&user_id, &user_group) {
         let has_user = user_id.is_some();

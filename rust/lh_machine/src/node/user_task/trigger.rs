@@ -11,6 +11,7 @@ use crate::{
         Reminder,
         deadline::{Kind, UserTaskTrigger},
     },
+    invariants::invariant_broken,
     node::task,
     pb::{
         self, LhStatus, UserTaskRunStatus,
@@ -160,7 +161,7 @@ fn start_reminder(
     (action, node): (i32, &pb::TaskNode),
     context: &mut Context<'_>,
 ) {
-    let Some(task) = user_task(run, node_ref) else { return };
+    let Some(task) = user_task(run, node_ref) else { return invariant_broken("the UserTaskRun exists") };
     let event_number = task.events.len() as i32;
     let source = TaskRunSource::UserTaskTrigger(pb::UserTaskTriggerReference {
         node_run_id: Some(run.node_run_id(node_ref)),

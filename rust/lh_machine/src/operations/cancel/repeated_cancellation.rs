@@ -3,6 +3,7 @@
 use crate::{
     Effects, Stamp, State,
     internal::CancelWfRun,
+    invariants::invariant_broken,
     key,
     pb::node_run::NodeType,
     run::{NodeRunRef, Run, activation, advance, control::abandonment},
@@ -31,7 +32,7 @@ pub(crate) fn send(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_
 
 /// Gives the cancellation to the workflow of the child, if that is still cleaning up.
 pub(crate) fn receive(state: &mut State, stamp: &Stamp, tenant: &str, message: &CancelWfRun, effects: &mut Effects) {
-    let Some(id) = &message.wf_run_id else { return };
+    let Some(id) = &message.wf_run_id else { return invariant_broken("the message has its ids") };
     let run_key = key::run(tenant, id);
     let is_cleaning_up = state
         .run(&run_key)

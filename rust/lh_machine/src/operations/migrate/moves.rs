@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     internal::{self, deadline::Kind},
+    invariants::invariant_broken,
     mutants::{self, Mutant},
     node::{self, NodeProgress, user_task},
     pb::{self, LhStatus, node::Node},
@@ -253,7 +254,7 @@ pub(super) fn switch_version(
 /// Records the NodeRuns that a ThreadRun had in the version that it leaves, for the counts of that version (07/C-2).
 pub(super) fn record_left_version(run: &mut Run, first: NodeRunRef) {
     let wf_spec_id = run.thread(first.thread).and_then(|thread| thread.wf_spec_id.clone());
-    let Some(state) = &mut run.migration else { return };
+    let Some(state) = &mut run.migration else { return invariant_broken("the run is migrating") };
     let node_runs = first.position - state.first_position(first.thread);
     if node_runs > 0 {
         state.left_versions.push(internal::PreviousVersion { thread_run_number: first.thread, wf_spec_id, node_runs });

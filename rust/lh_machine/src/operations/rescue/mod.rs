@@ -38,6 +38,7 @@ use crate::{
     claims::late_reports::{adoption, reopening},
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{ContinueRescue, FailureOrigin, RescuedThread, SuppliedResult, deadline::Kind},
+    invariants::invariant_broken,
     key,
     missing_records::{ancestor_records, family_records},
     node::user_task,
@@ -307,7 +308,7 @@ pub(crate) fn continue_child(
     message: &ContinueRescue,
     effects: &mut Effects,
 ) {
-    let Some(id) = &message.wf_run_id else { return };
+    let Some(id) = &message.wf_run_id else { return invariant_broken("the message has its ids") };
     let Some(mut run) = state.take_run(&key::run(tenant, id)) else { return };
     if run.is_being_deleted() {
         return state.return_run(run);
@@ -637,7 +638,7 @@ fn has_raised_again(run: &Run, parent: &pb::ThreadRun, child: i32) -> bool {
 /// The specification does not define this. To retry a handler, rescue the handler itself first.
 pub(crate) fn revive(run: &mut Run, number: i32) {
     let raised_child = origin(run, number).and_then(|origin| origin.child);
-    let Some(thread) = run.thread_mut(number) else { return };
+    let Some(thread) = run.thread_mut(number) else { return invariant_broken("the ThreadRun exists") };
     thread.handled_failed_children.retain(|child| Some(*child) != raised_child);
     thread.set_status(LhStatus::Running);
     thread.end_time = None;

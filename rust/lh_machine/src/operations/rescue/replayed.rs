@@ -26,6 +26,7 @@ use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     admin::{ReplayReport, ReplayRequest, ReplayStatus, replay_status},
     internal::{ChildRun, ContinueRescue, EndedChild, ReplayedRepair, RerunWfRun, SuppliedResult},
+    invariants::invariant_broken,
     key,
     operations::{
         gate::{rights, signatures},
@@ -291,7 +292,7 @@ pub(crate) fn conclude(
     message: &ContinueRescue,
     effects: &mut Effects,
 ) {
-    let Some(id) = &message.wf_run_id else { return };
+    let Some(id) = &message.wf_run_id else { return invariant_broken("the message has its ids") };
     let repair = find(state, tenant, id).and_then(|owner| owner.history.replayed_repair.clone());
     let Some(repair) = repair.filter(|repair| !repair.runs.is_empty()) else { return };
     let is_own = |run: &Run| replay::pending(run).is_some_and(|replay| replay.owner.as_ref() == Some(id));

@@ -19,6 +19,7 @@ use crate::{
     admin::{ActivationFailure, ActivationResult, ActivationVariable, BranchStep, branch_step::Action},
     extensions::{ACTIVATION_NODE, RAISE},
     internal::{ActivationRecord, Decision, StoredState},
+    invariants::invariant_broken,
     mutants::{self, Mutant},
     nesting,
     node::{self, NodeProgress},
@@ -199,7 +200,7 @@ pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failu
     }
     end(run, node_ref);
     outcomes::set_handled(run, node_ref);
-    let Some(record) = run.nodes.get(&node_ref) else { return };
+    let Some(record) = run.nodes.get(&node_ref) else { return invariant_broken("the NodeRun exists") };
     let is_migration = record.activation.as_ref().is_some_and(|activation| activation.is_migration);
     // `has_timed_out` is true only after `TIMEOUTS_MAX` timeouts. Without a TaskRun, the activation could not begin.
     let message = match (has_timed_out(record), &record.task_run) {
@@ -218,7 +219,7 @@ pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failu
 /// operation must begin again (see `retries`).
 fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     end(run, node_ref);
-    let Some(record) = run.nodes.get_mut(&node_ref) else { return };
+    let Some(record) = run.nodes.get_mut(&node_ref) else { return invariant_broken("the NodeRun exists") };
     if let Some(node_run) = &mut record.node_run {
         node_run.set_status(LhStatus::Completed);
         node_run.end_time = Some(timestamp(context.now_ms));

@@ -12,6 +12,7 @@ use crate::{
     command::{CommandBehavior, run_wf::key_runs},
     effects::PendingMessage,
     internal::{self, Delivery, NodeAnswer, NodeRequest, node_request::Target, receive_message::Message},
+    invariants::invariant_broken,
     key,
     operations::cancel::cancellation::has_ended_for_good,
     pb::{self, node_run::NodeType},
@@ -34,7 +35,9 @@ pub(crate) fn receiver_record(state: &State, tenant: &str, request: &NodeRequest
 /// Executes a request, and sends the answer.
 pub(crate) fn on_request(state: &mut State, stamp: &Stamp, tenant: &str, request: &NodeRequest, effects: &mut Effects) {
     let refused = execute(state, stamp, tenant, request, effects).err();
-    let Some(id) = request.sender.as_ref().and_then(|sender| sender.wf_run_id.as_ref()) else { return };
+    let Some(id) = request.sender.as_ref().and_then(|sender| sender.wf_run_id.as_ref()) else {
+        return invariant_broken("the message has its ids");
+    };
     let later_id = match &request.target {
         Some(Target::Start(start)) if MachineVersion::from_stamp(stamp).is_at_least(DISTINCT_KEYS_AND_IDS) => {
             start.request.as_ref().and_then(|start| later_id(state, tenant, start))
@@ -119,8 +122,10 @@ fn require_open(run: Option<&Run>, id: &pb::WfRunId, is_by_id: bool) -> Result<(
 
 /// Gives an answer to the NodeRun that has sent the request, unless that NodeRun has stopped waiting.
 pub(crate) fn on_answer(state: &mut State, stamp: &Stamp, tenant: &str, answer: &NodeAnswer, effects: &mut Effects) {
-    let (Some(sender), Some(delivery)) = (&answer.sender, &answer.delivery) else { return };
-    let Some(id) = &sender.wf_run_id else { return };
+    let (Some(sender), Some(delivery)) = (&answer.sender, &answer.delivery) else {
+        return invariant_broken("the message has its ids");
+    };
+    let Some(id) = &sender.wf_run_id else { return invariant_broken("the message has its ids") };
     let (run_key, node_ref) = (key::run(tenant, id), NodeRunRef::new(sender.thread_run_number, sender.position));
     let is_waiting = state.run(&run_key).and_then(|run| run.nodes.get(&node_ref)).is_some_and(|record| {
         record.delivery.as_ref().is_some_and(|sent| sent.guid == delivery.guid)

@@ -17,6 +17,7 @@ use crate::{
         deadline::{Abandon, Kind},
         receive_message::Message,
     },
+    invariants::invariant_broken,
     key,
     node::{self, NodeProgress, task, user_task},
     operations::cancel::cancellation::CANCELLED,
@@ -111,7 +112,7 @@ pub(crate) fn abandon_if_due(run: &mut Run, node_ref: NodeRunRef, context: &mut 
 
 /// Stops the work of a node. `handler` is the index of the failure handler whose variable has cancelled it.
 pub(crate) fn abandon(run: &mut Run, node_ref: NodeRunRef, handler: Option<u32>, context: &mut Context<'_>) {
-    let Some(record) = run.nodes.get_mut(&node_ref) else { return };
+    let Some(record) = run.nodes.get_mut(&node_ref) else { return invariant_broken("the NodeRun exists") };
     record.is_abandoned = true;
     record.cancelling_handler = handler;
     match record.node_run.as_ref().and_then(|node_run| node_run.node_type.clone()) {

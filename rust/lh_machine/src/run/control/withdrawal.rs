@@ -7,6 +7,7 @@
 use super::{abandonment::is_abandoned, open_tasks};
 use crate::{
     MachineVersion,
+    invariants::invariant_broken,
     limits::permits,
     mutants::{self, Mutant},
     node::task::{self, QueueEnd},
@@ -64,7 +65,7 @@ pub fn enforce(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
 /// Changes a SCHEDULED attempt to PENDING: it leaves its queue, and returns its permits.
 pub(crate) fn unschedule(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     let tenant = run.tenant.clone();
-    let Some((task_run, state)) = run.task_mut(at) else { return };
+    let Some((task_run, state)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     let sequence = std::mem::take(&mut state.queue_sequence);
     context.queues.invalidate(&tenant, &crate::step_queues::of_attempt(task_run, state), sequence, context.writes);
     permits::send(&tenant, permits::return_messages(task_run, state, at, 0), context.slots, context.effects);

@@ -15,6 +15,7 @@ use super::{answer::ReplayAnswer, end, node_of};
 use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, ReplayedOperation, operation_outcome::Kind},
     internal::{Activations, Branch, Decision, PendingOutcome, Savepoint},
+    invariants::invariant_broken,
     operations::{
         migrate::whole,
         rerun::resumable_rerun,
@@ -35,7 +36,7 @@ use crate::{
 /// Applies an answer that has no refusal.
 pub fn install(run: &mut Run, answer: ReplayAnswer, context: &mut Context<'_>) {
     let ReplayAnswer { migration, mut result, replay, .. } = answer;
-    let Some(node_ref) = node_of(run) else { return };
+    let Some(node_ref) = node_of(run) else { return invariant_broken("the replay has a node") };
     let mut activation = run.nodes.get_mut(&node_ref).and_then(|record| record.activation.take()).unwrap_or_default();
     activation.result = None;
     activation.call_trace = result.call_trace.take();

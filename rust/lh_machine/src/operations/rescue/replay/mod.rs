@@ -25,6 +25,7 @@ use crate::{
     admin::{ActivationFailure, ActivationRequest, MigrationRequest, ReplayRequest, TaskKey},
     effects::PendingMessage,
     internal::{ContinueRescue, PendingReplay, RerunStart, receive_message::Message},
+    invariants::invariant_broken,
     key,
     node::task,
     operations::{
@@ -126,7 +127,9 @@ fn tell_owner(run: &Run, context: &mut Context<'_>) {
 /// then has no outcomes and variables, because the worker reads the recorded steps instead.
 pub(crate) fn add_to(request: &mut ActivationRequest, run: &Run) {
     let Some(mut migration) = node_of(run).and(pending(run)).and_then(|replay| replay.request.clone()) else { return };
-    let Some(activations) = run.history.activations.as_deref() else { return };
+    let Some(activations) = run.history.activations.as_deref() else {
+        return invariant_broken("a replayed run has activations");
+    };
     let replay = migration.replay.get_or_insert_default();
     if let Some(failure) = &activations.failure {
         replay.causes.extend(failure.operations.iter().chain(&failure.further_operations));

@@ -9,6 +9,7 @@
 use crate::{
     admin::{OperationOutcome, operation_outcome::Kind},
     internal::{Deadline, deadline},
+    invariants::invariant_broken,
     pb::{self, LhStatus, node::Node, node_run::NodeType},
     run::{
         NodeRunRef, Run,
@@ -136,7 +137,7 @@ fn is_cancelling_child(run: &Run) -> bool {
 /// Records in the parent of a run whether the run's workflow has reacted to a cancellation. A parent with a lag is
 /// advanced again, because its lag may have waited for this.
 pub(super) fn report_cancellation(run: &Run, related_runs: &mut RelatedRuns) {
-    let Some(id) = &run.wf_run.id else { return };
+    let Some(id) = &run.wf_run.id else { return invariant_broken("a run has an id") };
     let Some(parent) = related_runs.parent(&run.tenant, id) else { return };
     let had_taken = parent.children.get(&id.id).is_some_and(|child| child.has_taken_cancellation);
     // The workflow has reacted once no outcome waits for it or it has stopped running, and that is never undone.
