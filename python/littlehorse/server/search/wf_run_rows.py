@@ -147,9 +147,12 @@ def _count(
     request = selection.request
     if (total := _total_from_counters(services, call, index, selection)) is not None:
         return with_result(WfRunIdList(), RunQueryResult(count=total))
-    page = _Page(search, request, False, SCANNED_MAX if request.variable_filters else COUNTED_MAX)
-    count = sum(1 for _ in page.matches())
-    return with_result(WfRunIdList(bookmark=page.bookmark), RunQueryResult(count=count))
+    bookmark = None
+    if (count := search.count_by_ranges(SCANNED_MAX)) is None:
+        page = _Page(search, request, False, SCANNED_MAX if request.variable_filters else COUNTED_MAX)
+        count = sum(1 for _ in page.matches())
+        bookmark = page.bookmark
+    return with_result(WfRunIdList(bookmark=bookmark), RunQueryResult(count=count))
 
 
 def _total_from_counters(services: DataServices, call: Call, index: RunIndex, selection: RunSelection) -> int | None:

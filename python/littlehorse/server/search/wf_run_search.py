@@ -6,6 +6,8 @@ A caller takes `candidates` in order, and passes each to `match`. The candidates
 * If an index of values serves a condition, a shard intersects the indexes, and looks up its older runs (`_streams`).
 * Otherwise a shard scans the runs of the workflows, or the children of the parent (`_scan`).
 
+If a range has rejected many records, the search continues with the keys of the indexes instead (`_by_ranges`).
+
 A run that the indexes already exclude may still be yielded, as a candidate without an id, so that the caller learns how
 far the search has come.
 """
@@ -16,7 +18,7 @@ import heapq
 import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 from typing import NamedTuple
 
 from google.protobuf.message import DecodeError
@@ -34,17 +36,25 @@ from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.run_counts import counts_in
 from littlehorse.server.search.run_index import TEXT_END, Index, RunIndex, decode, requested_times
+from littlehorse.server.search.values._range_search import RangeSearch
 from littlehorse.server.search.values.conditions import Condition, conditions_of
 from littlehorse.server.search.values.run_values import RunValues
 from littlehorse.server.search.values.value_index import ValueIndex
 from littlehorse.server.search.values.workflow_versions import WorkflowVersions
 from littlehorse.shard.intersect import Source, intersection_steps
-from littlehorse.shard.scan import LAST, FoundEntry, Position, TimeRange
+from littlehorse.shard.scan import LAST, TIME, FoundEntry, Position, TimeRange
 from littlehorse.text.run_ids import run_name
 
 # How long a search keeps Python's global lock. The shards need that lock to read and flush their stores, and would
 # otherwise wait for the interpreter's switch interval of 5 ms each time.
 TIME_SLICE_SECONDS = 0.0005
+# Number of keys that can be read in the time of one record.
+KEYS_PER_RECORD = 32
+# Number of runs of a workflow up to which a range reads their keys: some seconds, and about a hundred bytes each.
+RANGE_RUNS_MAX = 1_000_000
+# A list changes to the keys once rejected records have cost this share of them, and at least this many were rejected.
+REJECTED_SHARE = 1 / 8
+REJECTED_MIN = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,6 +161,7 @@ class WfRunSearch:
         """Raises RpcError. With `has_masks`, masked values never match; by default the caller's rights decide."""
         request = selection.request
         self._keys = services.keys
+        self._rejected = 0
         self._index = index
         self._selection = selection
         self._times = requested_times(request)
@@ -175,7 +186,79 @@ class WfRunSearch:
             positions = self._in_order(descendants, start, newest_first)
             return (self._child(descendants[position]) for position in positions)
         streams = [stream for shard in self._index.shards for stream in self._streams(shard, start, newest_first)]
-        return heapq.merge(*streams, key=lambda candidate: candidate.position, reverse=newest_first)
+        candidates = heapq.merge(*streams, key=lambda candidate: candidate.position, reverse=newest_first)
+        has_range = any(condition.bounds for condition in self._conditions)
+        return self._until_keys_are_quicker(candidates, newest_first) if has_range else candidates
+
+    def count_by_ranges(self, records_max: int) -> int | None:
+        """Counts the matches of a search with a range in the indexes.
+
+        Returns None if examining the candidates is quicker, or if more than `records_max` records would be needed.
+        """
+        searches = self._range_searches
+        request = self._selection.request
+        if not searches or request.bookmark or request.HasField("wf_spec_major_version"):
+            return None
+        if any(search.untested for search in searches.values()):
+            return None
+        equal_runs = [search.equal_runs for search in searches.values()]
+        if None not in equal_runs and sum(map(len, filter(None, equal_runs))) * KEYS_PER_RECORD < self._stored_runs:
+            return None
+        count = 0
+        uncertain: list[tuple[int, Position]] = []
+        has_period = self._times != TimeRange()
+        for shard, search in searches.items():
+            runs = search.find(self._is_restricted())
+            count += sum(map(self._is_in_period, _positions(runs.certain))) if has_period else len(runs.certain)
+            uncertain += ((shard, position) for position in _positions(runs.uncertain) if self._is_in_period(position))
+        if len(uncertain) > records_max:
+            return None
+        return count + sum(self.match_at(shard, position) is not None for shard, position in uncertain)
+
+    def _until_keys_are_quicker(self, candidates: Iterator[Candidate], newest_first: bool) -> Iterator[Candidate]:
+        """Yields the candidates until many were rejected, and then only those that the ranges admit."""
+        for candidate in candidates:
+            is_wasteful = self._rejected >= REJECTED_MIN and (
+                self._rejected * KEYS_PER_RECORD >= self._stored_runs * REJECTED_SHARE
+            )
+            if is_wasteful and self._range_searches:
+                streams = [self._by_ranges(shard, candidate.position, newest_first) for shard in self._index.shards]
+                yield from heapq.merge(*streams, key=lambda candidate: candidate.position, reverse=newest_first)
+                return
+            yield candidate
+
+    def _by_ranges(self, shard: int, start: Position, newest_first: bool) -> Iterator[Candidate]:
+        search = self._range_searches[shard]
+        runs = search.find(self._is_restricted())
+        first = start.suffix
+        remaining = (it for it in runs.certain | runs.uncertain if (it <= first if newest_first else it >= first))
+        for position in filter(self._is_in_period, _positions(sorted(remaining, reverse=newest_first))):
+            is_certain = position.suffix in runs.certain
+            yield self._look_up(shard, position, search.untested if is_certain else self._conditions)
+
+    @cached_property
+    def _range_searches(self) -> dict[int, RangeSearch]:
+        """The search of each shard; empty unless the indexes of all shards serve a range."""
+        has_range = any(condition.bounds for condition in self._conditions)
+        # The index has the unmasked values, and the children of one parent are quicker to read.
+        if not has_range or self.values.has_masks or self._parent is not None or self._stored_runs > RANGE_RUNS_MAX:
+            return {}
+        searches = {}
+        for shard in self._index.shards:
+            values = ValueIndex(self._keys, self._index, shard, self._versions)
+            prefixes = self._run_prefixes(shard)
+            searches[shard] = RangeSearch(self._index, shard, values, self._versions, self._conditions, prefixes)
+        return searches if all(search.ranges for search in searches.values()) else {}
+
+    @cached_property
+    def _stored_runs(self) -> int:
+        views = map(self._index.view, self._index.shards)
+        days = counts_in(self._keys, views, self._index.tenant, self._versions.name)
+        return sum(sum(day.counts.runs.values()) for day in days)
+
+    def _is_restricted(self) -> bool:
+        """Returns whether the status or the caller's rights exclude runs of the workflow."""
+        return self._has_status_filter() or self._versions.name not in (self._selection.workflows or ())
 
     def match(self, candidate: Candidate) -> WfRunId | None:
         """Returns the id of a candidate if it passes all filters."""
@@ -185,6 +268,7 @@ class WfRunSearch:
         # The index has the unmasked values, so with masks every condition is tested again on the record.
         untested = self._conditions if self.values.has_masks else candidate.untested
         is_match = candidate.id is not None and self.values.satisfy(candidate.shard, candidate.id, untested)
+        self._rejected += not is_match
         return candidate.id if is_match else None
 
     def match_at(self, shard: int, position: Position) -> WfRunId | None:
@@ -226,8 +310,7 @@ class WfRunSearch:
         untested = [condition for condition in self._conditions if condition not in indexed]
         of_runs = [] if self._parent is None else [[self._children_of(self._parent)]]
         # The entry of a variable keeps its version when the run migrates, so a filter by version needs the run's entry.
-        is_restricted = self._has_status_filter() or self._versions.name not in (self._selection.workflows or ())
-        if is_restricted or self._selection.request.HasField("wf_spec_major_version"):
+        if self._is_restricted() or self._selection.request.HasField("wf_spec_major_version"):
             of_runs.append(self._run_prefixes(shard))
         sources = [self._source(shard, prefixes, newest_first) for prefixes in (*indexed.values(), *of_runs)]
         for position, entries in intersection_steps(sources, start, newest_first=newest_first):
@@ -298,6 +381,10 @@ class WfRunSearch:
             for child in self._index.entries([self._children_of(parents.pop())], TimeRange()):
                 parents.append(WfRunId.FromString(decode(child.value).id))
                 yield child
+
+
+def _positions(suffixes: Iterable[bytes]) -> Iterator[Position]:
+    return (Position(TIME.unpack_from(suffix)[0], suffix[TIME.size :]) for suffix in suffixes)
 
 
 def _require_legal(services: DataServices, call: Call, index: RunIndex, selection: RunSelection) -> WfSpec | None:

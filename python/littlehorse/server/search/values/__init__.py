@@ -6,5 +6,6 @@
 | `contents` | takes the compared parts out of a variable |
 | `conditions` | checks the filters of a request, and tests values |
 | `value_index` | finds the runs that satisfy a condition in the indexes |
+| `_range_index`, `_range_search` | answer a range from the keys of those indexes |
 | `run_values` | tests conditions on the record of a run, and summarises it |
 """

@@ -46,6 +46,10 @@ class ValueIndex:
         """Returns whether the indexes have exactly the runs that satisfy a condition."""
         if condition.bounds or not all(map(_has_index_text, condition.values)):
             return False
+        return self.has_all_runs(condition)
+
+    def has_all_runs(self, condition: Condition) -> bool:
+        """Returns whether each run that can satisfy a condition has an entry for its value."""
         return self._versions.is_indexed(self._shard, condition.declared, with_items=condition.matches_items)
 
     def prefixes(self, condition: Condition, kind: Index = Index.RUN_VALUE) -> list[bytes]:
