@@ -17,7 +17,7 @@ class Costs(NamedTuple):
     """What some work has cost."""
 
     bytes: float
-    """What the server has written to files and connections."""
+    """What the server has written to its log and its connections."""
     syncs: float
     cpu_us: float
     """Processor time of the client, the worker and the server."""
@@ -42,11 +42,15 @@ def _used(server: Server, worker_ids: list[int]) -> Costs:
 
 
 def _written(process_id: int) -> int:
-    """Returns the written bytes, without the zeros with which the server prepares the segments of its log."""
+    """Returns the written bytes, without those that belong to no particular work.
+
+    These are the zeros that prepare the segments of the log, and RocksDB's tables. A table is written whenever a buffer
+    is full, and would charge one size for all earlier ones. `make bench-cost` counts the bytes of tables.
+    """
     total = written_bytes(process_id)
     for thread in Path(f"/proc/{process_id}/task").iterdir():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
-            if "prepare" in (thread / "comm").read_text():
+            if (thread / "comm").read_text().startswith(("log-prepare", "rocksdb")):
                 total -= int((thread / "io").read_text().partition("wchar:")[2].split()[0])
     return total
 

@@ -16,6 +16,8 @@ from littlehorse.client import Client, Range, Run
 
 RESULT_SECONDS = 600
 DOCUMENT_RUNS = 16
+DOCUMENT_KILOBYTES_AT_ONCE = 4096
+"""More would overload a slow worker, whose activations then miss their reports and send their values again."""
 PROBE_RUNS = 50
 """Number of the runs whose cost is measured beside many others."""
 
@@ -101,7 +103,13 @@ def _await_all(runs: list[Run[Any]], expected: object) -> None:
 
 def _documents(trial: Trial, kilobytes: int) -> Work:
     size = kilobytes * 1000
-    return lambda: _await_all(trial.start(programs.ingest, [{"size": size}] * DOCUMENT_RUNS), size)
+    at_once = min(DOCUMENT_RUNS, DOCUMENT_KILOBYTES_AT_ONCE // kilobytes)
+
+    def work() -> None:
+        for _ in range(DOCUMENT_RUNS // at_once):
+            _await_all(trial.start(programs.ingest, [{"size": size}] * at_once), size)
+
+    return work
 
 
 def _one_run(workflow: Any, trial: Trial, size: int) -> Work:

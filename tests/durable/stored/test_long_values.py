@@ -143,6 +143,16 @@ def test_a_report_has_a_value_once(client: Client, reports: list[int], size: int
     assert sum(reports) < 2 * size + 10_000
 
 
+def test_an_activation_of_its_own_has_a_value_once(
+    client: Client, reports: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-6100: each text is the output of one report, and occurs once in the next."""
+    monkeypatch.setattr("littlehorse.worker.USE_EARLY_ACTIVATIONS", False)
+    assert client.start(ingest, 100_000).result(timeout=DEADLINE_SECONDS)
+    assert len(reports) == 7
+    assert sum(reports) < 4 * 100_000 + 10_000
+
+
 def test_a_result_with_many_brackets_has_an_early_activation(client: Client, reports: list[int]) -> None:
     assert client.start(tabulate, 200).result(timeout=DEADLINE_SECONDS) == 200
     assert len(reports) == 1, "a shortcut has begun the task"

@@ -1,4 +1,4 @@
-"""Packs the result of an early activation, so that its report has a large value only once (03/E-6100).
+"""Packs the result of an activation, so that its report has a large value only once (03/E-6100).
 
 A task's result usually occurs three more times in the activation that follows: among the rows, as a Variable, and as an
 argument of the next task. The search for such repeats takes a few samples, and extends each one that it finds earlier.
@@ -9,8 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from littlehorse.connection.admin.workflow_activation_pb2 import PackedResult
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, PackedResult
 from littlehorse.model import VariableValue
+
+PACKED_SIZES = range(16 << 10, (12 << 20) + 1)
+"""Sizes of the results that are packed. Smaller ones are quicker to send, and the server unpacks no larger ones."""
 
 _SAMPLE_BYTES = 64
 """Size of a sample. It rarely occurs by chance."""
@@ -20,6 +23,13 @@ _REPEAT_BYTES_MIN = 1 << 10
 
 _SAMPLES_MAX = 96
 """Number of samples after which the rest stays as it is. Each may have to be compared with all earlier bytes."""
+
+
+def pack_result(result: ActivationResult, serialized: bytes, output: VariableValue) -> PackedResult:
+    """Packs a result, and adds the nodes for which the server claims tasks."""
+    packed = pack(serialized, output)
+    packed.node_names.extend(step.node_name for step in result.steps)
+    return packed
 
 
 def pack(result: bytes, output: VariableValue) -> PackedResult:

@@ -35,7 +35,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import EarlyActivation
 from littlehorse.durable.activation.execution import ProgramChanged
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH
-from littlehorse.durable.serving._packed_results import pack
+from littlehorse.durable.serving._packed_results import PACKED_SIZES, pack_result
 from littlehorse.durable.serving.cache import RUNS
 from littlehorse.durable.serving.states import state_for
 from littlehorse.durable.serving.versions import VERSIONS_MAX, Version
@@ -53,12 +53,6 @@ _BYTES_MAX = 64 << 10
 
 _PACKED_BYTES_MAX = 5 << 19
 """Maximum size of an output together with a packed result. They fit into a report, and the server stores the output."""
-
-_UNPACKED_BYTES_MAX = 12 << 20
-"""Maximum size of a result that the server unpacks."""
-
-_PACKED_FROM_BYTES = 16 << 10
-"""Size from which a result is packed. Below it, the search takes longer than sending and logging the repeats."""
 
 _JOINED_BYTES_MAX = 2 << 10
 """Maximum size of an output that waits for the rest of its join. The last report carries that output a second time."""
@@ -277,10 +271,8 @@ class EarlyActivation(ActivationPreview):
             return b""
         serialized = result.SerializeToString()
         field, space = _RESULT, _BYTES_MAX
-        if _PACKED_FROM_BYTES <= len(serialized) <= _UNPACKED_BYTES_MAX and request.accepts_long_texts:
-            packed = pack(serialized, self._assumed.value)
-            packed.node_names.extend(step.node_name for step in result.steps)
-            serialized = packed.SerializeToString()
+        if len(serialized) in PACKED_SIZES and request.accepts_long_texts:
+            serialized = pack_result(result, serialized, self._assumed.value).SerializeToString()
             field, space = _PACKED_RESULT, max(_PACKED_BYTES_MAX - len(output), _BYTES_MAX)
         if self._is_abandoned or len(serialized) > space:
             self._keep_for_its_task()

@@ -17,6 +17,8 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
     StageRowsRequest,
     StateChange,
 )
+from littlehorse.durable.serving._packed_results import PACKED_SIZES, pack_result
+from littlehorse.model import VariableValue
 from littlehorse.worker.calling.activations import ActivationCall
 
 PART_BYTES = 3 << 20
@@ -48,9 +50,11 @@ def read_changes(call: ActivationCall, request: ActivationRequest, known: bytes)
     return [StateChange(id=id, base=base, rows=b"".join(it.rows for it in own)) for (id, base), own in changes][::-1]
 
 
-def report_of(call: ActivationCall, result: ActivationResult) -> bytes:
-    """Stages the parts of a large result, and returns the output of its report."""
+def report_of(call: ActivationCall, result: ActivationResult, may_pack: bool = False) -> bytes:
+    """Packs a large result or stages its parts, and returns the output of its report."""
     output = result.SerializeToString()
+    if may_pack and len(output) in PACKED_SIZES:
+        output = ActivationResult(packed=pack_result(result, output, VariableValue())).SerializeToString()
     if len(output) <= PART_BYTES:
         return output
     parts = _split(result.change.rows)

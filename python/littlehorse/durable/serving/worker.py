@@ -66,7 +66,7 @@ class Activations:
         inputs = call.delivered.variables
         request = ActivationRequest.FromString(inputs[-1].value.bytes)
         if self._previews.late and (result := self._previews.late_result(request)) is not None:
-            return report_of(call, result)
+            return report_of(call, result, request.accepts_long_texts)
         # The run's waiting previews must continue from the state that this activation leaves, so it must not pause.
         pauses = pauses and request.run_id not in self._previews.runs
         holds = NO_HOLDS
@@ -93,7 +93,7 @@ class Activations:
             if order is not None:
                 order.apply_to(request)
         self._previews.on_activated(request, state.id)
-        return report_of(call, result)
+        return report_of(call, result, request.accepts_long_texts)
 
     async def on_start(self, config: LHConfig) -> None:
         """See `ActivationFunction`."""

@@ -40,7 +40,7 @@ use crate::{
     state::Context,
     value::{self, mask::Secrets, truncate::truncate_middle},
     version::{
-        BLOCKED_TASKS, FAILED_ACTIVATION_TRACES, JOINS, RESCUES_KEEP_OTHER_WORK, RIVAL_TIMEOUTS,
+        BLOCKED_TASKS, FAILED_ACTIVATION_TRACES, JOINS, LONG_TEXTS, RESCUES_KEEP_OTHER_WORK, RIVAL_TIMEOUTS,
         UNDECODABLE_RESULT_ERROR, UNFINISHED_EVENTS, UNREAD_EVENT_RELEASE,
     },
 };
@@ -81,7 +81,14 @@ pub fn accept(
             true => "The result of the activation cannot be decoded: it is damaged or nested too deeply.",
             false => EARLIER_RELEASE,
         })?;
+    if let Some(packed) = result.packed.take().filter(|_| version.is_at_least(LONG_TEXTS)) {
+        let invalid = "The packed result of the activation is invalid.";
+        let unpacked = super::packed_result::unpack(&packed, &[]).ok_or(invalid)?;
+        run.add_grown_bytes(unpacked.len() - packed.literals.len());
+        result = nesting::decode(unpacked.into()).map_err(|_| invalid)?;
+    }
     add_staged_fields(run, node_ref, &mut result).ok_or("The staged result of the activation is invalid.")?;
+    result.packed = None;
     if version.is_before(JOINS) {
         result.joins = None;
     }

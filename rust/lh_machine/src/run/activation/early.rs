@@ -139,7 +139,7 @@ pub fn take(
         return;
     };
     if let Some(packed) = early.packed_result.filter(|_| MachineVersion::from_stamp(stamp).is_at_least(LONG_TEXTS)) {
-        let Some(result) = packed_result::unpack(&packed, report) else { return };
+        let Some(result) = packed_result::unpack(&packed, packed_result::content_of_output(report)) else { return };
         early.result = result;
     }
     let Some(mut run) = state.take_run(run_key) else { return };

@@ -1,4 +1,4 @@
-//! Restores the result of an early activation that names its repeated bytes instead of containing them (03/E-6100).
+//! Restores the result of an activation that names its repeated bytes instead of containing them (03/E-6100).
 //!
 //! A task's result usually becomes an object of the run, a Variable, and an argument of the next task. The worker sends
 //! it once, as the output of its report, and the log stays as small.
@@ -12,8 +12,7 @@ use crate::{
 const RESULT_BYTES_MAX: usize = 12 << 20;
 
 /// Returns the serialized `ActivationResult`; `None` if a copy is out of range, or if the result is too large.
-pub(super) fn unpack(packed: &PackedResult, report: &pb::ReportTaskRun) -> Option<Vec<u8>> {
-    let output = content_of_output(report);
+pub(super) fn unpack(packed: &PackedResult, output: &[u8]) -> Option<Vec<u8>> {
     let copied = packed.copies.iter().try_fold(0_usize, |sum, copy| sum.checked_add(copy.length as usize))?;
     let size = copied.checked_add(packed.literals.len()).filter(|size| *size <= RESULT_BYTES_MAX)?;
     let mut result = Vec::with_capacity(size);
@@ -35,7 +34,7 @@ pub(super) fn unpack(packed: &PackedResult, report: &pb::ReportTaskRun) -> Optio
 }
 
 /// Returns the text, the JSON or the bytes that a task has returned; nothing for other values.
-fn content_of_output(report: &pb::ReportTaskRun) -> &[u8] {
+pub(super) fn content_of_output(report: &pb::ReportTaskRun) -> &[u8] {
     let Some(report_task_run::Result::Output(output)) = &report.result else { return &[] };
     match &output.value {
         Some(Value::Str(text) | Value::JsonObj(text) | Value::JsonArr(text)) => text.as_bytes(),
@@ -52,7 +51,8 @@ mod tests {
     fn unpacked(copies: &[RepeatedBytes]) -> Option<Vec<u8>> {
         let output = report_task_run::Result::Output(value::of(Value::Str("a page".to_owned())));
         let report = pb::ReportTaskRun { result: Some(output), ..Default::default() };
-        unpack(&PackedResult { literals: b"<|>".to_vec(), copies: copies.to_vec(), node_names: Vec::new() }, &report)
+        let packed = PackedResult { literals: b"<|>".to_vec(), copies: copies.to_vec(), node_names: Vec::new() };
+        unpack(&packed, content_of_output(&report))
     }
 
     const PAGE: RepeatedBytes = RepeatedBytes { preceding_literals: 1, is_from_output: true, offset: 2, length: 4 };

@@ -18,6 +18,8 @@ use crate::{
 struct ResultOutline {
     #[prost(message, repeated, tag = "3")]
     steps: Vec<StepOutline>,
+    #[prost(message, optional, tag = "610")]
+    packed: Option<PackedOutline>,
 }
 
 /// The result of an `EarlyActivation`.
@@ -62,10 +64,11 @@ pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) 
             Some(record),
             Some(report_task_run::Result::Output(pb::VariableValue { value: Some(Value::Bytes(bytes)), .. })),
         ) => {
-            let steps = ResultOutline::decode(bytes.as_slice()).ok()?.steps;
+            let ResultOutline { steps, packed } = ResultOutline::decode(bytes.as_slice()).ok()?;
+            let packed_names = packed.into_iter().flat_map(|packed| packed.node_names);
             // Outcomes that this activation has not got will cause another activation.
             let next = (inbox.len() > record.outcomes as usize).then(|| ACTIVATION_NODE.to_owned());
-            steps.into_iter().map(|step| step.node_name).chain(next).collect()
+            steps.into_iter().map(|step| step.node_name).chain(packed_names).chain(next).collect()
         }
         _ if !ends_joins && only_fills_inbox(run, at) => {
             joins::of_node(run, at.node_run).and_then(next_node).into_iter().collect()
