@@ -11,7 +11,18 @@ from littlehorse.cli.access.connection import Connection, ConnectionSettings
 from littlehorse.cli.commands import limit
 from littlehorse.cli.display.output import Block, CommandResult, FieldList
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.acls import ACTIONS, EVERYTHING, RESOURCES, code_acl, describe, inbox_acl, override_acl
+from littlehorse.cli.input.acls import (
+    ACTIONS,
+    EVERYTHING,
+    RESOURCES,
+    auditor_acl,
+    code_acl,
+    describe,
+    inbox_acl,
+    override_acl,
+    requester_acl,
+    struct_reader_acl,
+)
 from littlehorse.cli.lookup import find
 from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.connection.trouble import common_name
@@ -62,6 +73,7 @@ def add_put_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
         metavar="RESOURCE:ACTION",
         help=(
             "e.g. workflow:run, all:read, or workflow:run:order-* for names that begin with order-; repeatable. "
+            "auditor reads all runs and signatures. requester:order, or requester:order-*, starts runs and reads none. "
             "inbox, or inbox:GROUP, is the only right that staff need for their user tasks. "
             "code, or code:order-*, lets workers execute the stored code that a deployer has registered. "
             "override-signatures lets operators force changes of signed values. "
@@ -80,7 +92,21 @@ def add_put_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
 
 def _acls(text: str) -> list[ServerACL]:
     """Parses ACLs of the command line; commas separate several."""
-    return [_acl(part) for part in text.split(",")]
+    return [acl for part in text.split(",") for acl in _role(part) or [_acl(part)]]
+
+
+def _role(text: str) -> list[ServerACL]:
+    """Returns the ACLs of a ready-made role; none if the text names no role."""
+    role, _, workflows = text.partition(":")
+    if role == "auditor":
+        if workflows:
+            raise argparse.ArgumentTypeError("`auditor` covers all workflows, and takes no name")
+        return [auditor_acl()]
+    if role == "requester":
+        if not workflows:
+            raise argparse.ArgumentTypeError("`requester` needs its workflows: requester:NAME or requester:PREFIX*")
+        return [requester_acl(workflows), struct_reader_acl()]
+    return []
 
 
 def _acl(text: str) -> ServerACL:

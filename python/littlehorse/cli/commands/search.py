@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import base64
 import binascii
+import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -24,8 +25,9 @@ from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input.values import parse_value
 from littlehorse.cli.owners import add_application_filter, owners_with
 from littlehorse.cli.parser import Parser, add_command, whole_number
+from littlehorse.connection._roles import named_versions
 from littlehorse.connection.inbox_calls import with_inbox
-from littlehorse.connection.reads import find
+from littlehorse.connection.reads import PERMISSION_DENIED, find
 from littlehorse.model import (
     LHStatus,
     SearchTaskRunRequest,
@@ -42,6 +44,7 @@ from littlehorse.model import (
     UserTaskRunStatus,
     WfRun,
     WfSpec,
+    WfSpecIdList,
 )
 from littlehorse.runs.display.spelling import is_current, word
 from littlehorse.runs.display.statuses import task_status
@@ -272,7 +275,16 @@ def wf_spec(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     request = SearchWfSpecRequest(
         name=arguments.name, prefix=arguments.prefix, task_def_name=arguments.task_def, **_page(arguments)
     )
-    reply = _owned_page(connection, "SearchWfSpec", request, "workflow", arguments.application)
+    try:
+        reply = _owned_page(connection, "SearchWfSpec", request, "workflow", arguments.application)
+    except grpc.RpcError as error:
+        is_filtered = request.WhichOneof("wf_spec_criteria") or arguments.application
+        if error.code() is not PERMISSION_DENIED or is_filtered:
+            raise
+        reply = WfSpecIdList(results=named_versions(connection.call, connection.settings.tenant or ""))
+        if not reply.results:
+            raise
+        print("Only the workflows for which you have rights are listed.", file=sys.stderr)
     rows = [[found.name, f"{found.major_version}.{found.revision}"] for found in reply.results]
     return _result(reply, Table(["WF SPEC", "VERSION"], rows))
 

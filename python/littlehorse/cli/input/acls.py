@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from typing import Any
 
+from littlehorse.connection._roles import ADDITIVE_NAME, REQUESTER_PREFIX
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX, ON_CALL_PREFIX
 from littlehorse.definitions.spec_extensions import CODE_RIGHT, SIGNATURES_RIGHT
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
+    ACL_EXTERNAL_EVENT,
+    ACL_STRUCT,
     ACL_TASK,
     ACL_TASK_WORKER_GROUP,
     ACL_USER_TASK,
     ACL_WORKFLOW,
+    ACL_WORKFLOW_EVENT,
     ALL_ACTIONS,
     READ,
     RUN,
@@ -81,6 +85,29 @@ def on_call_acl(application: str) -> ServerACL:
     return ServerACL(resources=[ACL_WORKFLOW], allowed_actions=[READ, RUN], name=ON_CALL_PREFIX + application)
 
 
+def auditor_acl() -> ServerACL:
+    """Returns the right to read runs with all their parts and signatures, but no principals, tenants or quotas."""
+    resources = [ACL_WORKFLOW, ACL_TASK, ACL_USER_TASK, ACL_EXTERNAL_EVENT, ACL_WORKFLOW_EVENT, ACL_STRUCT]
+    return ServerACL(resources=[*resources, ACL_TASK_WORKER_GROUP], allowed_actions=[READ])
+
+
+def requester_acl(workflows: str) -> ServerACL:
+    """Returns the right to start one workflow, or all whose names begin with the text before `*`."""
+    acl = ServerACL(resources=[ACL_WORKFLOW], allowed_actions=[RUN])
+    setattr(acl, "prefix" if workflows.endswith("*") else "name", REQUESTER_PREFIX + workflows.removesuffix("*"))
+    return acl
+
+
+def struct_reader_acl() -> ServerACL:
+    """Returns the right to read the definitions of structs, which the start form of a workflow may have."""
+    return ServerACL(resources=[ACL_STRUCT], allowed_actions=[READ])
+
+
+def additive_acl() -> ServerACL:
+    """Returns the mark of a principal that adds to the rights of a caller's groups, instead of replacing them."""
+    return ServerACL(resources=[ACL_WORKFLOW], allowed_actions=[READ], name=ADDITIVE_NAME)
+
+
 def right_name(resource: str, action: str) -> str:
     """Returns a right, e.g. `workflow:run`, for the names that its resource and its action have in the contract."""
     actions = {number: name for name, number in ACTIONS.items()}
@@ -91,6 +118,10 @@ def right_name(resource: str, action: str) -> str:
 def _in_words(acl: ServerACL) -> str:
     if acl == inbox_acl(group := acl.name.removeprefix(INBOX_NAME)):
         return f"work in the inbox of {f'the group {group}' if group else 'their own groups'}"
+    if acl == auditor_acl():
+        return "read all runs and their signatures"
+    if acl == additive_acl():
+        return "keep the rights that they have without this principal"
     if acl == override_acl():
         return "force changes of signed values"
     if acl == on_call_acl(application := acl.name.removeprefix(ON_CALL_PREFIX)):
@@ -102,6 +133,8 @@ def _in_words(acl: ServerACL) -> str:
     text = getattr(acl, filter) if filter else ""
     if acl == code_acl(workflows := text.removeprefix(CODE_RIGHT) + "*" * (filter == "prefix")):
         return "deploy the code of workflows" + (f" named {workflows}" if workflows != "*" else "")
+    if acl == requester_acl(workflows := text.removeprefix(REQUESTER_PREFIX) + "*" * (filter == "prefix")):
+        return "start workflows" + (f" named {workflows}" if workflows != "*" else "") + " as a requester"
     if not text and ACL_ALL_RESOURCES in acl.resources and ALL_ACTIONS in acl.allowed_actions:
         return EVERYTHING
     actions = " and ".join(_ACTION_WORDS[action] for action in acl.allowed_actions)

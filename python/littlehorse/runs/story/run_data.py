@@ -13,7 +13,8 @@ The parameter `call` sends an RPC by its name. An *archived* thread has ended an
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -83,6 +84,8 @@ _NEWEST_STEPS = 200
 PAGE_SIZE = 1000
 # Reading this many steps takes the server about as long as a call.
 _STEPS_PER_CALL = 100
+# Maximum number of tasks that are fetched one by one, for a caller who may not list them.
+_SINGLE_TASKS_MAX = 500
 
 
 @dataclass(slots=True)
@@ -112,6 +115,13 @@ class RunData:
     built: dict[tuple[int, int], dict[tuple[str, str], StepInfo]] = field(default_factory=dict)
     # The traceback with which a run of a resumable WfSpec has failed. It is fetched with the sources.
     traceback: tuple[TracebackEntry, ...] = ()
+    # The parts that are missing because the caller may not read them, in words.
+    forbidden: list[str] = field(default_factory=list)
+
+    @property
+    def omissions(self) -> str:
+        """A sentence about the parts that the caller may not read; empty if there are none."""
+        return f"You may not read these parts of the run: {'; '.join(self.forbidden)}." if self.forbidden else ""
 
     def program(self, version: WfSpecId) -> Program | None:
         """Returns the source of a version, if it has one that was fetched."""
@@ -127,15 +137,17 @@ class RunData:
 def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHIVED_THREADS) -> RunData:
     """Fetches all data of a WfRun, with the newest of its archived threads."""
     run: WfRun = call("GetWfRun", wf_run_id)
-    data = RunData(
-        run,
-        nodes=list_node_runs(call, wf_run_id),
-        tasks=all_results(call, "ListTaskRuns", ListTaskRunsRequest(wf_run_id=wf_run_id, limit=PAGE_SIZE)),
-        variables=all_results(call, "ListVariables", ListVariablesRequest(wf_run_id=wf_run_id, limit=PAGE_SIZE)),
-        events=all_results(call, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=wf_run_id)),
-        thrown=all_results(call, "ListWorkflowEvents", ListWorkflowEventsRequest(wf_run_id=wf_run_id)),
-    )
-    data.user_tasks = _fetch_user_tasks(call, data)
+    data = RunData(run, nodes=list_node_runs(call, wf_run_id))
+    data.variables = all_results(call, "ListVariables", ListVariablesRequest(wf_run_id=wf_run_id, limit=PAGE_SIZE))
+    data.tasks = _fetch_tasks(call, data)
+    kinds = {node.WhichOneof("node_type") for node in data.nodes}
+    # Events may wait unclaimed, so their absence is reported even if no step has received one.
+    with _omitting(data, "the events that were sent to it"):
+        data.events = all_results(call, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=wf_run_id))
+    with _omitting(data, "the events that it has emitted" if "throw_event" in kinds else ""):
+        data.thrown = all_results(call, "ListWorkflowEvents", ListWorkflowEventsRequest(wf_run_id=wf_run_id))
+    with _omitting(data, "its user tasks" if "user_task" in kinds else ""):
+        data.user_tasks = _fetch_user_tasks(call, data)
     # A thread may have started after the run was read.
     data.nodes = [node for node in data.nodes if node.id.thread_run_number <= run.greatest_threadrun_number]
     present = {thread.number for thread in run.thread_runs}
@@ -146,6 +158,28 @@ def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHI
     _fetch_workers(call, data)
     fetch_permit_waits(call, data)
     return with_programs(call, data)
+
+
+@contextmanager
+def _omitting(data: RunData, part: str) -> Iterator[None]:
+    """Leaves out a part that the caller may not read, and records that. An empty `part` is one that the run lacks."""
+    with ignoring(PERMISSION_DENIED):
+        yield
+        return
+    if part:
+        data.forbidden.append(part)
+
+
+def _fetch_tasks(call: Call, data: RunData) -> list[TaskRun]:
+    """Fetches the tasks. Their list needs the right to read tasks, but a single one only that to read the run."""
+    with ignoring(PERMISSION_DENIED):
+        return all_results(call, "ListTaskRuns", ListTaskRunsRequest(wf_run_id=data.run.id, limit=PAGE_SIZE))
+    steps = [node for node in data.nodes if node.task.HasField("task_run_id")]
+    steps.sort(key=lambda node: node.arrival_time.ToNanoseconds())
+    if len(steps) > _SINGLE_TASKS_MAX:
+        data.forbidden.append(f"the list of its tasks, of which the latest {_SINGLE_TASKS_MAX} are shown")
+    found = (find(call, "GetTaskRun", node.task.task_run_id) for node in steps[-_SINGLE_TASKS_MAX:])
+    return [task for task in found if task is not None]
 
 
 def _fetch_user_tasks(call: Call, data: RunData) -> list[UserTaskRun]:

@@ -1,4 +1,4 @@
-"""Records what a view has left out because of a limit, so that no page presents a partial answer as a complete one.
+"""Records what a view has left out because of a limit or of rights, so that no page presents it as complete.
 
 The data of such a view has these sentences in `gaps`, and the frame of the page shows them.
 """
@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
+from littlehorse.connection.reads import PERMISSION_DENIED, ignoring
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.server_client import ServerClient
 
@@ -52,6 +53,15 @@ def note_gap(sentence: str) -> None:
     gaps = _gaps.get()
     if gaps is not None:
         gaps.append(sentence)
+
+
+@contextmanager
+def omitting(noun: str) -> Iterator[None]:
+    """Leaves the enclosed code if the user may not read something, and notes that. `noun` is its name in the plural."""
+    with ignoring(PERMISSION_DENIED):
+        yield
+        return
+    note_gap(f"You may not read {noun}, so they are left out.")
 
 
 def first_of(items: Sequence[T], most: int, noun: str) -> list[T]:

@@ -13,7 +13,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.identity import principal_blocks
 from littlehorse.cli.display.output import CommandResult, Sentences, Table, struct_of
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.acls import deployer_acl, on_call_acl, worker_acl
+from littlehorse.cli.input.acls import additive_acl, deployer_acl, on_call_acl, worker_acl
 from littlehorse.cli.lookup import find
 from littlehorse.cli.owners import callers_by_definition, owners_with
 from littlehorse.cli.parser import add_command
@@ -131,7 +131,7 @@ def grant(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     if not grants:
         raise CliError("Name at least one principal with --deployer, --worker or --on-call.", exit_code=2)
     tenant = arguments.tenant or connection.settings.tenant or "default"
-    stored = {id: _add_acl(connection, id, acl, tenant) for id, acl in grants}
+    stored = {id: _add_acl(connection, id, acl, tenant, is_person=id in arguments.on_call) for id, acl in grants}
     return CommandResult(stored, [block for principal in stored.values() for block in principal_blocks(principal)])
 
 
@@ -142,9 +142,13 @@ def _require_name(application: str) -> None:
         raise CliError(f"{error}.", exit_code=2) from error
 
 
-def _add_acl(connection: Connection, id: str, acl: ServerACL, tenant: str) -> Principal:
-    """Adds a right in one tenant, because another tenant may have an application of the same name."""
-    before = find(connection, "GetPrincipal", PrincipalId(id=id)) or Principal()
+def _add_acl(connection: Connection, id: str, acl: ServerACL, tenant: str, *, is_person: bool) -> Principal:
+    """Adds a right in one tenant, because another tenant may have an application of the same name.
+
+    A new principal of a person would replace the rights that the person has from groups, so it is made additive.
+    """
+    existing: Principal | None = find(connection, "GetPrincipal", PrincipalId(id=id))
+    before = existing or Principal()
     if before.global_acls.acls and tenant not in before.per_tenant_acls:
         raise CliError(
             f"{id} has rights in all tenants, which rights in {tenant} would replace there. Use another principal, or "
@@ -155,5 +159,7 @@ def _add_acl(connection: Connection, id: str, acl: ServerACL, tenant: str) -> Pr
     )
     if acl not in request.per_tenant_acls[tenant].acls:
         request.per_tenant_acls[tenant].acls.append(acl)
+    if is_person and existing is None:
+        request.per_tenant_acls[tenant].acls.append(additive_acl())
     stored: Principal = connection.call("PutPrincipal", request)
     return stored

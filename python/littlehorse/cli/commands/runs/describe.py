@@ -81,7 +81,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     archived = 0 if arguments.output == "json" else arguments.archived
     data = fetch_run_data(connection.call, parse_wf_run_id(arguments.wf_run), archived)
     if arguments.output == "json":
-        return CommandResult(_messages(data), [])
+        return CommandResult(_messages(data), [], data.omissions)
     fetch_checkpoints(connection.call, data)
     story = describe_run(data)
     history = find(connection.call, "GetWfRunHistory", data.run.id, UNIMPLEMENTED) or WfRunHistory()
@@ -95,7 +95,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         notes: list[str] = []
     else:
         steps, notes = _threads(data, story, has_all_steps=arguments.all)
-    notes = _notes(story, history, notes)
+    notes = _notes(story, history, [*notes, data.omissions] if data.forbidden else notes)
     signatures = _signatures(story, read_run_signatures(connection.call, data.user_tasks, history))
     blocks: list[Block] = [head, *source, *steps, *_corrections(history), *signatures]
     return CommandResult(_messages(data), blocks, "\n".join(notes))

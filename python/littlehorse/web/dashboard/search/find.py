@@ -24,7 +24,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.story.run_data import run_name_of_key
 from littlehorse.text.run_ids import is_run_name, run_id_of, run_name
-from littlehorse.web.dashboard.gaps import first_of, first_results, note_gap
+from littlehorse.web.dashboard.gaps import first_of, first_results, note_gap, omitting
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rows import row as fetch_row
 from littlehorse.web.dashboard.search.recent_runs import RECENT, runs_like, words_of
@@ -86,7 +86,8 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         add_names(text, known, found)
     found.add(*runs_with_title(client, text, (time.monotonic() + deadline) / 2, MOST))  # a title may contain `=`
     if not equals:
-        found.add(*runs_like(client, text, deadline, RECENT))
+        with omitting("runs"):
+            found.add(*runs_like(client, text, deadline, RECENT))
         if_permitted(lambda: _add_tasks(client, text, known, found), otherwise=None)
         if_permitted(lambda: _add_keys(client, text, found), otherwise=None)
         if_permitted(lambda: _add_access(client, text, found), otherwise=None)
@@ -104,7 +105,8 @@ def fetch_known(client: ServerClient) -> Known:
 def add_exact(client: ServerClient, text: str, known: Known, found: Results) -> None:
     """Adds the run, schedule, worker or definition with exactly this id, key or name."""
     run = run_name_of_key(client.call, text)
-    if is_run_name(run) and client.find("GetWfRun", run_id_of(run), grpc.StatusCode.INVALID_ARGUMENT) is not None:
+    absent = grpc.StatusCode.INVALID_ARGUMENT, PERMISSION_DENIED
+    if is_run_name(run) and client.find("GetWfRun", run_id_of(run), *absent) is not None:
         found.add(Hit("run", text, "run", {"id": run}))
         return
     for id, workflow in known.schedules:

@@ -6,6 +6,7 @@ import time
 from dataclasses import asdict
 from typing import Any
 
+from littlehorse.web.dashboard.gaps import omitting
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.search.find import Results, add_exact, add_names, fetch_known
 from littlehorse.web.dashboard.search.recent_runs import runs_like
@@ -30,7 +31,8 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         known = fetch_known(client)
         add_exact(client, text, known, found)
         found.add(*runs_with_title(client, text, deadline, _RUNS_MAX))
-        found.add(*runs_like(client, text, deadline, _RUNS_MAX))
+        with omitting("runs"):
+            found.add(*runs_like(client, text, deadline, _RUNS_MAX))
         add_names(text, known, found)
     if len(found.hits) < MOST and (value.strip() or not equals):
         search = ValueSearch(client, name.strip() if equals else "", value.strip() if equals else text, deadline)

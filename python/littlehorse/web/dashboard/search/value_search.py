@@ -22,7 +22,7 @@ from littlehorse.model import (
 )
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.variables import read_value
-from littlehorse.web.dashboard.gaps import first_results
+from littlehorse.web.dashboard.gaps import first_results, omitting
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.json_view import version
 from littlehorse.web.dashboard.response import RequestError
@@ -63,6 +63,10 @@ class ValueSearch:
 
     def hits(self) -> Iterator[Hit]:
         """Yields a link for each variable that has the value in some run: to its run, or to the list of its runs."""
+        with omitting("the runs of all workflows"):
+            yield from self._all_hits()
+
+    def _all_hits(self) -> Iterator[Hit]:
         latest = {id.name: id for id in self._client.results("SearchWfSpec", SearchWfSpecRequest(), _DEFINITIONS_MAX)}
         versions: dict[str, list[WfSpecId]] = {name: [id] for name, id in latest.items()}
         for part in run_counts(self._client, 0):

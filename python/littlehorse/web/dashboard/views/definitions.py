@@ -8,7 +8,8 @@ from typing import Any
 from google.protobuf import json_format
 
 from littlehorse.connection.admin.client import request_class
-from littlehorse.web.dashboard.gaps import first_results
+from littlehorse.web.dashboard._permitted import workflow_versions
+from littlehorse.web.dashboard.gaps import first_results, omitting
 from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, to_json_value
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
@@ -42,12 +43,21 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     for name, kind in KINDS.items():
         if selected and selected != name:
             continue
-        request = request_class(f"Search{kind.name}")(prefix=query.text("prefix") or None)
         versions: dict[str, list[str]] = {}
-        for id in first_results(client, f"Search{kind.name}", request, MOST, f"{name} definitions"):
+        for id in _search(client, name, query.text("prefix")):
             versions.setdefault(id.name, []).append(_version(kind, id))
         found += [{"kind": name, "name": key, "versions": list_[::-1]} for key, list_ in versions.items()]
     return {"definitions": found}
+
+
+def _search(client: ServerClient, kind: str, prefix: str) -> list[Any]:
+    """Returns the ids of the definitions of a kind, as far as the user may read them."""
+    noun, rpc = f"{kind} definitions", f"Search{KINDS[kind].name}"
+    if kind == "workflow":
+        return workflow_versions(client, MOST, noun, prefix)
+    with omitting(noun):
+        return first_results(client, rpc, request_class(rpc)(prefix=prefix or None), MOST, noun)
+    return []
 
 
 def view_one(client: ServerClient, query: Query) -> dict[str, Any]:

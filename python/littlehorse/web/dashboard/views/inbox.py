@@ -18,6 +18,7 @@ from littlehorse.connection.admin.admin_pb2 import (
 )
 from littlehorse.model import ACLResource, Principal, UserTaskRun, UserTaskRunId, UserTaskRunStatus
 from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard._permitted import closed_pages
 from littlehorse.web.dashboard.forms.agent_forms import has_literal_notes, shown_task
 from littlehorse.web.dashboard.forms.display import describe_fields
 from littlehorse.web.dashboard.forms.markdown import Element, parse_markdown, plain_text
@@ -60,6 +61,7 @@ def view_profile(client: ServerClient, _query: Query) -> dict[str, Any]:
         "isClerk": bool(profile.user_id) and resources <= {ACLResource.ACL_USER_TASK},
         "mayReadAll": profile.may_read_all_tasks,
         "mayActForOthers": profile.may_act_for_others,
+        "closedPages": closed_pages(profile, [*acls, *principal.global_acls.acls]),
         "mayReadRuns": profile.may_read_runs,
         "tokenGroups": list(profile.token_groups),
         "hasOmittedGroups": profile.has_omitted_groups,

@@ -32,7 +32,7 @@ from littlehorse.runs.story.run_data import archived_thread, count_steps, with_p
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.conversation import last_page
-from littlehorse.web.dashboard.gaps import first_results
+from littlehorse.web.dashboard.gaps import first_results, note_gap, omitting
 from littlehorse.web.dashboard.graph import workflow
 from littlehorse.web.dashboard.json_view import (
     DETAIL_TEXT_MAX,
@@ -118,7 +118,10 @@ def _fetch(client: ServerClient, query: Query) -> tuple[RunData, int]:
     run: WfRun = client.call("GetWfRun", query.run_id())
     steps = count_steps(run)
     if steps <= STEPS_MAX:
-        return fetch_run_data(client.call, run.id), 0
+        data = fetch_run_data(client.call, run.id)
+        if data.forbidden:
+            note_gap(data.omissions)
+        return data, 0
     data = fetch_newest_steps(client.call, run, NEWEST_STEPS)
     data.variables += client.variables(run.id)
     return with_programs(client.call, data), steps - len(data.nodes)
@@ -160,12 +163,15 @@ def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
         data.tasks.append(client.call("GetTaskRun", node.task.task_run_id))
     if node.user_task.HasField("user_task_run_id"):
         # A step that failed on arrival refers to a task that was never created (06/U-20).
-        task = client.find("GetUserTaskRun", node.user_task.user_task_run_id)
-        data.user_tasks += [] if task is None else [task]
+        with omitting("user tasks"):
+            task = client.find("GetUserTaskRun", node.user_task.user_task_run_id)
+            data.user_tasks += [] if task is None else [task]
     if node.external_event.HasField("external_event_id"):
-        data.events.append(client.call("GetExternalEvent", node.external_event.external_event_id))
+        with omitting("the contents of events"):
+            data.events.append(client.call("GetExternalEvent", node.external_event.external_event_id))
     if node.throw_event.HasField("workflow_event_id"):
-        data.thrown.append(client.call("GetWorkflowEvent", node.throw_event.workflow_event_id))
+        with omitting("the contents of emitted events"):
+            data.thrown.append(client.call("GetWorkflowEvent", node.throw_event.workflow_event_id))
     fetch_checkpoints(client.call, data)
     [step] = [step for thread in describe_run(with_programs(client.call, data)).threads for step in thread.steps]
     failures = tuple(

@@ -7,7 +7,7 @@ from typing import Any
 from littlehorse.client.catalog.signature_export import answer_texts
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
 from littlehorse.connection.admin.scheduled_time import origin_text
-from littlehorse.connection.reads import all_results, if_permitted
+from littlehorse.connection.reads import all_results
 from littlehorse.model import ListUserTaskRunRequest, NodeRunId, UserTaskRun, VariableValue, WfRunId, WfSpecId
 from littlehorse.runs.failed_handlers import state_of
 from littlehorse.runs.fallback.names import is_generated, is_internal, node_title
@@ -21,6 +21,7 @@ from littlehorse.text.run_ids import run_name
 from littlehorse.values.converter.json_schema import WRAPPED
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.schema_values import looks_wrapped, unwrapped
+from littlehorse.web.dashboard.gaps import omitting
 from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX, to_json_value, truncate
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rescue_choices import is_outdated
@@ -110,7 +111,9 @@ def view_signatures(client: ServerClient, query: Query) -> dict[str, object]:
     """Returns the latest signatures of the run `id`, and all changes."""
     id = query.run_id()
     request = ListUserTaskRunRequest(wf_run_id=id)
-    tasks: list[UserTaskRun] = if_permitted(lambda: all_results(client.call, "ListUserTaskRuns", request), [])
+    tasks: list[UserTaskRun] = []
+    with omitting("user tasks and their signatures"):
+        tasks = all_results(client.call, "ListUserTaskRuns", request)
     found = read_run_signatures(client.call, tasks, fetch_history(client.call, id))
     forced = [{"text": change_text(change), "time": change.time_ms} for change in found.changes]
     return {

@@ -18,7 +18,8 @@ from littlehorse.runs.search.kinds import Kind
 from littlehorse.runs.versions import VersionsInUse, workers_of
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard._cron_words import cron_words
-from littlehorse.web.dashboard.gaps import first_results, note_gap
+from littlehorse.web.dashboard._permitted import workflow_versions
+from littlehorse.web.dashboard.gaps import first_results, note_gap, omitting
 from littlehorse.web.dashboard.graph import is_masked, workflow
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
 from littlehorse.web.dashboard.query import Query
@@ -40,14 +41,17 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     latest: dict[str, WfSpecId] = {}
     counts: dict[str, int] = {}
     # The server returns versions in ascending order.
-    for id in first_results(client, "SearchWfSpec", SearchWfSpecRequest(), VERSIONS_MAX, "workflow versions"):
+    for id in workflow_versions(client, VERSIONS_MAX, "workflow versions"):
         latest[id.name] = id
         counts[id.name] = counts.get(id.name, 0) + 1
     runs: dict[str, Counter[str]] = {name: Counter() for name in latest}
-    for days, statuses in ((0, ("RUNNING",)), (DAYS, ("ERROR",))):
-        for part in run_counts(client, days, with_late_failures=days > 0):
-            found = {status: part.runs.get(status, 0) for status in statuses}
-            runs.setdefault(part.workflow, Counter()).update(found)
+    is_counted = False
+    with omitting("the numbers of runs"):
+        for days, statuses in ((0, ("RUNNING",)), (DAYS, ("ERROR",))):
+            for part in run_counts(client, days, with_late_failures=days > 0):
+                found = {status: part.runs.get(status, 0) for status in statuses}
+                runs.setdefault(part.workflow, Counter()).update(found)
+        is_counted = True
     owners = Owners(client.call)
     return {
         "days": DAYS,
@@ -58,8 +62,8 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
                 "version": version(id),
                 "versions": counts[name],
                 "created": client.created_ms(id),
-                "running": runs[name]["RUNNING"],
-                "failed": runs[name]["ERROR"],
+                "running": runs[name]["RUNNING"] if is_counted else None,
+                "failed": runs[name]["ERROR"] if is_counted else None,
             }
             for name, id in sorted(latest.items())
         ],
@@ -135,8 +139,10 @@ def _in_use(client: ServerClient, name: str) -> list[dict[str, Any]]:
 def _schedules(client: ServerClient, most: int, workflow: str = "") -> list[dict[str, Any]]:
     """Returns the schedules of one workflow, or of all, ordered by their next start."""
     request = ListSchedulesRequest(wf_spec=workflow, limit=most)
-    found: ListSchedulesResponse = client.call_admin("ListSchedules", request)
-    return [_schedule(row) for row in found.schedules]
+    with omitting("the schedules"):
+        found: ListSchedulesResponse = client.call_admin("ListSchedules", request)
+        return [_schedule(row) for row in found.schedules]
+    return []
 
 
 def _schedule(row: Schedule) -> dict[str, Any]:

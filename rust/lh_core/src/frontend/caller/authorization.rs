@@ -33,6 +33,12 @@ const INBOX_NAME: &str = "inbox/";
 /// The name in an ACL that grants the right `override-signatures` (06/E-5711).
 const OVERRIDE_NAME: &str = "signatures/override";
 
+/// Beginning of the name or prefix in an ACL that grants the role `requester` for some workflows (08/E-6211).
+const REQUESTER_NAME: &str = "requester/";
+
+/// RPCs that a requester may call. `StartWfRun` is missing, because it can replace or read the run of another person.
+const REQUESTER_RPCS: &[&str] = &["GetLatestWfSpec", "GetWfSpec", "RunWf", "SearchWfSpec"];
+
 /// Limits the names that the messages of a call may refer to (08/A-5).
 #[derive(Clone, Debug)]
 pub struct NameFilter {
@@ -102,10 +108,11 @@ pub fn authorize(route: &Route, principal: &Principal, tenant: &str) -> Result<O
     if route.handler == Handler::Hot(HotRpc::GetTaskWorkerGroup) && may_run_task(principal, tenant, COMPUTING_TASK) {
         // A worker must see which child workflows have workers of their own (04/TW-82).
         let step_groups = ResourceFilter::Prefix(step_queues::of_workflow(""));
-        match &mut names {
-            Ok(AllowedNames::All) => {}
-            Ok(AllowedNames::Matching(filters)) => filters.push(step_groups),
-            Err(_) => names = Ok(AllowedNames::Matching(vec![step_groups])),
+        names = Ok(names.unwrap_or(AllowedNames::Matching(Vec::new())).with(step_groups));
+    }
+    if !matches!(names, Ok(AllowedNames::All)) && REQUESTER_RPCS.contains(&route.name) {
+        for requested in requested_workflows(principal, tenant) {
+            names = Ok(names.unwrap_or(AllowedNames::Matching(Vec::new())).with(requested));
         }
     }
     let names = names?;
@@ -113,7 +120,7 @@ pub fn authorize(route: &Route, principal: &Principal, tenant: &str) -> Result<O
         return Ok(None);
     }
     let filter = |source| Ok(Some(NameFilter { rpc: route.name, needed, tenant: tenant.to_owned(), names, source }));
-    match request_names::name_extractor(route.name) {
+    match request_names::name_extractor(route) {
         Some(extract_name) => filter(NameSource::Request(extract_name)),
         None if route.names_task_run() => filter(NameSource::TaskRun),
         None => Err(status::name_not_allowed(needed, tenant, &format!("{} names no definition", route.name))),
@@ -151,6 +158,16 @@ pub fn inbox_grants<'a>(principal: &'a Principal, tenant: &str) -> impl Iterator
     })
 }
 
+/// Yields the workflows that a principal may start as a requester.
+fn requested_workflows<'a>(principal: &'a Principal, tenant: &str) -> impl Iterator<Item = ResourceFilter> + use<'a> {
+    let granting =
+        acls_in(principal, tenant).iter().filter(|acl| grants(acl, (AclResource::AclWorkflow, AclAction::Run)));
+    granting.filter_map(|acl| match acl.resource_filter.as_ref()? {
+        ResourceFilter::Name(name) => Some(ResourceFilter::Name(name.strip_prefix(REQUESTER_NAME)?.to_owned())),
+        ResourceFilter::Prefix(prefix) => Some(ResourceFilter::Prefix(prefix.strip_prefix(REQUESTER_NAME)?.to_owned())),
+    })
+}
+
 /// Returns whether a principal may force changes of signed values. That needs the right `override-signatures`, or all
 /// rights.
 pub fn may_override_signatures(principal: &Principal, tenant: &str) -> bool {
@@ -182,13 +199,23 @@ enum AllowedNames {
 }
 
 impl AllowedNames {
+    /// Returns these names and those of a further filter.
+    fn with(mut self, filter: ResourceFilter) -> Self {
+        if let Self::Matching(filters) = &mut self {
+            filters.push(filter);
+        }
+        self
+    }
+
     /// Checks the name in a request. Errors: the reason for a refusal.
     fn check(&self, requested: &RequestedName) -> Result<(), String> {
         let Self::Matching(filters) = self else { return Ok(()) };
         let fits = |filter: &ResourceFilter| match (filter, requested) {
             (ResourceFilter::Name(name), RequestedName::Exact(one)) => name == one,
             (ResourceFilter::Prefix(prefix), RequestedName::Exact(text) | RequestedName::Prefix(text)) => {
-                text.starts_with(prefix)
+                // A search for `application/NAME` finds workflows of any name, which the prefix `app` must not cover.
+                let is_application = |name: &str| name.starts_with(applications::APPLICATION_NAME);
+                text.starts_with(prefix) && (is_application(prefix) || !is_application(text))
             }
             (ResourceFilter::Name(_), RequestedName::Prefix(_)) => false,
         };

@@ -1,13 +1,22 @@
-//! Gives a caller without a principal of its own the rights of the groups in its token (08/P-12).
+//! Gives a caller the rights of the groups in its token, unless its own principal replaces them (08/P-12, E-6212).
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use lh_machine::pb::{Principal, PrincipalId, ServerAcLs};
+use lh_machine::pb::{Principal, PrincipalId, ServerAcLs, server_acl::ResourceFilter};
 
 use crate::frontend::caller::authorization::is_admin;
 
 /// Beginning of the id of a Principal that stands for a group or role.
 pub const GROUP_PREFIX: &str = "group:";
+
+/// The name in an ACL that makes its principal add to the rights which a caller would have without it.
+const ADDITIVE_NAME: &str = "inherit/";
+
+/// Returns whether a principal adds to a caller's other rights, instead of replacing them.
+pub fn is_additive(principal: &Principal) -> bool {
+    let mut acls = principal.per_tenant_acls.values().flat_map(|list| &list.acls);
+    acls.any(|acl| matches!(&acl.resource_filter, Some(ResourceFilter::Name(name)) if name == ADDITIVE_NAME))
+}
 
 /// Returns a Principal with this id that has, in each tenant, the rights of all these principals there.
 pub fn unite(id: &str, principals: &[&Arc<Principal>]) -> Principal {

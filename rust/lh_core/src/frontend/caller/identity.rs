@@ -166,8 +166,8 @@ pub struct Caller {
     pub claims: Option<Arc<TokenClaims>>,
     /// The resolved Principal (08/P-3).
     pub principal: Arc<pb::Principal>,
-    /// If the caller has no stored principal of its own, `principal` unites the rights of its groups, and these are the
-    /// ids of the groups' principals. Otherwise empty (08/P-12).
+    /// If `principal` unites several stored principals, such as those of the caller's groups, these are their ids.
+    /// Otherwise empty (08/P-12).
     pub group_principals: Box<[String]>,
     /// Place in a trace of the run that the call starts, if that run is traced.
     pub trace: Option<Box<lh_machine::internal::TraceContext>>,
@@ -249,19 +249,24 @@ pub struct IdentitySnapshot {
 }
 
 impl IdentitySnapshot {
-    /// Returns the stored Principal of an identity. If it has none, returns a Principal that unites the rights of its
-    /// groups, with the ids of the groups' principals. The last resort is [`ANONYMOUS`] (08/P-3, P-12). Errors: that
-    /// Principal is not stored yet either.
+    /// Returns the stored Principal of an identity. If it has none, or only an additive one, returns a Principal that
+    /// unites this with the rights of its groups, and the ids of the united principals. The last resort is
+    /// [`ANONYMOUS`] (08/P-3, P-12, E-6212). Errors: that Principal is not stored yet either.
     pub(super) fn principal(
         &self,
         identity: Option<&AuthenticatedIdentity>,
     ) -> Result<(Arc<pb::Principal>, Box<[String]>), Status> {
         if let Some(identity) = identity {
-            if let Some(own) = self.principals.get(&*identity.name) {
+            let own = self.principals.get(&*identity.name);
+            if let Some(own) = own.filter(|own| !groups::is_additive(own)) {
                 return Ok((own.clone(), Box::default()));
             }
             let of_group = |group: &String| self.principals.get(&format!("{GROUP_PREFIX}{group}"));
-            let found: Vec<_> = identity.groups().iter().filter_map(of_group).collect();
+            let mut found: Vec<_> = own.into_iter().chain(identity.groups().iter().filter_map(of_group)).collect();
+            if !found.is_empty() && found.iter().all(|principal| groups::is_additive(principal)) {
+                // All rights of an open server are not inherited, or no role could confine anybody there.
+                found.extend(self.anonymous.iter().filter(|anonymous| !authorization::is_admin(anonymous)));
+            }
             if !found.is_empty() {
                 let ids = found.iter().map(|principal| id_of(principal).to_owned()).collect();
                 return Ok((Arc::new(groups::unite(&identity.name, &found)), ids));

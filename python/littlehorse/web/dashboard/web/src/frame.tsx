@@ -7,6 +7,7 @@ import { Find } from "./find";
 import { Gaps } from "./gaps";
 import { Brand, Icon, type IconName } from "./icons";
 import { InboxPage } from "./inbox/page";
+import { useProfile } from "./inbox/user";
 import { AccessPage } from "./pages/access";
 import { ComparePage } from "./pages/compare";
 import { Definitions } from "./pages/definitions";
@@ -116,6 +117,8 @@ function isOf(page: string, entry: Entry): boolean {
 function Side({ page, skip }: { page: string; skip: () => void }) {
   const [isOpen, open] = useState(false);
   useEffect(() => open(false), [page]);
+  const closed = useProfile().data?.closedPages ?? [];
+  const groups = GROUPS.map((entries) => entries.filter((entry) => !closed.includes(entry.page))).filter((entries) => entries.length);
   return (
     <div class={isOpen ? "side open" : "side"} onKeyDown={(event) => { if (event.key === "Escape") open(false); }}>
       <button type="button" class="menu" aria-label="Menu" aria-expanded={isOpen} aria-controls="menu" onClick={() => open(!isOpen)}><Icon name="menu" /></button>
@@ -124,7 +127,7 @@ function Side({ page, skip }: { page: string; skip: () => void }) {
           <button type="button" class="skip" onClick={skip}>Skip to content</button>
           <Brand />
           <Tenant />
-          {GROUPS.map((entries) => (
+          {groups.map((entries) => (
             <ul key={entries[0]!.page}>
               {entries.map((entry) => (
                 <li key={entry.page}><a href={to(entry.page)} aria-current={isOf(page, entry) ? "page" : undefined}><Icon name={entry.page} />{entry.title}</a></li>
@@ -174,6 +177,11 @@ export function OperatorFrame() {
   const keys = useRef<HTMLDialogElement>(null);
   const content = useRef<HTMLElement>(null);
   useKeys(() => keys.current?.showModal());
+  // People who may read no run, such as requesters, begin at their workflows.
+  const lacksStartPage = useProfile().data?.closedPages.includes("now") && page === "now";
+  useEffect(() => {
+    if (lacksStartPage) location.replace(to("workflows"));
+  }, [lacksStartPage]);
   const Page = PAGES[page];
   const title = ENTRIES.find((entry) => isOf(page, entry))?.title ?? { found: "Search", login: "Log in" }[page] ?? "Not found";
   const subject = fields.get("id") ?? fields.get("name") ?? fields.get("text");

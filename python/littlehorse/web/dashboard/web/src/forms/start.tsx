@@ -1,8 +1,10 @@
 // The form that starts a run of a workflow, or schedules runs.
 
+import { useState } from "preact/hooks";
 import { go } from "../address";
 import { useDraft } from "../drafts";
 import { Fields, type FieldSpec } from "../fields";
+import { useProfile } from "../inbox/user";
 import { Action, Waiting } from "../parts";
 import { enteredOptions, optionFields, type Schedule, WHEN_HELP } from "./schedules";
 import { submit, useView } from "../server";
@@ -25,6 +27,8 @@ export function Start({ workflow, isLatest, like, schedules }: { workflow: Workf
   const hidden = workflow.threads[0]!.variables.filter(({ isMasked }) => isMasked).map(({ name }) => name);
   const inputs = useDraft(`start ${workflow.name} ${like}`, hidden);
   const options = useDraft(`start-options ${workflow.name}`);
+  const mayOpenRuns = !useProfile().data?.closedPages.includes("run");
+  const [started, setStarted] = useState("");
   if (workflow.parent) return <p class="soft">Runs of <bdi>{workflow.parent}</bdi> start runs of this workflow.</p>;
   if (!data) return <Waiting error={error} />;
   const { fields, uncopied } = data;
@@ -47,7 +51,9 @@ export function Start({ workflow, isLatest, like, schedules }: { workflow: Workf
     const run = await inputs.check(submit<{ id: { id: string } }>(rpc, sent, inputs.texts, like));
     inputs.discard();
     options.discard();
-    if (!cron) go("run", { id: run.id.id });
+    if (cron) return;
+    if (mayOpenRuns) go("run", { id: run.id.id });
+    else setStarted(run.id.id);
   };
   const changed = Object.keys(inputs.texts).map((path) => path.split("/")[0]);
   const hasMore = others.some(({ name, value }) => value || changed.includes(name) || uncopied.includes(name)) || Object.keys(options.texts).length > 0;
@@ -65,6 +71,7 @@ export function Start({ workflow, isLatest, like, schedules }: { workflow: Workf
         {cron && <Fields draft={options} fields={[...optionFields(replaced), ...(id ? [REPLACES] : [])]} />}
       </details>
       <Action isMain act={start}>{cron ? "Schedule" : "Start"}</Action>
+      {started && <p role="status">The run <bdi>{started}</bdi> has started.</p>}
     </form>
   );
 }

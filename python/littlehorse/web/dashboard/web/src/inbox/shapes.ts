@@ -5,7 +5,7 @@ import type { Named } from "../shapes";
 
 /** `user` is empty if the server does not authenticate callers. A clerk has no rights other than for user tasks. */
 export interface Profile {
-  user: string; name: string; isClerk: boolean; mayReadAll: boolean; mayActForOthers: boolean; mayReadRuns: boolean;
+  user: string; name: string; isClerk: boolean; mayReadAll: boolean; mayActForOthers: boolean; mayReadRuns: boolean; closedPages: string[];
   tokenGroups: string[]; hasOmittedGroups: boolean;
 }
 

@@ -16,7 +16,7 @@ import type { Node, StepStatistics, ThreadSpec, Workflow } from "../shapes";
 import { count, duration, withoutAgentState } from "../text";
 import { ApplicationFilter } from "./applications";
 
-interface WorkflowSummary { name: string; application: string; version: string; versions: number; created: number; running: number; failed: number }
+interface WorkflowSummary { name: string; application: string; version: string; versions: number; created: number; running: number | null; failed: number | null }
 interface Change { sign: "+" | "-"; text: string }
 interface VersionUse { version: string; open: number; failed: number; schedules: string[]; tasks: { name: string; title: string; workers: number | null }[] }
 interface One { application: string; deployedBy: string; inUse: VersionUse[]; workflow: Workflow; versions: string[]; before: string | null; changes: Change[]; schedules: Schedule[] }
@@ -55,8 +55,8 @@ export function WorkflowsPage({ fields }: { fields: URLSearchParams }) {
                 {hasApplications && <td class="spare">{one.application}</td>}
                 <td class="one-line">{one.version}{one.versions > 1 && <span class="soft spare">, {one.versions} versions</span>}</td>
                 <td class="end spare"><Moment at={one.created} /></td>
-                <td class="end">{one.running ? <a class="plain" href={to("runs", { workflow: one.name, status: "RUNNING" })}>{one.running.toLocaleString("en")}</a> : <span class="soft">0</span>}</td>
-                <td class="end">{one.failed ? <a class="plain bad" href={to("workflow", { name: one.name })}>{one.failed.toLocaleString("en")}</a> : <span class="soft">0</span>}</td>
+                <td class="end">{one.running ? <a class="plain" href={to("runs", { workflow: one.name, status: "RUNNING" })}>{one.running.toLocaleString("en")}</a> : <span class="soft">{one.running}</span>}</td>
+                <td class="end">{one.failed ? <a class="plain bad" href={to("workflow", { name: one.name })}>{one.failed.toLocaleString("en")}</a> : <span class="soft">{one.failed}</span>}</td>
                 <td class="end spare"><a href={to("runs", { workflow: one.name })}>Show runs</a></td>
               </tr>
             ))}

@@ -1,0 +1,262 @@
+"""Each role of the manual can do its job on the pages and with `lh`, and is refused the rest (08/E-6210 to E-6213).
+
+A page or a command either works, perhaps without some parts, or is refused as a whole because of its subject.
+"""
+
+import json
+import os
+import shlex
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+
+import grpc
+import pytest
+
+from littlehorse.client import NotAllowed
+from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest
+from littlehorse.durable import application, ask_signed, emit, task, workflow
+from littlehorse.model import RunWfRequest, ScheduleWfRequest, SearchWfRunRequest, WfRunId
+from littlehorse.web.dashboard import ServerTarget
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.views import VIEWS
+from littlehorse.web.dashboard.writes import submit
+from tests.durable.signed_forms.forms import open_form
+from tests.durable.signed_forms.staff import Staff, staff_of
+from tests.support.driver import eventually
+
+application("buying")
+
+ADMIN = "worker"
+ROLES = {
+    "auditor": "--acl auditor",
+    "reader": "--acl all:read",
+    "support": "--acl workflow:read,user-task:read",
+    "assistant": "--acl workflow:read,workflow:run,struct:read,user-task:read",
+    "viewer": "--acl workflow:read",
+    "team": "--acl workflow:read:purchase",
+    "requester": "--acl requester:purchase",
+    "starter": "--acl workflow:run:purch*",
+    "clerk": "--acl inbox:finance",
+    "on-call": "",
+}
+
+
+@dataclass
+class SignOff:
+    approved: bool
+
+
+@task(retries=0)
+async def pay(euros: int) -> None:
+    if euros < 0:
+        raise ValueError("a negative amount")
+
+
+@workflow
+async def payment(euros: int) -> None:
+    await pay(euros)
+
+
+@workflow(searchable=["euros"])
+async def purchase(euros: int) -> None:
+    await emit("requested", euros)
+    await pay(0)
+    await ask_signed(SignOff, group="finance")
+    await payment(euros)
+
+
+@pytest.fixture(scope="module")
+def staff(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Staff]:
+    """The purchases `done` and `failed` are signed, and `open` waits for its signature."""
+    with staff_of(tmp_path_factory.mktemp("roles"), purchase, payment) as staff:
+        client = staff.client(ADMIN)
+        for key, euros, status in (("done", 900, "COMPLETED"), ("failed", -1, "ERROR"), ("open", 5, "")):
+            run = client.start("purchase", key=key, inputs={"euros": euros})
+            form = open_form(run, "finance")
+            if status:
+                staff.answer("signer", form, {"approved": True})
+                eventually(lambda run=run, status=status: run.status() == status, f"{key} has ended")
+        commands = [f"principals put {ADMIN} --admin", "principals put anonymous --overwrite"]
+        commands += [f"principals put {role} {rights}" for role, rights in ROLES.items() if rights]
+        commands += [
+            "applications grant buying --on-call on-call",
+            "schedules create purchase '0 3 1 1 *' --var euros=1",
+        ]
+        assert [staff.lh(ADMIN, *shlex.split(command)) for command in commands] == [0] * len(commands)
+        staff.call(ADMIN, "SearchWfRun", SearchWfRunRequest(wf_spec_name="purchase"))  # brings the counts up to date
+        yield staff
+
+
+def dashboard_of(staff: Staff, role: str) -> closing[ServerClient]:
+    staff.sign_in(role)
+    target = ServerTarget(f"{os.environ['LHC_API_HOST']}:{os.environ['LHC_API_PORT']}", Path(os.environ["LHC_CA_CERT"]))
+    return closing(ServerClient(target, lambda: role))
+
+
+ALL_RUNS = "auditor reader support assistant viewer"
+ONE_RUN = f"{ALL_RUNS} on-call"
+LISTS = f"{ONE_RUN} team"
+DEFINITIONS = f"{LISTS} requester"
+EVERYBODY = " ".join(ROLES)
+TASKS = "auditor reader"
+FORMS = "auditor reader support assistant"
+
+# The request of a page, and the roles for which it opens.
+PAGES = {
+    "me": EVERYBODY,
+    "tenants": EVERYBODY,
+    "now": ONE_RUN,
+    "history": ONE_RUN,
+    "runs": ONE_RUN,
+    "runs workflow=purchase": LISTS,
+    "runs workflow=purchase status=ERROR": LISTS,
+    "run id=done": ONE_RUN,
+    "run id=failed": ONE_RUN,
+    "run id=open": ONE_RUN,
+    "calls id=done": ONE_RUN,
+    "log id=done": ONE_RUN,
+    "step id=done thread=0 position=1": ONE_RUN,
+    "moment id=done thread=0 position=1": ONE_RUN,
+    "signatures id=done": ONE_RUN,
+    "timeline id=done": ONE_RUN,
+    "inputs id=done": ONE_RUN,
+    "compare one=done other=failed": ONE_RUN,
+    "workflows": EVERYBODY,
+    "workflow name=purchase": DEFINITIONS,
+    "diagram name=purchase version=0.0": DEFINITIONS,
+    "start-form name=purchase version=0.0": DEFINITIONS,
+    "steps name=purchase version=0.0": ONE_RUN,
+    "repairs": ONE_RUN,
+    "saved-views": EVERYBODY,
+    "tasks": f"{TASKS} on-call",
+    "numbers": ONE_RUN,
+    "events": f"{TASKS} on-call",
+    "definitions": EVERYBODY,
+    "inbox": f"{FORMS} clerk",
+    "access": "reader",
+    "notifications": "reader",
+    "servers": "",
+    "suggestions text=pur": EVERYBODY,
+    "find text=done": EVERYBODY,
+}
+COMMANDS = {
+    "whoami": EVERYBODY,
+    "workflows list": DEFINITIONS,
+    "workflows get purchase": DEFINITIONS,
+    "runs list": ONE_RUN,
+    "runs list purchase": LISTS,
+    "runs count purchase": LISTS,
+    "runs search purchase": LISTS,
+    "runs get done": ONE_RUN,
+    "runs describe done": ONE_RUN,
+    "runs describe failed --all": ONE_RUN,
+    "runs describe open -o json": ONE_RUN,
+    "runs logs done": ONE_RUN,
+    "runs diff done failed": ONE_RUN,
+    "runs result done": ONE_RUN,
+    "steps list done": ONE_RUN,
+    "variables list done": ONE_RUN,
+    "tasks list done": f"{TASKS} on-call",
+    "user-tasks list done": f"{FORMS} on-call",
+    "signatures export done": FORMS,
+    "schedules list": ONE_RUN,
+    "repairs list": ONE_RUN,
+    "runs start purchase --var euros=3": "assistant requester",
+    "principals list": "reader",
+}
+
+
+def opens(client: ServerClient, request: str) -> bool:
+    view, *fields = request.split()
+    query = Query({name: [value] for name, _, value in (field.partition("=") for field in fields)})
+    try:
+        VIEWS[view](client, query)
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
+            raise
+        return False
+    return True
+
+
+def exit_code(staff: Staff, role: str, command: str) -> object:
+    try:
+        return staff.lh(role, *command.split())
+    except SystemExit as ended:
+        return ended.code
+
+
+@pytest.mark.parametrize("role", ROLES)
+def test_pages(staff: Staff, role: str) -> None:
+    with dashboard_of(staff, role) as client:
+        opened = {request for request in PAGES if opens(client, request)}
+    assert opened == {request for request, roles in PAGES.items() if role in roles.split()}
+
+
+@pytest.mark.parametrize(
+    "role", [it if it in ("support", "team") else pytest.param(it, marks=pytest.mark.slow) for it in ROLES]
+)
+def test_commands(staff: Staff, role: str) -> None:
+    worked = {command for command in COMMANDS if exit_code(staff, role, command) == 0}
+    assert worked == {command for command, roles in COMMANDS.items() if role in roles.split()}
+
+
+def test_a_page_says_what_it_leaves_out(staff: Staff) -> None:
+    with dashboard_of(staff, "support") as client:
+        page = VIEWS["run"](client, Query({"id": ["done"]}))
+    assert page["gaps"] == [
+        "You may not read these parts of the run: the events that were sent to it; the events that it has emitted."
+    ]
+    with dashboard_of(staff, "auditor") as client:
+        complete = VIEWS["run"](client, Query({"id": ["done"]}))
+    assert "gaps" not in complete
+    assert [step["title"] for step in page["threads"][0]["steps"]] == [
+        it["title"] for it in complete["threads"][0]["steps"]
+    ]
+
+
+@pytest.mark.parametrize("role", ROLES)
+def test_the_navigation_has_the_pages_that_open(staff: Staff, role: str) -> None:
+    views = {"now": "now", "runs": "runs", "run": "run id=done", "metrics": "numbers"}
+    views |= {page: page for page in ("tasks", "events", "servers", "access", "inbox")}
+    with dashboard_of(staff, role) as client:
+        closed = VIEWS["me"](client, Query({}))["closedPages"]
+    assert set(closed) == {page for page, view in views.items() if role not in PAGES[view].split()}
+
+
+def refusal_code(staff: Staff, role: str, rpc: str, request: object) -> grpc.StatusCode:
+    with pytest.raises(grpc.RpcError) as refused:
+        staff.call(role, rpc, request)
+    code: grpc.StatusCode = refused.value.code()
+    return code
+
+
+def test_a_requester_starts_its_workflow_and_nothing_else(staff: Staff) -> None:
+    with dashboard_of(staff, "requester") as client:
+        assert [it["name"] for it in VIEWS["workflows"](client, Query({}))["workflows"]] == ["purchase"]
+        body = {"request": {"wfSpecName": "purchase", "id": "requested"}, "texts": {"euros": "12"}}
+        submit(client, "RunWf", json.dumps(body).encode(), "requester")
+    assert staff.client(ADMIN).run_by_id("requested").variable("euros") == 12
+    start = RunWfRequest(wf_spec_name="purchase", id="open")
+    others = {
+        "RunWf": RunWfRequest(wf_spec_name="payment"),
+        "StartWfRun": StartWfRunRequest(run=start),
+        "ScheduleWf": ScheduleWfRequest(wf_spec_name="purchase", cron_expression="* * * * *"),
+        "GetWfRun": WfRunId(id="requested"),
+        "ListWfRuns": SearchWfRunRequest(wf_spec_name="purchase"),
+    }
+    assert {refusal_code(staff, "requester", *it) for it in others.items()} == {grpc.StatusCode.PERMISSION_DENIED}
+
+
+def test_a_team_lists_only_the_runs_of_its_workflow(staff: Staff) -> None:
+    client = staff.client("team")
+    assert {"done", "failed", "open"} <= {row.id for row in client.list_runs("purchase").rows}
+    with pytest.raises(NotAllowed):
+        client.list_runs("payment")
+    below = SearchWfRunRequest(wf_spec_name="purchase", parent_wf_run_id={"id": "done"}, show_full_tree=True)
+    assert not staff.call("team", "ListWfRuns", below).rows
+    assert staff.lh(ADMIN, "principals", "put", "prefixed", "--acl", "workflow:read:app*") == 0
+    whole = SearchWfRunRequest(wf_spec_name="application/buying")
+    assert refusal_code(staff, "prefixed", "ListWfRuns", whole) is grpc.StatusCode.PERMISSION_DENIED
