@@ -41,6 +41,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "model",
     ),
     "durable.": (
+        "_deployer",
         "deploying",
         "serving",
         "replay",
@@ -160,14 +161,10 @@ PROGRAMS = ("web.dashboard.__main__",)
 FACADES = ("durable.__init__", "durable.compiler.__init__", "worker.__init__")
 # The table of libraries, which imports nothing. Any layer may read it, and loads the modules beside it by name.
 TABLE = "integrations.__init__"
-# Imports that may point up, because what users hold has methods that the higher layers implement.
+# Imports that may point up. `WorkflowDefinition.compile` names its result only for type checkers, and direct calls
+# share some modules with frozen code. Neither closes a cycle at run time.
 UPWARD = {
-    "durable.definitions": {
-        "durable.compiler.__init__",
-        "durable.serving.worker",
-        "durable.deploying.deployment",
-        "durable.deploying.job_options",
-    },
+    "durable.definitions": {"durable.compiler.__init__"},
     "durable.primitives": {"durable.library.primitives", "durable.library._timed_waits"},
     "durable.direct": {"durable.machine.scope"},
 }
@@ -252,6 +249,24 @@ def test_python_imports_point_down() -> None:
 )
 def test_the_modules_of_a_folder_have_no_cycle(folder: str) -> None:
     assert cycle({module: others for module, others in ordered_imports().items() if module.startswith(folder)}) == []
+
+
+def test_the_folders_of_durable_have_no_cycle() -> None:
+    """Imports inside functions count. The objects of `machine/` refer to each other, so they count as one module."""
+
+    def part(module: str) -> str:
+        return "durable.machine" if module.startswith("durable.machine.") else module
+
+    for_types = {
+        ("durable.definitions", "durable.compiler.__init__"),
+        ("durable.serving.early", "durable.serving.worker"),
+    }
+    parts: dict[str, set[str]] = {}
+    for module, others in package_imports().items():
+        if module.startswith("durable.") and module != "durable.__init__":
+            parts.setdefault(part(module), set()).update(part(it) for it in others if (module, it) not in for_types)
+    assert len(parts) > 200
+    assert cycle({name: others - {name} for name, others in parts.items()}) == []
 
 
 def test_no_part_of_the_worker_imports_its_exports() -> None:

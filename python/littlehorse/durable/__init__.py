@@ -11,6 +11,7 @@
 | File | Contents |
 |---|---|
 | `definitions.py`, `external_workflows.py`, `decorated.py` | the decorators, and the objects that they return |
+| `_deployer.py` | connects these objects with the compiler and deployments |
 | `applications.py` | names the application that owns them |
 | `decorator_arguments.py`, `options.py`, `task_defaults.py` | their options |
 | `limit.py`, `schedule.py` | the limits and schedules that decorators declare |
@@ -41,11 +42,13 @@
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from littlehorse.durable import _deployer
 from littlehorse.durable.applications import application
 from littlehorse.durable.definitions import (
     TaskDefinition,
     TaskMethod,
     WorkflowDefinition,
+    _set_deployer,
     external_task,
     task,
     workflow,
@@ -80,6 +83,8 @@ from littlehorse.values.registry import register_context_variable, register_type
 if TYPE_CHECKING:
     from littlehorse.durable.compiler import CompileError
     from littlehorse.durable.deploying.deployment import DeploymentError, deploy
+
+_set_deployer(_deployer)
 
 __all__ = [
     "CONTEXT",

@@ -98,6 +98,25 @@ R = TypeVar("R", covariant=True)
 T = TypeVar("T")
 
 
+class _Deployer(Protocol):
+    """What definitions need of the compiler and of deployments, which themselves import this module."""
+
+    def compile_definition(self, workflow: AnyWorkflow) -> CompiledWorkflow: ...
+
+    def task_functions(self, workflow: AnyWorkflow) -> Mapping[str, Callable[..., Any]]: ...
+
+    def store_options(self, task: AnyTask, config: LHConfig) -> None: ...
+
+
+_deployer: _Deployer
+
+
+def _set_deployer(deployer: _Deployer) -> None:
+    """Connects the definitions with the layers above them. The package calls it once, when it is imported."""
+    global _deployer
+    _deployer = deployer
+
+
 class _Implementation(partial[Any]):
     """The function of a task with the signature of its definition. Unlike a wrapper, it adds no frame to tracebacks."""
 
@@ -239,9 +258,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         return replace(self.declared_options, call_rules=self.call_rules)
 
     def _store_options(self, config: LHConfig) -> None:
-        from littlehorse.durable.deploying.job_options import store_unless_deployed  # only workers need it
-
-        store_unless_deployed(self, config)
+        _deployer.store_options(self, config)
 
     def node_options(self) -> dict[str, Any]:
         """See `DeclaredTask`."""
@@ -436,18 +453,11 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
 
     def compile(self) -> CompiledWorkflow:
         """Returns the WfSpec with everything it needs. Raises CompileError. An agent has its own WfSpec instead."""
-        from littlehorse.durable.compiler import compile_workflow  # clients need no compiler
-        from littlehorse.durable.serving.worker import step_functions
-
-        compiled = compile_workflow(self)
-        assert compiled.code is not None
-        return replace(compiled, steps=step_functions(self, compiled.code))
+        return _deployer.compile_definition(self)
 
     def task_functions(self) -> Mapping[str, Callable[..., Any]]:
         """Returns the functions that workers execute for it and its children. Raises CompileError."""
-        from littlehorse.durable.deploying.deployment import Deployment  # clients need no compiler
-
-        return Deployment([self]).task_functions()
+        return _deployer.task_functions(self)
 
 
 AnyTask = TaskDefinition[..., object]

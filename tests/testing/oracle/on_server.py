@@ -41,8 +41,8 @@ ERRORS = {
     Fate.FINISHES: None,
     Fate.FAILS: ConnectionError(),
     Fate.TIMES_OUT: TimeoutError(),
-    Fate.OVERRUNS: TimeoutError(),
-    Fate.OVERLAPS: TimeoutError(),
+    Fate.RUNS_ON_AFTER_TIMEOUT: TimeoutError(),
+    Fate.RUNS_BESIDE_RETRY: TimeoutError(),
     Fate.REPEATS: TimeoutError(),
     Fate.RAISES: tasks.Declined(),
     Fate.STOPS_BEFORE: InterruptedError(),
@@ -209,7 +209,7 @@ class Performance:
             report.status = model.TASK_FAILED
             report.error.type = model.TASK_ERROR
         if ERRORS[fate] is not None:
-            advice = RetryAdvice(is_final=fate not in (Fate.REPEATS, Fate.OVERLAPS))
+            advice = RetryAdvice(is_final=fate not in (Fate.REPEATS, Fate.RUNS_BESIDE_RETRY))
             report.MergeFromString(describe(ERRORS[fate]) + advice.SerializeToString())
         self._stage.stub.ReportTask(report)
 

@@ -7,7 +7,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from queue import Empty, Queue
 from threading import Thread
 from types import TracebackType
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
 from littlehorse.cli.access.stored_login import CALLBACK_PORT
@@ -18,6 +18,14 @@ HOST = "127.0.0.1"
 # Browsers open connections in advance, and never use some of them.
 READ_SECONDS = 10
 _PAGE = '<!doctype html><html lang="en"><meta charset="utf-8"><title>lh login</title><p>{text} You can close this page.'
+
+
+class _Response(NamedTuple):
+    """What the browser gets."""
+
+    status: int
+    headers: dict[str, str]
+    text: str
 
 
 class CallbackServer:
@@ -91,18 +99,18 @@ class CallbackServer:
             raise CliError(f"The provider refused the login: {one_line(reason)}.")
         return outcome["code"]
 
-    def _respond(self, method: str, path: str, host: str) -> tuple[int, dict[str, str], str]:
+    def _respond(self, method: str, path: str, host: str) -> _Response:
         """Returns status, headers and text for a request."""
         address = urlsplit(path)
         if host != self._host:  # protects against DNS rebinding
-            return 421, {}, f"This is {self._host}."
+            return _Response(421, {}, f"This is {self._host}.")
         if address.path == "/":
-            return 302, {"Location": self._provider}, "Continue at the provider."
+            return _Response(302, {"Location": self._provider}, "Continue at the provider.")
         if address.path != "/callback":
-            return 404, {}, "There is no such page."
+            return _Response(404, {}, "There is no such page.")
         found = {name: values[0] for name, values in parse_qs(address.query).items()}
         if not hmac.compare_digest(found.get("state", "").encode(), self._state.encode()):
-            return 400, {}, "This is not the answer to the login that lh started."
+            return _Response(400, {}, "This is not the answer to the login that lh started.")
         if method == "GET":
             self._outcomes.put(found)
-        return 200, {}, "lh has received the answer. Continue in your terminal."
+        return _Response(200, {}, "lh has received the answer. Continue in your terminal.")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
@@ -30,14 +30,22 @@ def message_blocks(message: Message) -> list[Table | FieldList]:
     return [FieldList(facts), *tables]
 
 
-def _fields(message: Message) -> Iterator[tuple[str, FieldDescriptor, Any]]:
+class _SetField(NamedTuple):
+    """A field that a message has."""
+
+    title: str
+    descriptor: FieldDescriptor
+    value: Any
+
+
+def _fields(message: Message) -> Iterator[_SetField]:
     """Yields all set fields. A nested message that is more than one value is replaced by its fields."""
     for field, value in message.ListFields():
         is_message = field.message_type is not None and not field.is_repeated
         if is_message and _short(value) is None:
             yield from _fields(value)
         else:
-            yield field.name.replace("_", " ").capitalize(), field, value
+            yield _SetField(field.name.replace("_", " ").capitalize(), field, value)
 
 
 def _table(rows: list[dict[str, str]]) -> Table:

@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
+from typing import NamedTuple
 
 from littlehorse.client.catalog.readers import reader_of
 from littlehorse.client.catalog.schemas import struct_ids
@@ -134,13 +135,29 @@ class TimeDescriber:
         return {name: field.field_type for name, field in sorted(fields.items())}
 
 
+class _ZoneDetails(NamedTuple):
+    """What the note of a datetime adds to its instant, in the order in which it is stored."""
+
+    offset_seconds: int
+    zone_seconds: int | None
+    """The fixed offset of its zone; None for a time without a zone."""
+    fold: int = 0
+
+
 def _note_of(time: WrittenTime) -> Note:
-    """Returns the note of a time; None for UTC, which needs none. `with` has the offset, the zone and the `fold`."""
+    """Returns the note of a time; None for UTC, which needs none.
+
+    `with` has the details, followed by the note of these details if they need one.
+    """
     offset = time.instant.utcoffset()
     seconds = int(offset.total_seconds()) if offset else 0
     if time.is_naive:
-        return {"type": "datetime", "with": [[seconds, None, 0]]}
-    return {"type": "datetime", "with": [[seconds, seconds, 0], {"parts": {"1": "timezone"}}]} if seconds else None
+        return {"type": "datetime", "with": [list(_ZoneDetails(seconds, zone_seconds=None))]}
+    if not seconds:
+        return None
+    # This note turns the number of seconds back into a `timezone`.
+    note_of_zone = {"parts": {str(_ZoneDetails._fields.index("zone_seconds")): "timezone"}}
+    return {"type": "datetime", "with": [list(_ZoneDetails(seconds, zone_seconds=seconds)), note_of_zone]}
 
 
 def _first_of_each_instant(times: list[NotedPart]) -> list[NotedPart]:

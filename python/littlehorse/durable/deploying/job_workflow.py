@@ -22,6 +22,7 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import astuple, dataclass, replace
 from functools import partial
+from typing import NamedTuple
 
 import grpc
 
@@ -388,12 +389,21 @@ def _retention_seconds(spec: WfSpec | PutWfSpecRequest) -> int | None:
     return spec.retention_policy.seconds_after_wf_termination if spec.HasField("retention_policy") else None
 
 
-def _interface(spec: WfSpec | PutWfSpecRequest) -> tuple[list[VariableDef], bool, int | None, int | None]:
+class _Interface(NamedTuple):
+    """What the workflow of jobs takes from its task."""
+
+    variables: list[VariableDef]
+    has_result: bool
+    retention_seconds: int | None
+    failed_retention_seconds: int | None
+
+
+def _interface(spec: WfSpec | PutWfSpecRequest) -> _Interface:
     """Returns what a workflow takes from its task: the variables, whether it has a result, and the retention."""
     thread = _entrypoint(spec)
     has_result = any(node.exit.HasField("return_content") for node in thread.nodes.values())
     variables = [variable.var_def for variable in thread.variable_defs]
-    return variables, has_result, _retention_seconds(spec), failed_retention_of(spec)
+    return _Interface(variables, has_result, _retention_seconds(spec), failed_retention_of(spec))
 
 
 def _branches_of(thread: ThreadSpec) -> list[_Branch]:

@@ -8,6 +8,13 @@
 
 The *inbox* has the outcomes that the workflow has not received yet. A *step* is an activation's instruction to begin,
 cancel or leave an operation. A subclass learns of the steps through the methods whose names begin with `on_`.
+
+A failure does not always reach the workflow at once:
+
+* It is *postponed* while the workflow cannot take it yet, and returns to the inbox later.
+* If it is the failure of a call in an event handler, it stays postponed until a rescue. That operation is *blocked*;
+  the messages call it *held*.
+* A handler with any other error has no operation to block, so its branch is *paused* until a rescue.
 """
 
 from __future__ import annotations

@@ -190,30 +190,52 @@ def _immutable_parts(value: Any) -> list[object]:
     return [type(value), plain, *_attributes(value)]
 
 
+class _ExceptionParts(NamedTuple):
+    """The first parts of an exception, in their stored order. The names and values of its attributes follow."""
+
+    cls: type
+    group: tuple[str, object] | None
+    """The message and the exceptions of an exception group."""
+    args: tuple[object, ...]
+    cause: BaseException | None
+    context: BaseException | None
+    suppresses_context: bool
+    traceback_json: str
+    special_fields: tuple[tuple[str, object], ...]
+
+
 def _exception_parts(error: BaseException) -> list[object]:
-    """Returns eight fixed parts, which `_fill_exception` unpacks, followed by the attributes."""
-    group = (error.message, error.exceptions) if isinstance(error, BaseExceptionGroup) else None
     special = [
         (name, getattr(error, name))
         for cls, names in _SPECIAL_FIELDS.items()
         if isinstance(error, cls)
         for name in names
     ]
-    links = error.__cause__, error.__context__, error.__suppress_context__
-    entries = json.dumps(tracebacks.entries_of(error.__traceback__))
-    known = tuple((name, value) for name, value in special if value is not None)
-    return [type(error), group, error.args, *links, entries, known, *_attributes(error)]
+    fixed = _ExceptionParts(
+        cls=type(error),
+        group=(error.message, error.exceptions) if isinstance(error, BaseExceptionGroup) else None,
+        args=error.args,
+        cause=error.__cause__,
+        context=error.__context__,
+        suppresses_context=error.__suppress_context__,
+        traceback_json=json.dumps(tracebacks.entries_of(error.__traceback__)),
+        special_fields=tuple((name, value) for name, value in special if value is not None),
+    )
+    return [*fixed, *_attributes(error)]
 
 
 def _fill_exception(error: BaseException, parts: list[Any]) -> None:
-    _, _, error.args, *links, entries, special = parts[:8]
-    for name, link in zip(("__cause__", "__context__", "__suppress_context__"), links, strict=True):
-        object.__setattr__(error, name, link)
-    BaseException.with_traceback(error, tracebacks.built(map(tuple, json.loads(entries))))
-    for name, value in special:
+    first_attribute = len(_ExceptionParts._fields)
+    fixed = _ExceptionParts(*parts[:first_attribute])
+    error.args = fixed.args
+    object.__setattr__(error, "__cause__", fixed.cause)
+    object.__setattr__(error, "__context__", fixed.context)
+    object.__setattr__(error, "__suppress_context__", fixed.suppresses_context)
+    BaseException.with_traceback(error, tracebacks.built(map(tuple, json.loads(fixed.traceback_json))))
+    for name, value in fixed.special_fields:
         if any(isinstance(error, cls) and name in names for cls, names in _SPECIAL_FIELDS.items()):
             object.__setattr__(error, name, value)
-    _set_attributes(error, parts, 8)
+    _set_attributes(error, parts, first_attribute)
 
 
 def is_local_class(cls: type) -> bool:
@@ -225,16 +247,33 @@ def is_local_class(cls: type) -> bool:
     return LOCAL in vars(cls) or (is_own and is_plain)
 
 
-def _class_parts(cls: type) -> list[Any]:
-    """Returns the five arguments of `_class`, followed by the names and values of the class's members."""
-    module = getattr(sys.modules.get(cls.__module__), FROZEN_MODULE, cls.__module__)
-    members = {
+class _ClassHead(NamedTuple):
+    """The first parts of a class, which are the arguments of `_class`. The names and values of its members follow."""
+
+    module: str
+    qualname: str
+    is_abstract: bool
+    slots: object
+    bases: tuple[type, ...]
+
+
+def _stored_members(cls: type) -> dict[str, object]:
+    return {
         name: member
         for name, member in sorted(vars(cls).items())
         if name not in _DERIVED_MEMBERS and type(member) is not types.MemberDescriptorType
     }
-    head = module, cls.__qualname__, type(cls) is abc.ABCMeta, vars(cls).get("__slots__"), cls.__bases__
-    return [*head, *flat(members)]
+
+
+def _class_parts(cls: type) -> list[Any]:
+    head = _ClassHead(
+        module=getattr(sys.modules.get(cls.__module__), FROZEN_MODULE, cls.__module__),
+        qualname=cls.__qualname__,
+        is_abstract=type(cls) is abc.ABCMeta,
+        slots=vars(cls).get("__slots__"),
+        bases=cls.__bases__,
+    )
+    return [*head, *flat(_stored_members(cls))]
 
 
 def _class(module: str, qualname: str, is_abstract: bool, slots: object, bases: tuple[type, ...]) -> type:
@@ -246,8 +285,8 @@ def _class(module: str, qualname: str, is_abstract: bool, slots: object, bases: 
 
 
 def _fill_class(cls: type, parts: list[Any]) -> None:
-    members = dict(pairs(parts, 5))
-    for name in set(_class_parts(cls)[5::2]) - members.keys():
+    members = dict(pairs(parts, len(_ClassHead._fields)))
+    for name in _stored_members(cls).keys() - members.keys():
         delattr(cls, name)
     for name, member in members.items():
         setattr(cls, name, member)
@@ -318,15 +357,15 @@ def _related_parts(collection: object) -> list[object]:
 
 
 def _fill_related(collection: object, parts: list[object]) -> None:
-    orm().fill_collection(collection, parts[3:])
+    orm().fill_collection(collection, parts[RELATED_MODELS.head :])
 
 
 def _fill_instance(value: object, parts: list[object]) -> None:
-    _set_attributes(value, parts, 1)
+    _set_attributes(value, parts, start=1)  # after the class
 
 
 def _fill_immutable(value: object, parts: list[object]) -> None:
-    _set_attributes(value, parts, 2)
+    _set_attributes(value, parts, start=2)  # after the class and the plain value
 
 
 def _member_parts(member: enum.Enum) -> list[object]:
@@ -346,7 +385,7 @@ IMMUTABLE = Shape("immutable", _immutable_parts, _native_new, _fill_immutable, h
 EXCEPTION = Shape("exception", _exception_parts, new_exception, _fill_exception, head=2)
 MEMBER = Shape("member", _member_parts, _member)
 MESSAGE = Shape("message", _message_parts, _message)
-CLASS = Shape("class", _class_parts, _class, _fill_class, head=5)
+CLASS = Shape("class", _class_parts, _class, _fill_class, head=len(_ClassHead._fields))
 _PYDANTIC = {
     "ValidationError": Shape("validation-error", _validation_error_parts, _validation_error),
     "TzInfo": Shape("timezone", lambda zone: [zone.utcoffset(None)], BY_TAG["timezone"].make),

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from typing import NamedTuple
 
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.runs.calls.records import AttemptRecord, RunRecords, StepKey, TaskRecord
@@ -65,13 +66,21 @@ def _entries_of_task(key: StepKey, task: TaskRecord, *, is_workflow: bool) -> It
             yield LogEntry(time, level, text, "" if is_workflow else task.name, key, number)
 
 
-def _entries_of_attempt(attempt: AttemptRecord) -> Iterator[tuple[int, str, str]]:
+class _AttemptEntry(NamedTuple):
+    """A line that an attempt has logged."""
+
+    time_ms: int
+    level: str
+    text: str
+
+
+def _entries_of_attempt(attempt: AttemptRecord) -> Iterator[_AttemptEntry]:
     """Yields time, level and text. The times are by the server's clock, and within the attempt."""
     first = attempt.started or attempt.scheduled
     last = max(attempt.ended or first, first)
     preamble, *parts = _LINE_START.split(without_colour_codes(attempt.log))
     if preamble.strip():
-        yield first, "", preamble.rstrip()
+        yield _AttemptEntry(first, "", preamble.rstrip())
     # The pattern has two groups, so `parts` has three items for each entry: time, level and text.
     local_times = [_local_time(text) for text in parts[::3]]
     offset = _zone_offset([time for time in local_times if time is not None], first, last)
@@ -79,7 +88,7 @@ def _entries_of_attempt(attempt: AttemptRecord) -> Iterator[tuple[int, str, str]
     for local_time, level, text in zip(local_times, parts[1::3], parts[2::3], strict=True):
         if local_time is not None:
             time = min(max(local_time - offset, time), last)
-        yield time, level or "", text.rstrip()
+        yield _AttemptEntry(time, level or "", text.rstrip())
 
 
 def _local_time(text: str) -> int | None:

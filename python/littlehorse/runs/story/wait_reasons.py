@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -127,74 +127,89 @@ def _since(step: Step) -> Timestamp | None:
     return {"TASK_RUNNING": started[-1].started, "TASK_PENDING": started[-1].ended}.get(step.detail.status)
 
 
-def _of_step(step: Step) -> tuple[Kind, str, str, Timestamp | None] | None:
+class _StepWait(NamedTuple):
+    """Why a step waits. `text` continues with `time`, if there is one."""
+
+    kind: Kind
+    subject: str
+    text: str
+    time: Timestamp | None
+
+
+def _of_step(step: Step) -> _StepWait | None:
     match step.detail:
         case Task() if step.role == "activation":
             return _of_activation(step.detail)
         case Task():
             return _of_task(step.detail)
         case UserTask(form=form, owner=owner):
-            return "person", form, f"user task {form} waits for {_person(owner.user, owner.group)}", None
+            return _StepWait("person", form, f"user task {form} waits for {_person(owner.user, owner.group)}", None)
         case AwaitedEvent(name=name, key=key):
-            return "event", name, f"it waits for event {name}" + ("" if key is None else f" with key {key}"), None
+            return _StepWait(
+                "event", name, f"it waits for event {name}" + ("" if key is None else f" with key {key}"), None
+            )
         case Sleep(until=until):
-            return "sleep", step.name, "it sleeps until", until
+            return _StepWait("sleep", step.name, "it sleeps until", until)
         case ChildRun(id=id, is_awaited=True) if id is not None:
-            return "run", run_name(id), f"it waits for child run {run_name(id)}", None
+            return _StepWait("run", run_name(id), f"it waits for child run {run_name(id)}", None)
         case AwaitedThreads(threads=threads):
             numbers = [str(thread.number) for thread in threads if thread.state == "THREAD_IN_PROGRESS"]
-            return "threads", ", ".join(numbers), f"it waits for thread {', '.join(numbers)}", None
+            return _StepWait("threads", ", ".join(numbers), f"it waits for thread {', '.join(numbers)}", None)
         case Condition() if step.role == "join":
-            return "threads", step.name, f"it waits for other branches at {step.place}", None
+            return _StepWait("threads", step.name, f"it waits for other branches at {step.place}", None)
         case Condition():
-            return "condition", step.name, f"it waits until the condition of {step.place} holds", None
+            return _StepWait("condition", step.name, f"it waits until the condition of {step.place} holds", None)
     return None
 
 
-def _of_activation(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
+def _of_activation(task: Task) -> _StepWait | None:
     """Describes the task in which a worker executes the code of a workflow. Its name is that of the workflow."""
     problem = next((it.problem for it in reversed(task.attempts) if it.problem), None)
     if task.status == "TASK_SCHEDULED" and task.workers == () and problem is None:
         advice = "run `lh work` on a file that has it"
-        return "no worker", task.name, f"no worker polls the workflow {task.name}: {advice}", None
+        return _StepWait("no worker", task.name, f"no worker polls the workflow {task.name}: {advice}", None)
     if problem is not None:
         kind: Kind = "no worker" if _decline_reason(task) else "retry"
-        return kind, task.name, f"no worker could continue {task.name}: {reason_of(problem.message)}", None
+        return _StepWait(kind, task.name, f"no worker could continue {task.name}: {reason_of(problem.message)}", None)
     if task.is_held:
-        return "held", task.name, f"{task.name} waits for the worker of a parent, which may have to cancel it", None
+        return _StepWait(
+            "held", task.name, f"{task.name} waits for the worker of a parent, which may have to cancel it", None
+        )
     found = _of_task(replace(task, name=f"the code of {task.name}"))
-    return None if found is None else (found[0], task.name, found[2], found[3])
+    return None if found is None else found._replace(subject=task.name)
 
 
-def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
+def _of_task(task: Task) -> _StepWait | None:
     name = task.name
     last = task.attempts[-1] if task.attempts else None
     if task.status == "TASK_RUNNING" and last is not None:
-        return "worker", name, f"{name} has been running since", last.started
+        return _StepWait("worker", name, f"{name} has been running since", last.started)
     if task.is_held:
-        return "held", name, f"{name} waits for the workflow's worker, which may have to cancel it", None
+        return _StepWait("held", name, f"{name} waits for the workflow's worker, which may have to cancel it", None)
     if task.status == "TASK_PENDING" and last is not None:
         times = "once" if last.number == 1 else f"{last.number} times"
         when = "after a pause" if task.next_attempt is None else "at"
-        return "retry", name, f"{name} failed {times}; the next attempt follows {when}", task.next_attempt
+        return _StepWait("retry", name, f"{name} failed {times}; the next attempt follows {when}", task.next_attempt)
     if task.status != "TASK_SCHEDULED":
         return None
     if task.turn is not None and is_pause(task.turn.limit):
-        return "turn", name, f"{name} is paused, and waits until an operator resumes it", None
+        return _StepWait("turn", name, f"{name} is paused, and waits until an operator resumes it", None)
     if task.turn is not None:
-        return "turn", name, f"{name} waits for its turn: {_turn(task.turn, 'task')}", None
+        return _StepWait("turn", name, f"{name} waits for its turn: {_turn(task.turn, 'task')}", None)
     if reason := _decline_reason(task):
-        return "no worker", name, f"{name} waits for {awaited_worker(reason)}", None
+        return _StepWait("no worker", name, f"{name} waits for {awaited_worker(reason)}", None)
     if task.workers is None:
-        return "queue", name, f"{name} waits for a worker", None
+        return _StepWait("queue", name, f"{name} waits for a worker", None)
     if not task.workers and task.workflow:
         advice = f"run `lh work` on a file that has the workflow {task.workflow}"
-        return "no worker", name, f"no worker polls {name}: {advice}", None
+        return _StepWait("no worker", name, f"no worker polls {name}: {advice}", None)
     if not task.workers:
-        return "no worker", name, f"no worker polls {name}", None
+        return _StepWait("no worker", name, f"no worker polls {name}", None)
     latest = max((worker.heard_of for worker in task.workers), key=lambda time: time.ToNanoseconds())
     # The contract has no call with which a worker leaves, so one that has stopped is listed for up to 90 s (04/TW-28).
-    return "queue", name, f"{name} waits for a worker; its workers are busy or have stopped, last heartbeat at", latest
+    return _StepWait(
+        "queue", name, f"{name} waits for a worker; its workers are busy or have stopped, last heartbeat at", latest
+    )
 
 
 def _decline_reason(task: Task) -> str:

@@ -10,6 +10,7 @@ from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import NamedTuple
 
 from littlehorse.connection.admin.admin_pb2 import Schedule
 from littlehorse.connection.admin.schedules import timing_text
@@ -93,9 +94,18 @@ def _schedule(key: bytes, view: View, record: bytes) -> Schedule | None:
     return schedule if engine.keys.schedule_key(tree_id(key)[0], schedule.schedule.id.id) == key else None
 
 
-def _records(side: int, view: View) -> Iterator[tuple[bytes, int, View, bytes]]:
+class _SideRecord(NamedTuple):
+    """A record of one of the two moments that are compared."""
+
+    key: bytes
+    side: int
+    view: View
+    value: bytes
+
+
+def _records(side: int, view: View) -> Iterator[_SideRecord]:
     for key, value in view.scan(TREES, TREES_END):
-        yield key, side, view, value
+        yield _SideRecord(key, side, view, value)
 
 
 def _state(key: bytes, view: View, record: bytes) -> RunState | None:

@@ -10,7 +10,7 @@ import itertools
 import time
 from collections.abc import Iterator
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.model import (
     BULK_JOB_COMPLETED,
@@ -36,6 +36,14 @@ STEP_TIMEOUT_MS = 60_000
 PAUSE_SECONDS_MIN = 0.01
 # Pause when every job has failed and waits for its next attempt, or waits for a move of runs or a stopped shard.
 PAUSE_SECONDS_AFTER_FAILURE = 1.0
+
+
+class _RunningJob(NamedTuple):
+    """A bulk job that has not finished, with its record."""
+
+    tenant: str
+    stored: StoredDefinition
+    job: BulkJob
 
 
 class BulkJobRunner:
@@ -80,11 +88,11 @@ class BulkJobRunner:
         # The write is skipped if another server has continued the job meanwhile.
         self._services.definitions.replace_unread(stored, job.SerializeToString(deterministic=True))
 
-    def _running(self) -> Iterator[tuple[str, StoredDefinition, BulkJob]]:
+    def _running(self) -> Iterator[_RunningJob]:
         for tenant, stored in self._services.definitions.in_all_tenants(Kind.BULK_JOB):
             job = BulkJob.FromString(stored.value)
             if job.status == BULK_JOB_RUNNING:
-                yield tenant, stored, job
+                yield _RunningJob(tenant, stored, job)
 
     def _delete_next_runs(self, tenant: str, filter_: BulkDeleteWfRun, part: BulkJob.Subprocess) -> None:
         """Deletes the next runs of a shard. Large runs need several steps; the shard is done when no run is left."""

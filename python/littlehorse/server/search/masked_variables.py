@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from functools import lru_cache
+from typing import NamedTuple
 
 from littlehorse.model import PutWfSpecRequest, StructDef, TypeDefinition, WfSpec
 from littlehorse.server.data_services import Call, DataServices
@@ -59,8 +60,16 @@ def _declared(index: RunIndex, wf_spec_name: str) -> Iterator[tuple[str, TypeDef
                     names.append(parent)
 
 
+class _StoredWorkflow(NamedTuple):
+    """The variables of a version with their types, and the name of its parent workflow."""
+
+    name: str
+    parent: str
+    variables: list[tuple[str, TypeDefinition]]
+
+
 @lru_cache(maxsize=SPECS_CACHED)
-def _read(stored: bytes) -> tuple[str, str, list[tuple[str, TypeDefinition]]]:
+def _read(stored: bytes) -> _StoredWorkflow:
     """Reads a stored WfSpec: its name, that of its parent, and its variables with their types."""
     wf_spec = WfSpec.FromString(SpecRecord.FromString(stored.removeprefix(FORMAT)).wf_spec)
     variables = [
@@ -68,7 +77,7 @@ def _read(stored: bytes) -> tuple[str, str, list[tuple[str, TypeDefinition]]]:
         for thread in wf_spec.thread_specs.values()
         for variable in thread.variable_defs
     ]
-    return wf_spec.id.name, wf_spec.parent_wf_spec.wf_spec_name, variables
+    return _StoredWorkflow(wf_spec.id.name, wf_spec.parent_wf_spec.wf_spec_name, variables)
 
 
 def _is_masked(services: DataServices, call: Call, type_def: TypeDefinition) -> bool:

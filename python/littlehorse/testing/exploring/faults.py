@@ -165,7 +165,7 @@ class ScenarioDirector(Director):
         if not item.is_cancelled:
             return [Move(Fate.SUCCEEDS, item, False)]
         if item in self.overrunning:
-            return [Move(Fate.LANDS, item, False)]
+            return [Move(Fate.HAS_EFFECT_AFTER_TIMEOUT, item, False)]
         if item in self._outlasting:
             return [Move(Fate.FINISHES, item, False)]
         fates = [Fate.STOPS_BEFORE, Fate.FINISHES]
@@ -173,7 +173,7 @@ class ScenarioDirector(Director):
         # A thread cannot be interrupted, so it may outlast a run that does not wait for it. A coroutine can be
         # interrupted after its effect, which differs from finishing only if the run still waits for its outcome.
         if is_threaded and item.is_left:
-            fates.append(Fate.OUTLASTS)
+            fates.append(Fate.RUNS_ON_IN_THREAD)
         elif not (is_threaded or item.is_left):
             fates.append(Fate.STOPS_AFTER)
         if self._stop_fate is None:
@@ -201,11 +201,11 @@ class ScenarioDirector(Director):
         if isinstance(item, Arrival):
             yield from self._dismissals()
         elif not is_cancelled and _may_overrun(item) and item.task.name not in self.assumptions.reliable:
-            yield Move(Fate.OVERRUNS, item)
+            yield Move(Fate.RUNS_ON_AFTER_TIMEOUT, item)
         if not is_cancelled:
             yield from self._absences()
         if isinstance(item, Attempt) and not is_cancelled and _may_overrun(item) and self.retry_time(item) is not None:
-            yield Move(Fate.OVERLAPS, item)
+            yield Move(Fate.RUNS_BESIDE_RETRY, item)
 
     def _other_orders(
         self, item: Attempt | Arrival, others: list[Attempt | Arrival], is_cancelled: bool
@@ -301,14 +301,14 @@ class ScenarioDirector(Director):
                 run.fail(form, _DISMISSAL)
             case Fate.UNSERVED, _, timedelta() as absence:
                 self.send_workers_away(now_ms + absence // timedelta(milliseconds=1))
-            case Fate.OVERRUNS, Attempt() as attempt, _:
+            case Fate.RUNS_ON_AFTER_TIMEOUT, Attempt() as attempt, _:
                 self._keep_running(attempt, attempt.due_ms)
                 self.report(attempt, _TIMEOUT)
-            case Fate.OVERLAPS, Attempt() as attempt, _:
+            case Fate.RUNS_BESIDE_RETRY, Attempt() as attempt, _:
                 retry_ms = cast(int, self.retry_time(attempt))
                 self._keep_running(attempt, retry_ms)
                 self.retry(attempt, retry_ms)
-            case Fate.LANDS, Attempt() as attempt, _:
+            case Fate.HAS_EFFECT_AFTER_TIMEOUT, Attempt() as attempt, _:
                 self.report(attempt, self.execute(attempt))
             case Fate.SUCCEEDS | Fate.EXPIRES, Attempt() | Timer() as due, _:
                 self.perform(due)
@@ -338,7 +338,7 @@ class ScenarioDirector(Director):
         fate = move.fate
         if attempt.is_cancelled and not move.is_fault and attempt.retry_ms <= self.engine.now_ms:
             self._stop_fate = self._stop_fate or fate
-        if fate is Fate.OUTLASTS:
+        if fate is Fate.RUNS_ON_IN_THREAD:
             self._outlasting.add(attempt)
             self.engine.agenda.move(attempt, self.engine.now_ms, Rank.LAST)
         elif fate is Fate.STOPS_BEFORE:

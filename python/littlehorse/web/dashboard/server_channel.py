@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from typing import Any
+from typing import Any, NamedTuple
 
 import grpc
 
@@ -65,7 +65,15 @@ def certificate_version(target: ServerTarget) -> CertificateVersion:
     return found.st_ino, found.st_size, found.st_mtime_ns
 
 
-def channel_arguments(target: ServerTarget) -> tuple[str, grpc.ChannelCredentials | None, list[tuple[str, Any]]]:
+class ChannelArguments(NamedTuple):
+    """What gRPC needs to open a channel."""
+
+    address: str
+    credentials: grpc.ChannelCredentials | None
+    options: list[tuple[str, Any]]
+
+
+def channel_arguments(target: ServerTarget) -> ChannelArguments:
     """Returns the address, credentials and options of a channel. Raises RequestError if a file cannot be read."""
     # A server that listens on all interfaces is reachable on the loopback address.
     host, _, port = target.address.rpartition(":")
@@ -79,14 +87,14 @@ def channel_arguments(target: ServerTarget) -> tuple[str, grpc.ChannelCredential
         *channel_options(address),
     ]
     if target.credentials is not None or target.certificate is None:
-        return address, target.credentials, options
+        return ChannelArguments(address, target.credentials, options)
     try:
         content = target.certificate.read_bytes()
     except OSError as error:
         raise RequestError(503, "no certificate", f"{target.certificate} cannot be read: {error.strerror}.") from error
     if target.is_own:
         options = [*options, ("grpc.ssl_target_name_override", _certificate_name(content))]
-    return address, grpc.ssl_channel_credentials(content), options
+    return ChannelArguments(address, grpc.ssl_channel_credentials(content), options)
 
 
 def _certificate_name(certificate: bytes) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
 
@@ -27,6 +27,14 @@ _CHILDREN_DEPTH_MAX = 4
 def unmasked_copies(wf_spec: WfSpec, get: GetDefinition) -> Iterator[tuple[str, str]]:
     """Yields descriptions of a masked value, and of the place that shows it."""
     yield from _Flow(wf_spec, get).shown_values()
+
+
+class _NamedNode(NamedTuple):
+    """A node with its name and that of its thread."""
+
+    thread: str
+    name: str
+    node: Node
 
 
 @dataclass(frozen=True)
@@ -48,10 +56,10 @@ class _Flow:
             if has_reads and (child := self._child(thread, node)) is not None:
                 yield from child.shown_values()
 
-    def _nodes(self) -> Iterator[tuple[str, str, Node]]:
+    def _nodes(self) -> Iterator[_NamedNode]:
         for thread_name, thread in sorted(self.wf_spec.thread_specs.items()):
             for name, node in sorted(thread.nodes.items()):
-                yield thread_name, name, node
+                yield _NamedNode(thread_name, name, node)
 
     def _child(self, thread: str, node: Node) -> _Flow | None:
         start = node.run_child_wf

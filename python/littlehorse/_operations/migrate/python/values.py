@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping
+from typing import NamedTuple
 
 from google.protobuf.message import Message
 
@@ -161,14 +162,22 @@ def _inputs(node: Node) -> set[str]:
     return _reads(action_of(node)) | flags
 
 
-def _edge_effects(node: Node) -> Iterator[tuple[str, set[str], set[str]]]:
+class _EdgeEffect(NamedTuple):
+    """An edge, with the variables that it reads before it sets them, and those that it replaces."""
+
+    sink: str
+    reads: set[str]
+    replaces: set[str]
+
+
+def _edge_effects(node: Node) -> Iterator[_EdgeEffect]:
     """Yields for each edge its sink, the variables that it reads before it sets them, and those that it replaces."""
     for edge in node.outgoing_edges:
         reads, sets = _reads(edge.condition) | _reads(edge.legacy_condition), set[str]()
         for mutation in edge.variable_mutations:
             reads |= (_reads(mutation) | (set() if _replaces(mutation) else {mutation.lhs_name})) - sets
             sets |= {mutation.lhs_name} if _replaces(mutation) else set()
-        yield edge.sink_node_name, reads, sets
+        yield _EdgeEffect(edge.sink_node_name, reads, sets)
 
 
 def _writes(node: Node) -> Iterator[tuple[str, Message]]:

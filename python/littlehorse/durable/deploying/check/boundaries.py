@@ -11,7 +11,6 @@ one boundary and defaulted at another.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
@@ -139,18 +138,22 @@ def with_input_names(expected: Schemas, task_def: TaskDef) -> Schemas:
     return {**expected, "inputs": inputs | {"properties": properties, "required": required}}
 
 
+def _has_record(part: object) -> bool:
+    """Returns whether a part of a schema describes an object with named fields, at any depth."""
+    if isinstance(part, dict):
+        return "properties" in part or any(map(_has_record, part.values()))
+    return isinstance(part, list) and any(map(_has_record, part))
+
+
 def as_relied_on(declared: Schemas, deployed: Schemas) -> Schemas:
     """Returns the schemas that the caller of an external task really depends on.
 
     A declaration may have a plain dict where the task has a record. The caller's code then still uses the fields of
     that record, so the deployed schema takes the place of the declared schema.
     """
-
-    def records(schema: Schema) -> int:
-        return json.dumps(schema).count('"properties": ')
-
     relied_on = dict(declared)
-    if declared["result"].get("type") != "null" and records(deployed["result"]) > records(declared["result"]) == 0:
+    has_result = declared["result"].get("type") != "null"
+    if has_result and _has_record(deployed["result"]) and not _has_record(declared["result"]):
         relied_on["result"] = deployed["result"]
     if any(found.kind is Kind.UNTYPED for found in differences(declared["inputs"], deployed["inputs"])):
         relied_on["inputs"] = deployed["inputs"]

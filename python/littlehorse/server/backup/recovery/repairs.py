@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from littlehorse.model import CorrelatedEventId, NodeRunId
 from littlehorse.server.backup.recovery.links import End, Links
@@ -96,7 +97,15 @@ def plan_repairs(links: Mapping[int, Links], lost: Collection[int], now_ms: int)
     return repairs
 
 
-def _pairs(links: Mapping[int, Links], first: str, second: str) -> Iterator[tuple[int, End | None, End | None]]:
+class _Connection(NamedTuple):
+    """Both ends of a connection, and the shard of the first end that exists."""
+
+    shard: int
+    first: End | None
+    second: End | None
+
+
+def _pairs(links: Mapping[int, Links], first: str, second: str) -> Iterator[_Connection]:
     """Yields both ends of each connection, preceded by the shard of the first end that exists.
 
     `first` and `second` name fields of `Links`. A missing end is None.
@@ -105,10 +114,10 @@ def _pairs(links: Mapping[int, Links], first: str, second: str) -> Iterator[tupl
         {end.id: (shard, end) for shard, it in links.items() for end in getattr(it, name)} for name in (first, second)
     )
     for id, (shard, end) in firsts.items():
-        yield shard, end, seconds[id][1] if id in seconds else None
+        yield _Connection(shard, end, seconds[id][1] if id in seconds else None)
     for id, (shard, end) in seconds.items():
         if id not in firsts:
-            yield shard, None, end
+            yield _Connection(shard, None, end)
 
 
 def _repair_permit(

@@ -6,7 +6,7 @@ import contextlib
 import struct
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from littlehorse.server.backup.archive_files import Part, StoresCopy
 from littlehorse.server.backup.repository import BackupManifest, Repository
@@ -164,7 +164,15 @@ def store_folder(shard: int) -> str:
     return "meta" if shard == METADATA_SHARD else f"shards/{shard}"
 
 
-def log_extent(directory: Path) -> tuple[int, int, int]:
+class LogExtent(NamedTuple):
+    """The segments of a log, and where the records of the last one end."""
+
+    first_segment: int
+    last_segment: int
+    end: int
+
+
+def log_extent(directory: Path) -> LogExtent:
     """Returns the first and the last segment of a backup's log, and where its records end. A replay checks them."""
     segments = {int(path.stem.removeprefix("log-")): path for path in directory.glob("log-*.seg")}
     for sequence in sorted(segments, reverse=True):
@@ -177,5 +185,5 @@ def log_extent(directory: Path) -> tuple[int, int, int]:
                     break
                 chain, end = checksum, file.seek(length + -length % _ALIGNMENT, 1)
         if end > _SEGMENT_HEADER.size:
-            return min(segments), sequence, end
+            return LogExtent(min(segments), sequence, end)
     raise CopyError(f"{directory} has no log.")

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from littlehorse.server.internal.record_pb2 import SlotMove, SlotTable
 
@@ -62,14 +63,22 @@ def _exact_share(shard: int, shards: int) -> int:
     return len(range(shard, SLOTS, shards))
 
 
-def _towards_exact_shares(counts: Counter[int], shards: int) -> tuple[int, int, int]:
+class _Move(NamedTuple):
+    """A number of slots that go from one shard to another."""
+
+    source: int
+    target: int
+    slots: int
+
+
+def _towards_exact_shares(counts: Counter[int], shards: int) -> _Move:
     """Returns the source, the target and the number of slots of a move."""
     surplus = [counts[shard] - _exact_share(shard, shards) for shard in range(shards)]
     most, least = max(surplus), min(surplus)
-    return surplus.index(most), surplus.index(least), min(most, -least)
+    return _Move(surplus.index(most), surplus.index(least), min(most, -least))
 
 
-def _towards_half_shares(counts: Counter[int], shards: int) -> tuple[int, int, int]:
+def _towards_half_shares(counts: Counter[int], shards: int) -> _Move:
     """Returns the source, the target and the number of slots of a move to a shard with less than half its share."""
     share = SLOTS // shards
     source = max(range(shards), key=counts.__getitem__)
@@ -77,7 +86,7 @@ def _towards_half_shares(counts: Counter[int], shards: int) -> tuple[int, int, i
     # With few slots for each shard, the remainder of the division would be a large load for the first shards.
     wanted = math.ceil(SLOTS / shards) if share < ROUNDED_UP_BELOW else share
     moving = min(counts[source] - share, wanted - counts[target])
-    return source, target, moving if counts[target] < share / 2 else 0
+    return _Move(source, target, moving if counts[target] < share / 2 else 0)
 
 
 def half_of_load(slots: Sequence[int], loads: Mapping[int, int]) -> list[int]:

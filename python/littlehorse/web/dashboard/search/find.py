@@ -6,7 +6,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 import grpc
 
@@ -125,12 +125,20 @@ def _schedules(client: ServerClient) -> Iterator[tuple[str, str]]:
             yield row.schedule.id.id, row.schedule.wf_spec_id.name
 
 
-def _definitions(client: ServerClient) -> Iterator[tuple[str, str, str]]:
+class _Definition(NamedTuple):
+    """A definition that the user may see."""
+
+    kind: str
+    name: str
+    latest_version: str
+
+
+def _definitions(client: ServerClient) -> Iterator[_Definition]:
     """Yields kind, name and latest version of all definitions that the user may see."""
     for kind in definitions.KINDS:
         with ignoring(PERMISSION_DENIED):
             for one in definitions.view(client, Query({"kind": [kind]}))["definitions"]:
-                yield kind, one["name"], one["versions"][0]
+                yield _Definition(kind, one["name"], one["versions"][0])
 
 
 def _definition(kind: str, name: str, newest: str) -> Hit:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.model import SearchWfRunRequest, WfRun
 from littlehorse.web.dashboard.json_view import to_milliseconds
@@ -50,13 +50,21 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     }
 
 
-def _numbers(text: str) -> tuple[int, int, int]:
+class _RowId(NamedTuple):
+    """The parts of THREAD-POSITION-ROUND."""
+
+    thread: int
+    position: int
+    round: int
+
+
+def _numbers(text: str) -> _RowId:
     """Parses THREAD-POSITION-ROUND. Raises RequestError."""
     parts = text.split("-")
     if len(parts) != 3 or not all(part.isascii() and part.isdecimal() and len(part) < 10 for part in parts):
         raise RequestError(400, "no round", f"{text[:50]!r} is not a round of a loop.")
     thread, position, number = map(int, parts)
-    return thread, position, number
+    return _RowId(thread, position, number)
 
 
 def _children(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from typing import NamedTuple
 
 from littlehorse.model import CorrelatedEvent, WfRunId
 from littlehorse.server.internal.record_pb2 import Correlation, NodeRecord, RunRecord
@@ -43,12 +44,20 @@ def _events(correlation: Correlation) -> list[CorrelatedEvent]:
     return [*(earlier.event for earlier in correlation.earlier), *newest]
 
 
-def received_events(record: RunRecord | NodeRecord) -> Iterator[tuple[str, str, str]]:
+class ReceivedEvent(NamedTuple):
+    """An event that a run has from a correlation key."""
+
+    definition: str
+    key: str
+    guid: str
+
+
+def received_events(record: RunRecord | NodeRecord) -> Iterator[ReceivedEvent]:
     """Yields definition, key and guid of the events that a run has from correlation keys, claimed or not."""
     nodes: Iterable[NodeRecord] = record.nodes if isinstance(record, RunRecord) else [record]
     for wait in (node.node_run.external_event for node in nodes):
         if wait.HasField("correlation_key") and wait.HasField("external_event_id"):
-            yield wait.external_event_def_id.name, wait.correlation_key, wait.external_event_id.guid
+            yield ReceivedEvent(wait.external_event_def_id.name, wait.correlation_key, wait.external_event_id.guid)
     for posted in record.external_events if isinstance(record, RunRecord) else []:
         if posted.key:
-            yield posted.event.id.external_event_def_id.name, posted.key, posted.event.id.guid
+            yield ReceivedEvent(posted.event.id.external_event_def_id.name, posted.key, posted.event.id.guid)
