@@ -1,4 +1,4 @@
-"""Each role of the manual can do its job on the pages and with `lh`, and is refused the rest (08/E-6210 to E-6213).
+"""Each role of the manual can do its job, and is refused the rest (08/E-6210, E-6211, E-6213).
 
 A page or a command either works, perhaps without some parts, or is refused as a whole because of its subject.
 """
@@ -100,14 +100,14 @@ ALL_RUNS = "auditor reader support assistant viewer"
 ONE_RUN = f"{ALL_RUNS} on-call"
 LISTS = f"{ONE_RUN} team"
 DEFINITIONS = f"{LISTS} requester"
-EVERYBODY = " ".join(ROLES)
+ALL_ROLES = " ".join(ROLES)
 TASKS = "auditor reader"
 FORMS = "auditor reader support assistant"
 
 # The request of a page, and the roles for which it opens.
 PAGES = {
-    "me": EVERYBODY,
-    "tenants": EVERYBODY,
+    "me": ALL_ROLES,
+    "tenants": ALL_ROLES,
     "now": ONE_RUN,
     "history": ONE_RUN,
     "runs": ONE_RUN,
@@ -124,26 +124,26 @@ PAGES = {
     "timeline id=done": ONE_RUN,
     "inputs id=done": ONE_RUN,
     "compare one=done other=failed": ONE_RUN,
-    "workflows": EVERYBODY,
+    "workflows": ALL_ROLES,
     "workflow name=purchase": DEFINITIONS,
     "diagram name=purchase version=0.0": DEFINITIONS,
     "start-form name=purchase version=0.0": DEFINITIONS,
     "steps name=purchase version=0.0": ONE_RUN,
     "repairs": ONE_RUN,
-    "saved-views": EVERYBODY,
+    "saved-views": ALL_ROLES,
     "tasks": f"{TASKS} on-call",
     "numbers": ONE_RUN,
     "events": f"{TASKS} on-call",
-    "definitions": EVERYBODY,
+    "definitions": ALL_ROLES,
     "inbox": f"{FORMS} clerk",
     "access": "reader",
     "notifications": "reader",
     "servers": "",
-    "suggestions text=pur": EVERYBODY,
-    "find text=done": EVERYBODY,
+    "suggestions text=pur": ALL_ROLES,
+    "find text=done": ALL_ROLES,
 }
 COMMANDS = {
-    "whoami": EVERYBODY,
+    "whoami": ALL_ROLES,
     "workflows list": DEFINITIONS,
     "workflows get purchase": DEFINITIONS,
     "runs list": ONE_RUN,

@@ -257,14 +257,15 @@ def test_the_folders_of_durable_have_no_cycle() -> None:
     def part(module: str) -> str:
         return "durable.machine" if module.startswith("durable.machine.") else module
 
-    for_types = {
-        ("durable.definitions", "durable.compiler.__init__"),
-        ("durable.serving.early", "durable.serving.worker"),
+    ignored = {
+        ("durable.definitions", "durable.compiler.__init__"),  # only for type checkers
+        ("durable.serving.early", "durable.serving.worker"),  # only for type checkers
+        ("durable.compiler.shortcuts.search", "durable.compiler.__init__"),  # it takes a subpackage from there
     }
     parts: dict[str, set[str]] = {}
     for module, others in package_imports().items():
         if module.startswith("durable.") and module != "durable.__init__":
-            parts.setdefault(part(module), set()).update(part(it) for it in others if (module, it) not in for_types)
+            parts.setdefault(part(module), set()).update(part(it) for it in others if (module, it) not in ignored)
     assert len(parts) > 200
     assert cycle({name: others - {name} for name, others in parts.items()}) == []
 

@@ -40,7 +40,7 @@ def test_a_principal_that_has_replaced_the_groups_still_does(office: Office) -> 
     assert (list(profile.on_call_applications), profile.has_inbox) == (["orders"], False)
 
 
-def test_a_group_keeps_the_rights_that_everybody_has(office: Office) -> None:
+def test_a_group_keeps_the_rights_of_anonymous(office: Office) -> None:
     office.callers.put(office.admin, "anonymous", acls(("ACL_USER_TASK", "READ")))
     grant_on_call(office, "group:pager")
     profile = profile_of(office, office.issuer.token("cleo", "pager"))
