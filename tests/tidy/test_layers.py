@@ -169,17 +169,21 @@ UPWARD = {
     "durable.direct": {"durable.machine.scope"},
 }
 
+_FOR_TYPES = re.compile(r"^if TYPE_CHECKING:\n(?:(?:    .*)?\n)+", re.MULTILINE)
+
 Imports = Mapping[str, set[str]]
 
 
 @cache
-def package_imports() -> Imports:
+def package_imports(*, with_types: bool = True) -> Imports:
     """Returns for each module the others that it imports, all named relative to the package."""
     sources = {
         relative(path).removeprefix(FOLDER).removesuffix(".py").replace("/", "."): text(path)
         for path in tracked(".py")
         if relative(path).startswith(FOLDER)
     }
+    if not with_types:
+        sources = {module: _FOR_TYPES.sub("if False: pass\n", source) for module, source in sources.items()}
     modules = {f"{PACKAGE}{module}".removesuffix(".__init__"): module for module in sources}
     # The root exports names of several layers. An import of such a name is an import of its module.
     del sources["__init__"], modules["littlehorse"]
@@ -252,18 +256,14 @@ def test_the_modules_of_a_folder_have_no_cycle(folder: str) -> None:
 
 
 def test_the_folders_of_durable_have_no_cycle() -> None:
-    """Imports inside functions count. The objects of `machine/` refer to each other, so they count as one module."""
+    """Imports inside functions count, but not those for types. The modules of `machine/` count as one."""
 
     def part(module: str) -> str:
         return "durable.machine" if module.startswith("durable.machine.") else module
 
-    ignored = {
-        ("durable.definitions", "durable.compiler.__init__"),  # only for type checkers
-        ("durable.serving.early", "durable.serving.worker"),  # only for type checkers
-        ("durable.compiler.shortcuts.search", "durable.compiler.__init__"),  # it takes a subpackage from there
-    }
+    ignored = {("durable.compiler.shortcuts.search", "durable.compiler.__init__")}  # it takes a subpackage from there
     parts: dict[str, set[str]] = {}
-    for module, others in package_imports().items():
+    for module, others in package_imports(with_types=False).items():
         if module.startswith("durable.") and module != "durable.__init__":
             parts.setdefault(part(module), set()).update(part(it) for it in others if (module, it) not in ignored)
     assert len(parts) > 200
