@@ -231,8 +231,10 @@ mod tests {
         };
         let of_workflows = ROUTES.iter().chain(&ADMIN_ROUTES).filter(|it| matches!(it.grant, Some((AclWorkflow, _))));
         let refused = of_workflows.filter(names_workflow).filter(|route| name_extractor(route).is_none());
-        // A repair may also list the runs of other workflows, and changes runs that its caller may not read.
-        assert_eq!(refused.map(|route| route.name).collect::<Vec<_>>(), ["CreateRepair"]);
+        // In the first two, the workflow is only one of several ways to name the object. The others would let a caller
+        // who may only start a workflow silence its alerts, or change its runs.
+        let expected = ["GetMetricWindow", "SearchWorkflowMigrationPlan", "AcknowledgeCause", "CreateRepair"];
+        assert_eq!(refused.map(|route| route.name).collect::<Vec<_>>(), expected);
     }
 
     #[test]
