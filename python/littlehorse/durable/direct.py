@@ -27,6 +27,7 @@ from weakref import WeakValueDictionary
 
 from littlehorse.connection.admin.scheduled_time import local_time
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse.durable.machine.scope import UNFINISHED_HANDLER as UNFINISHED_HANDLER
 from littlehorse.durable.machine.scope import scope
 from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import TaskDefId, TaskRunId, WfRunId
@@ -48,10 +49,6 @@ POLL_SECONDS = 0.01
 CONTEXT: WorkerContext = cast(WorkerContext, None)
 """Default for the WorkerContext parameter of a task, so that type checkers accept calls without it."""
 
-UNFINISHED_HANDLER = (
-    "The run cannot continue as new, because the work of a running handler would be lost: "
-    "put `await finish_handlers()` before the call"
-)
 
 CANCELLED_HANDLER = (
     "The handler of the event %s was cancelled before its end, because the workflow of the run %s has ended: "

@@ -30,6 +30,11 @@ if TYPE_CHECKING:
     from littlehorse.durable.machine.starts import FailedCall, Start
     from littlehorse.worker.calling.task_log import RecordTaker
 
+UNFINISHED_HANDLER = (
+    "The run cannot continue as new, because the work of a running handler would be lost: "
+    "put `await finish_handlers()` before the call"
+)
+
 
 class Fault(BaseException):
     """The error of a run that cannot do what plain Python would do, such as keeping a socket across an `await`.
