@@ -13,7 +13,7 @@ use protox::prost_reflect::prost_types::{
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
 /// The field 1163 is an `lhadmin.ScheduledTime`, and the field 1260 an `lhadmin.RunTitle`.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 35] = [
+const ADDED_FIELDS: [(&str, &str, i32, Type); 39] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
@@ -25,6 +25,10 @@ const ADDED_FIELDS: [(&str, &str, i32, Type); 35] = [
     ("RescueThreadRunRequest", "own_workflows", 1540, Type::String),
     ("RescueThreadRunRequest", "overrider", 1570, Type::String), // as in `lhinternal.SetVariable`
     ("RescueThreadRunRequest", "principal", 1571, Type::String),
+    ("RescueThreadRunRequest", "overrides_signatures", 1572, Type::Bool),
+    ("ApplyWorkflowMigrationPlanRequest", "overrider", 1570, Type::String), // `lhadmin.MigrationOptions`
+    ("ApplyWorkflowMigrationPlanRequest", "principal", 1571, Type::String),
+    ("ApplyWorkflowMigrationPlanRequest", "overrides_signatures", 1572, Type::Bool),
     ("ScheduledTask", "scheduled", 1163, Type::Bytes),
     ("ScheduledTask", "apart_claim", 1230, Type::Bytes), // 04/E-2311
     ("ScheduledTask", "outlasts_silence", 1280, Type::Bool), // 04/E-2820
@@ -98,6 +102,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.RunHistory.starter").boxed(".lhinternal.RunWf.starter");
     config.boxed(".lhinternal.UserTaskCommand.account").boxed(".lhinternal.InboxCommand.account");
     config.boxed(".lhinternal.RunHistory.signed_values");
+    config.boxed(".lhinternal.RunRecord.kept_signature").boxed(".lhinternal.RunRecord.signature_ledger");
     for message in ["RunHistory", "RunWf", "RerunWfRun"] {
         config.boxed(format!(".lhinternal.{message}.unsampled_trace"));
     }

@@ -28,6 +28,7 @@ use crate::{
         history::title,
         milliseconds, task_run_ref,
     },
+    signatures,
     state::CorruptRecord,
     value as values,
     version::{INDEXED_TIMES, VALUE_INDEX_BY_START},
@@ -143,6 +144,8 @@ pub fn of_run(run: &Run) -> BTreeMap<Vec<u8>, Vec<u8>> {
             entries.extend(of_schedule(run, schedule));
             return entries;
         }
+        TreeRecord::KeptSignature(kept) => return signatures::index::of_kept(run, kept).into_iter().collect(),
+        TreeRecord::SignatureLedger(_) => return entries,
     }
     let start_ms = run.wf_run.start_time.as_ref().map(milliseconds).unwrap_or_default();
     let spec_id = run.wf_run.wf_spec_id.clone().unwrap_or_default();
@@ -213,6 +216,9 @@ fn add_node(run: &Run, id_text: &str, record: &internal::NodeRecord, add: &mut i
     tasks.for_each(|(key, value)| add(key, value));
     let user_tasks = record.user_task_run.iter().flat_map(|task| of_user_task(run, task));
     user_tasks.for_each(|(key, value)| add(key, value));
+    if record.signing.is_some() {
+        signatures::index::of_form(run, record).into_iter().for_each(|(key, value)| add(key, value));
+    }
 }
 
 /// Returns one entry for each attribute by which UserTaskRuns can be searched, always combined with the status. Further
@@ -318,7 +324,7 @@ pub fn of_workflow_event(run: &Run, event: &pb::WorkflowEvent) -> Option<(Vec<u8
     Some((key, entry(id, created_ms, None)))
 }
 
-fn entry(id: &impl Message, time_ms: i64, spec: Option<&pb::WfSpecId>) -> Vec<u8> {
+pub(crate) fn entry(id: &impl Message, time_ms: i64, spec: Option<&pb::WfSpecId>) -> Vec<u8> {
     record::with_format(&internal::IndexEntry {
         id: id.encode_to_vec(),
         time_ms,

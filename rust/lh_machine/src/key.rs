@@ -525,6 +525,8 @@ pub enum IndexKind {
     FailedHandler = 71,
     /// Variables of thread 0, with the components of `Variable`; time and id are those of the WfRun.
     RunValue = 72,
+    /// Signatures: `form` or `kept` for where it is stored, and an empty text or the root id; time = signed.
+    Signature = 80,
 }
 
 /// Returns the prefix of the index entries with these text components.
@@ -548,10 +550,10 @@ fn index_before(tenant: &str, kind: IndexKind, components: &[&str], rest: usize)
 impl IndexKind {
     /// All kinds.
     #[rustfmt::skip]
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::WfRun, Self::TaskRun, Self::Variable, Self::Child, Self::ExternalEventNode, Self::ExternalEvent,
         Self::WorkflowEvent, Self::CorrelatedEvent, Self::UserTaskRun, Self::ScheduledWfRun, Self::Title,
-        Self::FailedHandler, Self::RunValue,
+        Self::FailedHandler, Self::RunValue, Self::Signature,
     ];
 
     /// Returns the number of text components before the time in its keys.
@@ -559,6 +561,7 @@ impl IndexKind {
         match self {
             Self::Child | Self::WorkflowEvent | Self::ScheduledWfRun | Self::Title | Self::FailedHandler => 1,
             Self::WfRun | Self::TaskRun | Self::ExternalEventNode | Self::ExternalEvent | Self::CorrelatedEvent => 2,
+            Self::Signature => 2,
             Self::Variable | Self::RunValue | Self::UserTaskRun => 3,
         }
     }

@@ -42,6 +42,7 @@ mod request_size;
 pub mod run;
 pub mod salvage;
 pub mod schema;
+pub mod signatures;
 pub mod spec;
 mod spec_registry;
 pub mod state;

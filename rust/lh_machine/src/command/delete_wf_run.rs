@@ -6,6 +6,8 @@
 //!
 //! So does a run that continues as new, which has `history.renewal` set. It keeps its permits and its children, and
 //! after the last part it begins again instead of disappearing. DeleteWfRun clears `renewal` to prevent that.
+//!
+//! The signatures of deleted NodeRuns move to records of their own (see `signatures/`).
 
 use crate::{
     Effects, Rejection, Reply, Stamp, State,
@@ -25,6 +27,7 @@ use crate::{
         related_runs::{self, Children},
         task_run_ref,
     },
+    signatures::ledger,
     trace,
 };
 
@@ -50,6 +53,7 @@ impl CommandBehavior for pb::DeleteWfRunRequest {
             keys.extend(spilled_keys(run, FIRST));
         }
         keys.extend(key_runs::records_of(state, keys.first()));
+        keys.extend(self.id.as_ref().map(|id| ledger::key(tenant, key::root_id(id))));
         keys
     }
 
@@ -59,6 +63,7 @@ impl CommandBehavior for pb::DeleteWfRunRequest {
             return Ok(Reply::Done);
         };
         run.history.renewal = None;
+        ledger::keep_for_retention_of(state, stamp, &run, effects);
         delete(state, stamp, run, FIRST, effects);
         Ok(Reply::Done)
     }
@@ -156,6 +161,7 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     }
     context.writes.extend(run.stored.large_values.keys(&run.key).map(|key| (key, None)));
     state.count_changes.change(run.stored.counted.as_ref(), None);
+    ledger::keep_changes(state, stamp, &run, effects);
     if let Some(next) = run.history.renewal.take() {
         let mut context = state.context_with_ancestors(&run.tenant, &id, stamp, effects);
         let run = advance::advance(renewal::next_generation(run, *next, &mut context), &mut context);
@@ -171,6 +177,7 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
         state.mark_deleted(&run.key, related_runs::by_id(left));
         key_runs::on_deleted(state, &run);
     }
+    ledger::on_run_deleted(state, stamp, &run, effects);
 }
 
 /// Deletes the NodeRuns and WorkflowEvents at these positions. If the run continues as new, the clients that follow its
@@ -178,6 +185,7 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
 fn delete_records(state: &mut State, stamp: &Stamp, run: &mut Run, node_refs: &[NodeRunRef], effects: &mut Effects) {
     let id = run.id();
     let mut steps = Vec::new();
+    let mut signed_forms = Vec::new();
     for node_ref in node_refs {
         if node_ref.thread == WORKFLOW_EVENTS {
             delete_workflow_event(state, run, node_ref.position);
@@ -199,8 +207,12 @@ fn delete_records(state: &mut State, stamp: &Stamp, run: &mut Run, node_refs: &[
         if run.history.renewal.is_some() {
             steps.extend(read::removed_step(run, &record));
         }
+        if record.signing.is_some() {
+            signed_forms.push(record.clone());
+        }
         delete_tasks(state, stamp, run, record, effects);
     }
+    ledger::keep_signatures(state, stamp, run, &signed_forms, effects);
     if !steps.is_empty() {
         effects.removed_steps.push((run.key.clone(), steps));
     }

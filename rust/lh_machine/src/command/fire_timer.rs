@@ -27,6 +27,7 @@ use crate::{
     run::{
         self, NodeRunRef, Run, TaskRunRef, advance, clock_set_back, control::retention, deadline, events, task_run_ref,
     },
+    signatures::ledger,
     state::Context,
     version::{CLOCK_CORRECTION, OUTAGE_TOLERANCE, RETENTION_DUE_CHECK},
 };
@@ -46,6 +47,9 @@ impl CommandBehavior for internal::FireTimer {
         let run = keys.first().and_then(|key| state.run(key));
         if let Some((run, from)) = run.and_then(|run| Some((run, delete_wf_run::due(run, self.due_ms)?))) {
             keys.extend(delete_wf_run::spilled_keys(run, from));
+            keys.extend(ledger::key_for_deletion(run));
+        } else if run.is_none() {
+            keys.extend(ledger::expired_keys(state, keys.first()));
         }
         keys.extend(key_runs::records_of(state, keys.first()));
         keys
@@ -173,6 +177,9 @@ fn handle_auxiliary(
     deadline::cancel_timer(&mut auxiliary, &mut context);
     for due in deadline::take_due(&mut auxiliary, stamp.now_ms) {
         handle(&mut auxiliary, &due, command.was_missed, &mut context);
+    }
+    if matches!(auxiliary.kind, run::TreeRecord::SignatureLedger(_)) {
+        return ledger::on_timer(state, stamp, auxiliary, effects);
     }
     auxiliary_record::put_back_or_delete(state, stamp, auxiliary, effects);
 }

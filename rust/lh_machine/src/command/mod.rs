@@ -78,6 +78,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::CancelWfRun(command) => command,
         Kind::RescueThreadRun(command) => command,
         Kind::DeleteWfRun(command) => command,
+        Kind::DeleteSignatures(command) => command,
         Kind::PutExternalEvent(command) => command,
         Kind::PutEventByKey(command) => command,
         Kind::PutKeyedEvent(command) => command,

@@ -145,6 +145,18 @@ impl Schemas {
     }
 }
 
+/// Returns the JSON Schema of a form with its definitions, so that it needs the WfSpec no more.
+pub(crate) fn form_text(wf_spec: &pb::WfSpec, form: &str) -> Option<String> {
+    let all: Json = serde_json::from_str(text_in(wf_spec)?).ok()?;
+    let mut schema = all["forms"].get(form)?.clone();
+    let named = schema.get_mut("$defs").and_then(Json::as_object_mut);
+    for definition in named.into_iter().flat_map(|named| named.values_mut()) {
+        let index = usize::try_from(definition.as_u64()?).ok()?;
+        *definition = all["definitions"][index].clone();
+    }
+    Some(schema.to_string())
+}
+
 /// Returns the text of the schemas in a WfSpec.
 pub(crate) fn text_in(wf_spec: &pb::WfSpec) -> Option<&str> {
     use pb::{exit_node::Result::ReturnContent, variable_assignment::Source, variable_value::Value};

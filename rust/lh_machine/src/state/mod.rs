@@ -49,7 +49,7 @@ use crate::{
     },
     step_queues,
     trace::Span,
-    version::{ARCHIVED_PARTS, POOL_TIMER_TABLE, SHORT_RECORDS, STORED_VERSION},
+    version::{ARCHIVED_PARTS, LASTING_SIGNATURES, POOL_TIMER_TABLE, SHORT_RECORDS, STORED_VERSION},
 };
 
 /// Maximum size of a stored public object, in bytes (01/SIZ-1).
@@ -299,6 +299,12 @@ impl State {
         self.flush_progress.sharing = SharingLevel::of_version(machine_version);
         if machine_version.is_at_least(POOL_TIMER_TABLE) && !self.lists_pool_timers() {
             self.permit_pools.list_timers(&mut self.pending_writes);
+        }
+        if self.applied.machine_version < machine_version.number()
+            && machine_version.is_at_least(LASTING_SIGNATURES)
+            && MachineVersion::from_number(self.applied.machine_version).is_before(LASTING_SIGNATURES)
+        {
+            self.applied.unindexed_signatures_until_ms = last_ms;
         }
         if machine_version.is_at_least(STORED_VERSION) {
             self.applied.machine_version = self.applied.machine_version.max(machine_version.number());

@@ -10,7 +10,10 @@ use crate::frontend::{
 
 /// Handles the RPC. Errors: `INVALID_ARGUMENT`, `NOT_FOUND`, `FAILED_PRECONDITION` (02/M-16).
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
-    let request: pb::ApplyWorkflowMigrationPlanRequest = decode("ApplyWorkflowMigrationPlan", request)?;
+    let mut request: pb::ApplyWorkflowMigrationPlanRequest = decode("ApplyWorkflowMigrationPlan", request)?;
+    // The machine trusts these fields, so whatever the client has sent in them is replaced.
+    request.overrider = caller.overrider(request.overrides_signatures);
+    request.principal = super::correction::client_name(caller);
     let root = placement::root_id(required_wf_run_id(request.wf_run_id.as_ref(), "wfRun_id")?);
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
     match frontend.propose(&shard, caller, command::Kind::ApplyMigrationPlan(request)).await? {

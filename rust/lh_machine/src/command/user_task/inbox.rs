@@ -61,7 +61,8 @@ fn work(
     let hand_over = owners::hand_over(run, node_ref);
     require_access(command, task, hand_over)?;
     let is_sender = hand_over.is_some_and(|hand_over| hand_over.sender == command.user_id);
-    let requests = requests(command, task, is_repeated, is_sender)?;
+    let is_returned = owners::is_returned(run, node_ref, context.machine_version);
+    let requests = requests(command, task, TaskFacts { is_repeated, is_sender, is_returned })?;
     let sender = RequestSender::new(&command.actor, command.account.as_deref(), context);
     for request in &requests {
         check_request(request)?;
@@ -99,15 +100,19 @@ fn require_access(
     Err(Rejection::new(RejectionCode::PermissionDenied, text))
 }
 
-/// Returns the requests of the contract that the command stands for; none if it has had its effect already.
-/// `is_repeated` says that the command has the results that the task has stored. `is_sender` says that the user has
-/// handed the task to the colleague who has it now.
-fn requests(
-    command: &InboxCommand,
-    task: &pb::UserTaskRun,
+/// What decides the meaning of a command, besides its task.
+struct TaskFacts {
+    /// The command has the results that the task has stored.
     is_repeated: bool,
+    /// The user has handed the task to the colleague who has it now.
     is_sender: bool,
-) -> Result<Vec<Request>, Rejection> {
+    /// The task has returned to the author of a refused answer, so a colleague may take it.
+    is_returned: bool,
+}
+
+/// Returns the requests of the contract that the command stands for; none if it has had its effect already.
+fn requests(command: &InboxCommand, task: &pb::UserTaskRun, facts: TaskFacts) -> Result<Vec<Request>, Rejection> {
+    let TaskFacts { is_repeated, is_sender, is_returned } = facts;
     let is_own = task.user_id.as_ref() == Some(&command.user_id);
     let (user_task_run_id, user_id) = (command.id.clone(), command.user_id.clone());
     let assign = |user_id| {
@@ -123,7 +128,7 @@ fn requests(
             Ok(vec![Request::PutComment(pb::PutUserTaskRunCommentRequest { user_task_run_id, user_id, comment })])
         }
         Action::Complete if is_own && task.status() == UserTaskRunStatus::Done && is_repeated => Ok(Vec::new()),
-        Action::Claim if is_sender => Ok(claim.into_iter().collect()),
+        Action::Claim if is_sender || is_returned => Ok(claim.into_iter().collect()),
         Action::HandOver if is_sender && task.user_id() == command.colleague => Ok(Vec::new()),
         _ if !user_task::is_open(task) || task.user_id.is_some() && !is_own => Err(unavailable(task)),
         Action::Claim => Ok(claim.into_iter().collect()),

@@ -262,7 +262,8 @@ fn assign(
     context: &mut Context<'_>,
 ) -> Result<(), Rejection> {
     let Some(task) = user_task::user_task(run, node_ref) else { return Ok(()) };
-    if let Some(user) = task.user_id.as_ref().filter(|_| !request.override_claim) {
+    let may_take = request.override_claim || user_task::owners::is_returned(run, node_ref, context.machine_version);
+    if let Some(user) = task.user_id.as_ref().filter(|_| !may_take) {
         return Err(failed_precondition(format!(
             "The user task is claimed by user {user}; override_claim was not set."
         )));

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    assign, is_blank, is_open, log,
+    assign, is_blank, is_open, log, owners,
     signers::{self, RequestSender},
     trigger, user_task,
 };
@@ -46,7 +46,7 @@ pub fn complete(
     })?;
     let has_schema = crate::schema::entrances::has_form(run.spec_of(node_ref.thread), &id.name);
     check(&definition, &request.results, has_schema)?;
-    let mut results = task.results.clone();
+    let mut results = owners::results_before_answer(run, node_ref, &request.user_id, context.machine_version);
     // Saved results were not checked when they were saved (06/U-38).
     results.retain(|name, value| type_mismatch(&definition, name, value, has_schema).is_none());
     results.extend(request.results.clone());

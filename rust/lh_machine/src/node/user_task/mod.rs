@@ -61,7 +61,8 @@ pub(super) fn arrive(
     let id = pb::UserTaskRunId { wf_run_id: Some(run.id()), user_task_guid: run.with_generation(guid(node_ref)) };
     let prefill = arguments::prefill(run, node_ref);
     if let Some(rules) = prefill.signing.filter(|_| context.machine_version.is_at_least(SIGNED_FORMS)) {
-        signers::begin(run, node_ref, rules, context);
+        signers::begin(run, node_ref, rules, prefill.shows, context)
+            .map_err(|message| failure::technical("VAR_ERROR", message))?;
     }
     let owner = signers::eligible_owner(run, node_ref, &owner).map_err(|refusal| {
         failure::technical("VAR_ERROR", format!("{} It has no group that could answer instead.", refusal.message))
@@ -92,7 +93,7 @@ pub(super) fn arrive(
     }
     record.user_task_run = Some(Box::new(user_task_run));
     record.user_task_state = Some(UserTaskState::default());
-    signers::protect_values(run, node_ref, context);
+    signers::on_opened(run, node_ref, context);
     assign::assign(run, node_ref, owner, context.now_ms);
     if user_task(run, node_ref).is_some_and(|task| task.user_id.is_some()) {
         trigger::on_assigned(run, node_ref, context);

@@ -10,15 +10,16 @@
 use super::assign::Assignee;
 use crate::{
     Rejection, RejectionCode,
-    admin::{Account, FormSignature, SigningRules},
-    internal::{NodeRecord, Signing},
+    admin::{Account, DeclaredValue, FormSignature, SigningRules},
+    internal::{NodeRecord, ShownValues, Signing},
     pb::UserTaskRunStatus,
     run::{
         NodeRunRef, Run,
         history::{shown_values, signed_values},
     },
+    signatures::{coverage, kept},
     state::Context,
-    version::SIGNED_VALUES,
+    version::{DECLARED_VALUES, LASTING_SIGNATURES, SIGNED_VALUES},
 };
 
 /// Name of a caller without an identity.
@@ -71,11 +72,20 @@ fn is_same_account(first: &Account, second: &Account) -> bool {
     !first.subject.is_empty() && first.subject == second.subject && may_share_issuer
 }
 
-/// Makes the form of a NodeRun a signed one, which is about to open.
-pub(super) fn begin(run: &mut Run, node_ref: NodeRunRef, mut rules: SigningRules, context: &Context<'_>) {
+/// Makes the form of a NodeRun a signed one, which is about to open. `declared` are the values of its `shows=`.
+///
+/// # Errors
+/// The values that the form would show cannot be recorded.
+pub(super) fn begin(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    mut rules: SigningRules,
+    declared: Vec<DeclaredValue>,
+    context: &Context<'_>,
+) -> Result<(), String> {
     let mut signing = Signing::default();
     if context.machine_version.is_at_least(SIGNED_VALUES) {
-        signing.shown = Some(shown_values::record(run));
+        signing.shown = Some(values_to_show(run, declared, context)?);
         exclude_correction_authors(run, &mut rules, context);
         for account in signed_values::known_accounts(run, &context.related_runs).filter(|it| !it.subject.is_empty()) {
             // The workflow got the name from the server in this spelling, so an exact comparison is enough.
@@ -87,6 +97,24 @@ pub(super) fn begin(run: &mut Run, node_ref: NodeRunRef, mut rules: SigningRules
     signing.rules = Some(rules);
     if let Some(record) = run.nodes.get_mut(&node_ref) {
         record.signing = Some(Box::new(signing));
+    }
+    Ok(())
+}
+
+fn values_to_show(run: &Run, declared: Vec<DeclaredValue>, context: &Context<'_>) -> Result<ShownValues, String> {
+    if context.machine_version.is_before(DECLARED_VALUES) {
+        return Ok(shown_values::record(run));
+    }
+    if !declared.is_empty() {
+        return Ok(shown_values::record_declared(run, declared));
+    }
+    let shown = shown_values::record(run);
+    match shown_values::unreadable_variable(run, &shown) {
+        Some(name) => Err(format!(
+            "The form cannot record the searchable fields of {name}, because that variable is too large or has no JSON \
+             form. Name the values that people sign with shows=."
+        )),
+        None => Ok(shown),
     }
 }
 
@@ -103,9 +131,27 @@ fn exclude_correction_authors(run: &Run, rules: &mut SigningRules, context: &Con
     }
 }
 
-/// If a NodeRun is a signed form, records that in the run and its ancestors, whose values can then be changed only by
-/// force.
-pub(super) fn protect_values(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
+/// If a NodeRun that opens now is a signed form, records that in the run and its ancestors.
+pub(super) fn on_opened(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
+    let Some(record) = run.nodes.get(&node_ref).filter(|record| record.signing.is_some()) else { return };
+    if context.machine_version.is_at_least(LASTING_SIGNATURES) {
+        let refused = kept::refused_guid(record);
+        let shown = signing(run, node_ref).and_then(|signing| signing.shown.as_ref());
+        let coverage = shown.and_then(|shown| coverage::with_form(run, shown, &context.related_runs));
+        let declared = shown.into_iter().filter(|shown| shown.is_declared).flat_map(|shown| &shown.values);
+        let declared: Vec<String> = declared.map(|value| value.variable.clone()).collect();
+        signed_values::count_form(run, coverage, &mut context.related_runs);
+        let signed = run.history.signed_values.get_or_insert_default();
+        signed.refused_forms.extend(refused);
+        signed.declared_variables.extend(declared);
+        signed.declared_variables.sort_unstable();
+        signed.declared_variables.dedup();
+    }
+    protect_values(run, node_ref, context);
+}
+
+/// Protects the values of a run with a signed form, and those of its ancestors, which can then be changed only by force.
+fn protect_values(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     if signing(run, node_ref).is_some() && context.machine_version.is_at_least(SIGNED_VALUES) {
         signed_values::record_form(run, node_ref, &mut context.related_runs);
     }
@@ -127,9 +173,12 @@ pub(super) fn sign(
         distinct: signing.rules.as_ref().map(|rules| rules.distinct.clone()).unwrap_or_default(),
         account: sender.account.cloned(),
     });
+    signing.is_indexed = context.machine_version.is_at_least(LASTING_SIGNATURES);
     // A form that opened before the upgrade to `SIGNED_VALUES` has not protected the values yet.
     protect_values(run, node_ref, context);
-    if context.machine_version.is_at_least(SIGNED_VALUES) {
+    if context.machine_version.is_at_least(LASTING_SIGNATURES) {
+        signed_values::count_signature(run, &mut context.related_runs);
+    } else if context.machine_version.is_at_least(SIGNED_VALUES) {
         signed_values::record_signature(run, node_ref);
     }
     if let Some(account) = sender.account {

@@ -5,7 +5,8 @@
 //! once such a form has opened in its tree, and a change needs `is_forced` and the right `override-signatures`.
 //!
 //! An *early* change comes before that, and needs neither. It is recorded too, because the workflow may still hold a copy
-//! of the old value, which no form shows (06/E-5717).
+//! of the old value, which no form shows (06/E-5717). The same holds for an *uncovered* correction, which leaves the
+//! values of `shows=` as they are (06/E-6510).
 
 use std::collections::BTreeMap;
 
@@ -19,9 +20,11 @@ use crate::{
     read::{public_variable, response_size::shorten_values},
     run::{
         Run, VariableRef,
-        history::signed_values::{has_signed_form, lineage_ids},
+        history::signed_values::{self, has_signature, has_signed_form, lineage_ids},
     },
-    version::SIGNED_VALUES,
+    signatures::coverage,
+    state::Context,
+    version::{LASTING_SIGNATURES, SIGNED_VALUES},
 };
 
 /// Maximum number of the forced changes in a tree of runs. None is ever dropped, and each form shows them all.
@@ -45,6 +48,13 @@ struct Override<'a> {
     is_forced: bool,
     overrider: &'a str,
     principal: &'a str,
+}
+
+impl<'a> Override<'a> {
+    fn of_rescue(request: &'a pb::RescueThreadRunRequest) -> Self {
+        let is_forced = request.is_forced || request.overrides_signatures;
+        Self { is_forced, overrider: &request.overrider, principal: &request.principal }
+    }
 }
 
 /// What an operation changes of the things that a signature may cover.
@@ -78,7 +88,7 @@ pub(super) fn check(
             of_rerun(state, run, &plan.moment.record, command, &plan.values, stamp)
         }
         Change::Rerun(command, plan) => Ok(of_early_rerun(&plan.rerun, &command.principal, &plan.values, stamp)),
-        Change::Migration(request, _migration) => check_migration(state, run, request, stamp).map(|()| Vec::new()),
+        Change::Migration(request, migration) => of_plan(state, run, request, migration, stamp),
     }
 }
 
@@ -134,7 +144,7 @@ fn authorize(
     stamp: &Stamp,
 ) -> Result<Vec<ForcedChange>, Rejection> {
     if !forcing.is_forced {
-        let advice = "Start a new run, so that people are asked again, or force the change.";
+        let advice = "Start a new run, so that people are asked again, or override the signatures.";
         return Err(refusal(run, RejectionCode::FailedPrecondition, advice));
     }
     if forcing.overrider.is_empty() {
@@ -190,6 +200,10 @@ fn of_correction(
     let variable = VariableRef::new(command.thread_run_number, &command.name);
     let before = run.variables.get(&variable).and_then(|variable| variable.value.as_ref());
     let change = variable_change(Kind::Correction, run, &variable, before, Some(value));
+    if coverage::is_uncovered(run, lineage(state, run), &variable, value) {
+        let uncovered = |change| ForcedChange { is_early: false, is_uncovered: true, ..change };
+        return Ok(early(change, &command.principal, stamp).into_iter().map(uncovered).collect());
+    }
     let forcing =
         Override { is_forced: command.is_forced, overrider: &command.overrider, principal: &command.principal };
     admit(state, run, forcing, change, stamp)
@@ -258,20 +272,76 @@ pub(crate) fn of_migration(
     principal: &str,
     stamp: &Stamp,
 ) -> Option<ForcedChange> {
+    let is_listed = *destination != run.spec.id && is_protected(state, run, stamp);
+    is_listed.then(|| version_change(run, destination, principal, stamp.now_ms))
+}
+
+fn version_change(run: &Run, destination: &pb::WfSpecId, principal: &str, now_ms: i64) -> ForcedChange {
     let version = |id: &pb::WfSpecId| pb::VariableValue {
         value: Some(pb::variable_value::Value::Str(format!("{}.{}", id.major_version, id.revision))),
         ..Default::default()
     };
-    (*destination != run.spec.id && is_protected(state, run, stamp)).then(|| ForcedChange {
+    ForcedChange {
         kind: Kind::Migration.into(),
-        time_ms: stamp.now_ms,
+        time_ms: now_ms,
         principal: principal.to_owned(),
         wf_run_id: Some(run.id()),
         name: destination.name.clone(),
         before: Some(version(&run.spec.id)),
         value: Some(version(destination)),
-        is_early: false,
-    })
+        ..Default::default()
+    }
+}
+
+/// Checks a migration plan, which moves a run that somebody has signed only with an override (06/E-6511). While all
+/// forms are still open, their signers see the move instead.
+fn of_plan(
+    state: &State,
+    run: &Run,
+    request: &pb::ApplyWorkflowMigrationPlanRequest,
+    migration: &Migration,
+    stamp: &Stamp,
+) -> Result<Vec<ForcedChange>, Rejection> {
+    check_migrated_variables(state, run, request, stamp)?;
+    let destination = &migration.destination.id;
+    if MachineVersion::from_stamp(stamp).is_before(LASTING_SIGNATURES) || *destination == run.spec.id {
+        return Ok(Vec::new());
+    }
+    if lineage(state, run).any(has_signature) {
+        if !request.overrides_signatures {
+            let advice = "It stays on the version that people have signed, unless you override the signatures.";
+            return Err(refusal(run, RejectionCode::FailedPrecondition, advice));
+        }
+        if request.overrider.is_empty() {
+            let advice = "Moving it to another version needs the right override-signatures.";
+            return Err(refusal(run, RejectionCode::PermissionDenied, advice));
+        }
+    }
+    // A worker may still refuse to move a Python workflow, so `on_migrated` records that move.
+    let change = of_migration(state, run, destination, &request.principal, stamp).filter(|_| !run.spec.is_resumable);
+    Ok(change.into_iter().collect())
+}
+
+/// Records that a plan moves a Python workflow to the version `destination` now, if the run is protected.
+pub(crate) fn on_migrated(run: &mut Run, destination: &pb::WfSpecId, context: &mut Context<'_>) {
+    let is_protected = has_signed_form(run) || signed_values::follows_signed_form(run, &context.related_runs);
+    if is_protected && context.machine_version.is_at_least(LASTING_SIGNATURES) {
+        let change = [version_change(run, destination, &run.history.migration_principal, context.now_ms)];
+        signed_values::change_lineage(run, &mut context.related_runs, |run| add(run, &change));
+    }
+}
+
+/// Describes for the signatures in the tree of `old` that its rerun moves to the latest version, if it does.
+pub(crate) fn of_rerun_with_latest(
+    state: &State,
+    old: &Run,
+    command: &internal::RerunWfRun,
+    stamp: &Stamp,
+) -> Option<ForcedChange> {
+    let is_moved = command.uses_latest && MachineVersion::from_stamp(stamp).is_at_least(LASTING_SIGNATURES);
+    let latest = state.definitions.wf_spec(&old.tenant, &old.spec.id.name, None, None).filter(|_| is_moved)?;
+    let change = of_migration(state, old, &latest.id, &command.principal, stamp)?;
+    Some(ForcedChange { wf_run_id: Some(pb::WfRunId { id: command.id.clone(), parent_wf_run_id: None }), ..change })
 }
 
 /// Checks the result that a rescue supplies for a task, and returns the forced changes to pass to [`record`].
@@ -295,9 +365,7 @@ fn of_result(
         value: shown(result.value.as_ref(), may_be_masked),
         ..Default::default()
     };
-    let forcing =
-        Override { is_forced: request.is_forced, overrider: &request.overrider, principal: &request.principal };
-    admit(state, run, forcing, change, stamp)
+    admit(state, run, Override::of_rescue(request), change, stamp)
 }
 
 /// Checks a rescue that skips a step. The workflow continues as if the step had returned nothing, so a skipped approval
@@ -317,13 +385,11 @@ fn of_skip(
         value: Some(pb::VariableValue::default()),
         ..Default::default()
     };
-    let forcing =
-        Override { is_forced: request.is_forced, overrider: &request.overrider, principal: &request.principal };
-    admit(state, run, forcing, change, stamp)
+    admit(state, run, Override::of_rescue(request), change, stamp)
 }
 
-/// Checks that a migration overwrites no variable of a protected run. Its request cannot be forced.
-fn check_migration(
+/// Checks that a migration overwrites no variable of a protected run. No override permits that.
+fn check_migrated_variables(
     state: &State,
     run: &Run,
     request: &pb::ApplyWorkflowMigrationPlanRequest,
@@ -354,7 +420,7 @@ pub(crate) fn record(state: &mut State, tenant: &str, id: &pb::WfRunId, changes:
 /// Adds changes to one run.
 pub(crate) fn add(run: &mut Run, changes: &[ForcedChange]) {
     for mut change in changes.iter().cloned() {
-        if change.is_early {
+        if change.is_early || change.is_uncovered {
             // The values of a child must not outlive the child in a tree that may never have a signed form.
             if change.wf_run_id != run.wf_run.id {
                 (change.before, change.value) = (None, None);

@@ -18,7 +18,7 @@ use crate::{
     spec::CompiledWfSpec,
     state::RECORD_BYTES_MAX,
     value,
-    version::{REPAIR_OPTIONS, SAFE_MIGRATIONS},
+    version::{LASTING_SIGNATURES, REPAIR_OPTIONS, SAFE_MIGRATIONS},
 };
 use prost::Message as _;
 
@@ -111,6 +111,9 @@ fn attach(
     run.wf_run.migration_variables.clone_from(&request.migration_vars_by_thread);
     run.migration.get_or_insert_default().migration = Some(migration);
     run.history.migration_refusal.clear();
+    if run.spec.is_resumable && version.is_at_least(LASTING_SIGNATURES) {
+        run.history.migration_principal.clone_from(&request.principal);
+    }
     if !run.spec.is_resumable {
         migrate::recall(run, version, &state.definitions, |key| state.spilled(key));
     }

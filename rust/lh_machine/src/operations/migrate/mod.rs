@@ -204,6 +204,7 @@ pub(crate) fn detach_plan(run: &mut Run) {
     run.wf_run.workflow_migration_plan_id = None;
     run.wf_run.migration_variables.clear();
     run.history.latest_at_plan = None;
+    run.history.migration_principal.clear();
     let Some(mut state) = run.migration.take() else { return };
     state.migration = None;
     let moved: BTreeSet<i32> = state.left_versions.iter().map(|left| left.thread_run_number).collect();

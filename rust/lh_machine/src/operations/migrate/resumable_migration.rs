@@ -213,6 +213,9 @@ fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
         }
     }
     let old_spec = run.spec.clone();
+    if let Some(destination) = whole::pending(run).map(|migration| migration.destination.id.clone()) {
+        crate::operations::gate::signatures::on_migrated(run, &destination, context);
+    }
     whole::rebind(run, &answer.nodes, context);
     failed_handlers::on_migrated(run, &answer.outdated);
     let spec = run.spec.clone();

@@ -105,7 +105,7 @@ pub(super) fn begin_rescue(
         let mut choices = ReplayRequest { is_forced: request.is_forced, skips, ..Default::default() };
         let moving = find(state, tenant, &member).filter(|run| run.spec.id != migration.destination.id);
         if let Some(run) = moving.filter(|run| signatures::is_protected(state, run, stamp)) {
-            protect(&mut choices, run, &request.overrider);
+            protect(&mut choices, run, &request.overrider, stamp);
         }
         change(state, stamp, (tenant, &member), effects, |run, context| {
             replay::discard(run, context);
@@ -119,10 +119,17 @@ pub(super) fn begin_rescue(
     find(state, tenant, &id).map(|run| Reply::WfRun(Box::new(public_wf_run(run, version))))
 }
 
-/// Makes the replay of a protected run keep its title values, and lets only an `overrider` force it (06/E-5718).
-fn protect(choices: &mut ReplayRequest, run: &Run, overrider: &str) {
+/// Makes the replay of a protected run keep the values that forms show, and lets only an `overrider` force it
+/// (06/E-5718). An override without force permits other values, and nothing else (06/E-6512).
+fn protect(choices: &mut ReplayRequest, run: &Run, overrider: &str, stamp: &Stamp) {
+    let overrides_only = !overrider.is_empty() && !choices.is_forced;
+    if overrides_only && MachineVersion::from_stamp(stamp).is_at_least(LASTING_SIGNATURES) {
+        return;
+    }
     choices.is_forced &= !overrider.is_empty();
-    choices.signed_variables = shown_values::record(run).values.into_iter().map(|shown| shown.variable).collect();
+    let titles = shown_values::record(run).values.into_iter().map(|shown| shown.variable);
+    let declared = run.history.signed_values.iter().flat_map(|signed| signed.declared_variables.iter().cloned());
+    choices.signed_variables = titles.chain(declared).collect();
 }
 
 /// Makes a new rerun begin with a replay, unless the original run has the latest version (03/E-3010).
@@ -162,7 +169,7 @@ pub(crate) fn begin_rerun(
     if MachineVersion::from_stamp(stamp).is_at_least(SIGNED_VALUES) {
         repair.principal.clone_from(&command.principal);
         if signed_values::has_signed_form(run) {
-            protect(&mut choices, run, &command.overrider);
+            protect(&mut choices, run, &command.overrider, stamp);
         }
     }
     run.history.replayed_repair = Some(repair);

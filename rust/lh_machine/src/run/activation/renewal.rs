@@ -95,7 +95,7 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     run.history.inherited_failed_retention_seconds = old.history.inherited_failed_retention_seconds;
     run.history.scheduled = old.history.scheduled.take();
     run.history.starter = old.history.starter.take();
-    run.history.signed_values = signed_values::of_next_generation(&old);
+    run.history.signed_values = signed_values::of_next_generation(&old, context.machine_version);
     run.history.early_changes = std::mem::take(&mut old.history.early_changes);
     run.history.is_watched_by_schedule = old.history.is_watched_by_schedule;
     run.history.key = std::mem::take(&mut old.history.key);

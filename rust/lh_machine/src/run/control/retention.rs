@@ -60,6 +60,15 @@ fn latest_seconds(state: &State, run: &Run, after_failure: bool) -> Option<i64> 
     Some(if after_failure { usual.max(policy.failed_seconds) } else { usual })
 }
 
+/// Returns the time until which its own version and the latest one would keep a run that ends by `now_ms`;
+/// `i64::MAX` = forever.
+pub(crate) fn end_ms(state: &State, run: &Run, now_ms: i64, version: MachineVersion) -> i64 {
+    let periods = period_seconds(run, version).zip(latest_seconds(state, run, has_failed(run)));
+    let Some((own, latest)) = periods else { return i64::MAX };
+    let ended_ms = run.wf_run.end_time.as_ref().map_or(now_ms, milliseconds);
+    ended_ms.saturating_add(own.max(latest).saturating_mul(1000))
+}
+
 /// Returns the time of the next review of a run whose retention timer has fired; `None` if the run is deleted now.
 pub(crate) fn next_review_ms(state: &State, run: &Run, now_ms: i64, version: MachineVersion) -> Option<i64> {
     if run.is_being_deleted() || run.history.renewal.is_some() {

@@ -90,6 +90,8 @@ pub fn encode(run: &mut Run, is_short: bool) -> Vec<u8> {
         TreeRecord::Run | TreeRecord::EarlyEvents => {}
         TreeRecord::CorrelationKey(correlation) => writer.put_message(51, &**correlation),
         TreeRecord::Schedule(schedule) => writer.put_message(60, &**schedule),
+        TreeRecord::KeptSignature(kept) => writer.put_message(570, &**kept),
+        TreeRecord::SignatureLedger(ledger) => writer.put_message(571, &**ledger),
     }
     if let Some(migration) = &run.migration {
         writer.put_message(70, &migration.to_record());
@@ -223,7 +225,11 @@ pub fn into_run(
         migration: _,
         large_values,
         history,
+        kept_signature,
+        signature_ledger,
     } = record;
+    let of_signatures =
+        kept_signature.map(TreeRecord::KeptSignature).or(signature_ledger.map(TreeRecord::SignatureLedger));
     let wf_run = wf_run.unwrap_or_default();
     let spec_uid = spec.uid;
     let children = crate::run::related_runs::by_id(children);
@@ -252,7 +258,7 @@ pub fn into_run(
         events: crate::run::events::RunEvents::of_record(external_events, workflow_events, workflow_event_counts),
         registrations: correlation::of_records(registrations),
         // Only a WfRun has a WfSpec, so the uid 0 marks the other kinds of records.
-        kind: TreeRecord::of_stored(spec_uid != 0, correlation, schedule),
+        kind: of_signatures.unwrap_or_else(|| TreeRecord::of_stored(spec_uid != 0, correlation, schedule)),
         reported_status: None,
         history: history.unwrap_or_default(),
         migration: migrated.map(Box::new),

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    internal::{self, Correlation, Schedule},
+    internal::{self, Correlation, KeptSignature, Schedule, SignatureLedger},
     key,
     node::thread_waits::ThreadWaits,
     pb,
@@ -28,6 +28,10 @@ pub enum TreeRecord {
     CorrelationKey(Box<Correlation>),
     /// A ScheduledWfRun.
     Schedule(Box<Schedule>),
+    /// A signature whose NodeRun was deleted.
+    KeptSignature(Box<KeptSignature>),
+    /// The list of such signatures in a tree.
+    SignatureLedger(Box<SignatureLedger>),
 }
 
 impl TreeRecord {

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     /// Fields whose values are not in records of runs, do not become large, or stay only for a moment.
-    const LEFT_OUT: [&str; 18] = [
+    const LEFT_OUT: [&str; 20] = [
         "lhadmin.BranchStep.unread",
         "lhinternal.ActivationRecord.result",
         "lhinternal.Activations.replay",
@@ -184,7 +184,9 @@ mod tests {
         "lhinternal.RunHistory.renewal",
         "lhinternal.RunHistory.replayed_repair",
         "lhinternal.RunRecord.correlation",
+        "lhinternal.RunRecord.kept_signature",
         "lhinternal.RunRecord.schedule",
+        "lhinternal.RunRecord.signature_ledger",
         "lhinternal.SignedValues.forced_changes",
         "lhinternal.Signing.shown",
         "lhinternal.TaskState.return_type",

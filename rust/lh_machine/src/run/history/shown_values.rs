@@ -1,8 +1,8 @@
 //! Records the values that a signed form shows, and reads the same values again later (06/E-5705 to E-5707).
 //!
-//! These *title values* come from the same variables and fields as the title of the run (see `title.rs`), but none is
-//! left out, and optional inputs count too. Each has a digest of its whole content, which reveals a change even if the
-//! value is masked or shortened.
+//! The workflow *declares* them with `shows=`. Otherwise they are the *title values*, which come from the same variables
+//! and fields as the title of the run (see `title.rs`), but none is left out, and optional inputs count too. Each has a
+//! digest of its whole content, which reveals a change even if the value is masked or shortened.
 
 use prost::Message;
 use ring::digest::{SHA256, digest};
@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 
 use super::{inputs, title};
 use crate::{
+    admin::DeclaredValue,
     index,
     internal::{ShownValue, ShownValues},
     pb::{self, VariableValue, variable_value::Value},
@@ -40,7 +41,46 @@ pub fn record(run: &Run) -> ShownValues {
             ..Default::default()
         }));
     }
-    read(ShownValues { values }, |name| run.variables.get(&VariableRef::new(0, name)))
+    read(ShownValues { values, is_declared: false }, |name| run.variables.get(&VariableRef::new(0, name)))
+}
+
+/// Returns the first variable among the title values of which the server has only a description, such as `<Invoice>`,
+/// so that it cannot record the searchable fields (06/E-6504).
+pub fn unreadable_variable<'a>(run: &Run, shown: &'a ShownValues) -> Option<&'a str> {
+    let is_description = |name: &&str| {
+        let value = run.variables.get(&VariableRef::new(0, *name)).and_then(|it| it.value.as_ref()?.value.as_ref());
+        matches!(value, Some(Value::Str(text)) if text.starts_with('<') && text.ends_with('>'))
+    };
+    shown.values.iter().filter(|it| !it.field.is_empty()).map(|it| it.variable.as_str()).find(is_description)
+}
+
+/// Returns the values of `shows=`. The worker has read them from the workflow's objects, because a variable does not
+/// say which of its texts are files. Only the variable has the masks, so it replaces a value that may contain a secret.
+pub fn record_declared(run: &Run, declared: Vec<DeclaredValue>) -> ShownValues {
+    let entries = declared.into_iter().map(|DeclaredValue { variable, field, value, .. }| {
+        let stored = run.variables.get(&VariableRef::new(0, &variable));
+        let digest = stored.and_then(|stored| value_and_digest(stored, &field)).map(|(_, digest)| digest);
+        let masked = stored.and_then(|stored| masked_part(stored, &field));
+        let value = masked.map_or(value, |masked| shortened(masked, LARGE_VALUE_BYTES));
+        ShownValue { variable, field, value, digest: digest.unwrap_or_default() }
+    });
+    ShownValues { values: entries.collect(), is_declared: true }
+}
+
+/// Returns a variable or its field as clients see it, unless it is certain that no mask applies to it.
+fn masked_part(variable: &pb::Variable, field: &str) -> Option<VariableValue> {
+    if variable.masked {
+        return Some(mask::mask_value());
+    }
+    let whole = variable.value.as_ref()?;
+    let public = public_variable(variable.clone()).value.filter(|public| public.value != whole.value)?;
+    let Some(public_part) = part(&public, field) else { return Some(mask::mask_value()) };
+    (part(whole, field).map(|content| content.value).as_ref() != Some(&public_part.value)).then_some(public_part)
+}
+
+/// Returns whether two values of a variable are known to have the same content in a field.
+pub fn have_same_field(first: &VariableValue, second: &VariableValue, field: &str) -> bool {
+    part(first, field).zip(part(second, field)).is_some_and(|(first, second)| first.value == second.value)
 }
 
 /// Replaces the values in `shown` by the present ones. `variable_named` finds a variable of thread 0.

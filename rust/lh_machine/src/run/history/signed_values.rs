@@ -12,12 +12,15 @@ use std::collections::BTreeMap;
 use prost::Message;
 
 use crate::{
+    MachineVersion,
     admin::{Account, SignatureList, UserTaskPrefill, forced_change::Kind, signature_list::Entry},
-    internal::{NodeRecord, RunRecord, SignedValues},
+    internal::{Coverage, NodeRecord, RunRecord, SignedValues},
     key,
     node::user_task::{is_open, signers},
     pb,
     run::{NodeRunRef, Run, related_runs::RelatedRuns},
+    signatures::kept,
+    version::LASTING_SIGNATURES,
 };
 
 /// Maximum number of signers' accounts that a run keeps, as many as a form can exclude. Earlier signers are known only
@@ -63,6 +66,39 @@ pub fn record_preceding_form(run: &mut Run) {
     record_place(run, BEFORE_START);
 }
 
+/// Returns whether somebody has answered a signed form in a run, below it, or before its start. A form from before
+/// machine version 22 counts even while it is open, because its ancestors do not know more.
+pub fn has_signature(run: &Run) -> bool {
+    has_signed_form(run) && !run.history.signed_values.as_ref().is_some_and(|signed| signed.awaits_first_signature)
+}
+
+/// Lets `change` work on the signed values of a run and of each of its ancestors.
+pub fn change_lineage(run: &mut Run, related_runs: &mut RelatedRuns, mut change: impl FnMut(&mut Run)) {
+    change(run);
+    for id in lineage_ids(&run.id()).skip(1) {
+        related_runs.get_mut(key::run(&run.tenant, id)).into_iter().for_each(&mut change);
+    }
+}
+
+/// Counts a form that opens now. It must precede [`record_form`]. `coverage` is what the run's forms cover from now on.
+pub fn count_form(run: &mut Run, coverage: Option<Coverage>, related_runs: &mut RelatedRuns) {
+    change_lineage(run, related_runs, |run| {
+        let is_first = run.history.signed_values.is_none();
+        let signed = run.history.signed_values.get_or_insert_default();
+        signed.awaits_first_signature |= is_first;
+        signed.opened_forms += 1;
+        signed.coverage = None;
+    });
+    run.history.signed_values.get_or_insert_default().coverage = coverage;
+}
+
+/// Records that a form has been answered.
+pub fn count_signature(run: &mut Run, related_runs: &mut RelatedRuns) {
+    change_lineage(run, related_runs, |run| {
+        run.history.signed_values.get_or_insert_default().awaits_first_signature = false
+    });
+}
+
 /// Records the signed form at a NodeRun, and in each ancestor the NodeRun that has led to it.
 pub fn record_form(run: &mut Run, node_ref: NodeRunRef, related_runs: &mut RelatedRuns) {
     record_place(run, node_ref);
@@ -98,13 +134,10 @@ pub fn record_signer(run: &mut Run, account: &Account, related_runs: &mut Relate
         }
         signers.push(account.clone());
     };
-    add(run);
-    for id in lineage_ids(&run.id()).skip(1) {
-        related_runs.get_mut(key::run(&run.tenant, id)).into_iter().for_each(add);
-    }
+    change_lineage(run, related_runs, add);
 }
 
-/// Lists the signature of a NodeRun, so that its signer stays known when the run continues as new (06/E-5776).
+/// Lists the signature of a NodeRun, which was all that machine version 21 kept for the next generation (06/E-5776).
 pub fn record_signature(run: &mut Run, node_ref: NodeRunRef) {
     if let Some(entry) = run.nodes.get(&node_ref).and_then(|record| list_entry(record)) {
         append(run.history.signed_values.get_or_insert_default().signatures.get_or_insert_default(), entry);
@@ -144,19 +177,26 @@ pub fn correction_authors<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> im
     changes.map(|change| &change.principal).chain(authors).filter(|name| !name.is_empty())
 }
 
-/// Returns the signed values that a run keeps when it continues as new. The forced changes are dropped together with
-/// the forms that they concern.
-pub fn of_next_generation(old: &Run) -> Option<Box<SignedValues>> {
-    let SignedValues { signers, signatures, mut deleted_signatures, .. } = *old.history.signed_values.clone()?;
-    if let Some(signatures) = signatures {
+/// Returns the signed values that a run keeps when it continues as new. Its signatures and its forced changes have moved
+/// to records of their own, or else were dropped.
+pub fn of_next_generation(old: &Run, version: MachineVersion) -> Option<Box<SignedValues>> {
+    let SignedValues { signers, signatures, mut deleted_signatures, awaits_first_signature, opened_forms, .. } =
+        *old.history.signed_values.clone()?;
+    if let Some(signatures) = signatures.filter(|_| version.is_before(LASTING_SIGNATURES)) {
         let deleted = deleted_signatures.get_or_insert_default();
         deleted.unlisted += signatures.unlisted;
         for entry in signatures.latest {
             append(deleted, entry);
         }
     }
-    let first_positions = [(BEFORE_START.thread, BEFORE_START.position)].into();
-    Some(Box::new(SignedValues { first_positions, signers, deleted_signatures, ..Default::default() }))
+    Some(Box::new(SignedValues {
+        first_positions: [(BEFORE_START.thread, BEFORE_START.position)].into(),
+        signers,
+        deleted_signatures,
+        awaits_first_signature,
+        opened_forms,
+        ..Default::default()
+    }))
 }
 
 /// Returns the signed values that a rerun with the record `restored` keeps. Returns `None` if the rerun sets no
@@ -178,6 +218,10 @@ pub fn of_rerun(old: &Run, restored: &RunRecord, sets_variables: bool) -> Option
         }
     }
     signed.first_positions = first_positions;
+    signed.refused_forms.clear();
+    signed
+        .refused_forms
+        .extend(restored.nodes.iter().filter_map(kept::refused_guid).filter(|_| signed.opened_forms > 0));
     signed.forced_changes.retain(|change| change.wf_run_id.as_ref().is_none_or(|id| !old.history.reruns.contains(id)));
     let keeps_form = !signed.first_positions.is_empty() || repeats_signed_form(restored);
     (keeps_form || sets_variables && has_signed_form(old)).then_some(signed)

@@ -27,7 +27,7 @@ use crate::{
         variable_assignment::{FormatString, Source},
         variable_value::Value,
     },
-    version::SIGNED_FORMS,
+    version::{DECLARED_VALUES, SIGNED_FORMS},
 };
 
 type Computed = Result<VariableValue, VarSubError>;
@@ -58,9 +58,10 @@ pub(super) fn call<'s>(
     match (name, arguments) {
         (b"same", [value]) => return resolve(value),
         (crate::calls::BINDING_FUNCTION, [value]) if type_notes::keeps_calls() => return resolve(value),
-        // This function returns its argument, the notes of a form that needs signatures. It exists so that an older
-        // server, which would ignore the rules for signing, fails on the unknown function instead (06/E-4706).
+        // These functions return their argument, the notes of a signed form. They exist so that an older server, which
+        // would ignore its rules or its values, fails on the unknown function instead (06/E-4706, E-6503).
         (b"ask_signed", [notes]) if scope.machine_version().is_at_least(SIGNED_FORMS) => return resolve(notes),
+        (b"shows", [notes]) if scope.machine_version().is_at_least(DECLARED_VALUES) => return resolve(notes),
         (b"masked", [value]) => {
             scope.on_masked_read();
             return resolve(value);
