@@ -11,7 +11,7 @@ import contextlib
 import inspect
 import sys
 import time
-from collections.abc import Callable, Coroutine, Iterable, Mapping
+from collections.abc import Sequence, Callable, Coroutine, Iterable, Mapping
 from contextvars import Context, ContextVar, copy_context
 from datetime import timedelta
 from typing import Any, TypeVar, cast, overload
@@ -31,7 +31,7 @@ from littlehorse.durable.direct import (
     id_of_call,
     mailboxes,
 )
-from littlehorse.durable.values.signed import Signed, checked_rules, signed_answer
+from littlehorse.durable.values.signed import Signed, checked_rules, checked_shows, signed_answer
 from littlehorse.text.keys import Key, optional_key_text
 from littlehorse.values.passing.contents import NotedContent, as_sent, read_data, recipient
 from littlehorse.worker.task_definition import resolved_signature
@@ -310,6 +310,7 @@ async def ask_signed(
     group: str | None = None,
     exclude: str | Signed[object] | Iterable[str | Signed[object]] = (),
     distinct: str | None = None,
+    shows: str | Sequence[str] | None = None,
     notes: str | None = None,
     reassign_after: int | timedelta | None = None,
     reassign_to: str | None = None,
@@ -332,6 +333,8 @@ async def ask_signed(
         exclude: The people who may not answer: names, or earlier results, which stand for their user and actor.
             `started_by()` is the name of the person who has started the run.
         distinct: Any name. The forms of a run that have the same name need different people.
+        shows: The values that the form shows, and that its signature covers: constant names of the workflow function's
+            variables or of their fields, such as `["invoice.amount", "invoice.pdf"]`. The default is the searchable ones.
         notes: As in `ask`.
         reassign_after: As in `ask`.
         reassign_to: As in `ask`.
@@ -345,6 +348,7 @@ async def ask_signed(
     from littlehorse.definitions.signers import SignedForm  # these are slow to import
     from littlehorse.durable.values.user_tasks import signing_rules
 
+    checked_shows(shows)
     opened = SignedForm(signing_rules(*checked_rules(exclude, distinct)))
     forms = _mailbox(f"the form {form.__name__}").signed_forms[id_of_call(current_call.get())]
     if refusal := opened.assign(user or "", group or "", forms):

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from littlehorse.connection.admin.admin_pb2 import InboxTask, WfRunHistory
 from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange, FormSignature
 from littlehorse.connection.reads import ABSENT_CODES, Call, find, ignoring
-from littlehorse.model import DONE, UserTaskRun, UserTaskRunId, VariableValue, WfRunId
+from littlehorse.model import DONE, UserTaskRun, UserTaskRunId, VariableValue, WfRun, WfRunId
 from littlehorse.runs.story.run_data import without_rescue
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.variables import value_text
@@ -42,6 +42,8 @@ class Signature:
     form: InboxTask
     history: WfRunHistory
     changes: list[ForcedChange]
+    is_refused: bool = False
+    """Whether a validator has refused the answer."""
 
     def precedes(self, change: ForcedChange) -> bool:
         """Returns whether the signer cannot have known of a change."""
@@ -58,7 +60,15 @@ class Signature:
 
     def is_changed(self) -> bool:
         """Returns whether a value has changed after the signature, or may have."""
-        return any(map(self.precedes, self.changes)) or bool(self.differences())
+        return any(self.precedes(it) and not it.is_uncovered for it in self.changes) or bool(self.differences())
+
+
+@dataclass(frozen=True, slots=True)
+class LeftSigners:
+    """A run that has continued as new under 0.4.0. Its history has only who had signed before (06/E-5776)."""
+
+    run: WfRun
+    history: WfRunHistory
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,10 +81,12 @@ class RunSignatures:
 
     def warning(self) -> str:
         """Returns the sentence that introduces the changes, without a full stop; empty if there are none."""
-        if any(signature.precedes(change) for signature in self.signatures for change in signature.changes):
+        if any(it.precedes(change) and not change.is_uncovered for it in self.signatures for change in it.changes):
             return "Values were changed after a signature"
-        if self.difference_texts() or not all(change.is_early for change in self.changes):
+        if self.difference_texts() or not all(change.is_early or change.is_uncovered for change in self.changes):
             return "Values were changed after a signed form had opened"
+        if any(change.is_uncovered for change in self.changes):
+            return "Values that no signed form shows were changed"
         return "Values were changed before a signed form opened" if self.changes else ""
 
     def difference_texts(self) -> list[str]:
@@ -115,7 +127,7 @@ def read_signatures(call: Call, ids: Iterable[UserTaskRunId]) -> Iterator[Signat
         for run in _with_ancestors(id.wf_run_id):
             corrections = _corrections(run, history_of(run), opened_ms)
             changes += (change for change in corrections if (change.time_ms, change.name) not in forced)
-        yield Signature(form, history_of(id.wf_run_id), _without_repetitions(changes))
+        yield Signature(form, history_of(id.wf_run_id), without_repetitions(changes), bool(form.repeated_as))
 
 
 def read_run_signatures(call: Call, tasks: Iterable[UserTaskRun], history: WfRunHistory) -> RunSignatures:
@@ -126,7 +138,7 @@ def read_run_signatures(call: Call, tasks: Iterable[UserTaskRun], history: WfRun
         signatures += read_signatures(call, (task.id for task in answered[-SHOWN_FORMS_MAX:]))
     changes = [*history.forced_changes, *(change for signature in signatures for change in signature.changes)]
     has_more = bool(signatures) and len(answered) > SHOWN_FORMS_MAX
-    return RunSignatures(signatures, _without_repetitions(changes), has_more)
+    return RunSignatures(signatures, without_repetitions(changes), has_more)
 
 
 def signer_text(signature: FormSignature) -> str:
@@ -148,10 +160,17 @@ def change_text(change: ForcedChange) -> str:
     return f"{text} in the rerun {run_name(change.wf_run_id)}" if change.kind == ForcedChange.RERUN else text
 
 
+def kind_name(change: ForcedChange) -> str:
+    """Returns the kind of a change in JSON."""
+    return "uncovered_correction" if change.is_uncovered else ForcedChange.Kind.Name(change.kind).lower()
+
+
 def circumstance(change: ForcedChange) -> str:
     """Returns the words that follow the description of a change on a form."""
     if change.is_early:
         return "before the signing began"
+    if change.is_uncovered:
+        return "which no signed form shows"
     return "so other code follows the signatures" if change.kind == ForcedChange.MIGRATION else "by force"
 
 
@@ -193,7 +212,7 @@ def _corrections(id: WfRunId, history: WfRunHistory, opened_ms: int) -> Iterator
         )
 
 
-def _without_repetitions(changes: Iterable[ForcedChange]) -> list[ForcedChange]:
+def without_repetitions(changes: Iterable[ForcedChange]) -> list[ForcedChange]:
     """Orders changes by time. Of several reports of one change, it keeps the first."""
     found: dict[tuple[int, str, str], ForcedChange] = {}
     for change in changes:

@@ -26,3 +26,12 @@ def run_id_of(text: str) -> WfRunId:
 def is_run_name(text: str) -> bool:
     """Returns whether no id in the text is empty."""
     return all(text.split("_"))
+
+
+SIGNATURE_LEDGER_ID = "/signatures"
+"""The last id of the record that lists the kept signatures of a tree. Each of them has an id such as `/signature-0`."""
+
+
+def is_signature_record(id: WfRunId) -> bool:
+    """Returns whether an id stands for such a record below the root of a tree, and not for a run (06/E-6520)."""
+    return id.id.startswith("/signature") and id.HasField("parent_wf_run_id")

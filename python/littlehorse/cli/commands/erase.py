@@ -40,7 +40,7 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.text.run_ids import run_id_of, run_name
+from littlehorse.text.run_ids import is_signature_record, run_id_of, run_name
 from littlehorse.values.readers.durations import second_text
 
 # Runs that one call erases. Each call reads the whole change feed.
@@ -186,6 +186,8 @@ def _describe(connection: Connection, left: FindWfRunsByValueResponse, found: Pe
 
 def _cells(connection: Connection, id: WfRunId) -> list[str]:
     """Returns workflow, status and start of a run, and the numbers of its events and user tasks."""
+    if is_signature_record(id):
+        return ["", "only signatures", "", "0", "0"]
     received = all_results(connection.call, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=id))
     run: WfRun | None = find(connection, "GetWfRun", id)
     if run is None:

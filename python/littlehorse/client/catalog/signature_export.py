@@ -1,7 +1,7 @@
 """Exports signatures for auditors, as JSON and as CSV, for `lh`, the HTTP API and the dashboard (06/E-5770).
 
-A signature records who has answered a signed form, which is a user task with rules about who may answer it. An export
-is read page by page, and each page is converted to text on its own.
+A signature records who has answered a signed form, which is a user task with rules about who may answer it. The server
+builds each entry with `exported`. An export is read page by page, and each page is converted to text on its own.
 """
 
 from __future__ import annotations
@@ -15,29 +15,20 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.schemas import to_exact_json
-from littlehorse.connection.admin.admin_pb2 import InboxTask, WfRunHistory
-from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange, FormSignature
-from littlehorse.connection.reads import NOT_FOUND, Call, all_results, find, ignoring
-from littlehorse.model import (
-    DONE,
-    ListUserTaskRunRequest,
-    SearchUserTaskRunRequest,
-    SearchWfRunRequest,
-    UserTaskRun,
-    VariableValue,
-    WfRunId,
-)
+from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.connection.admin.signed_forms_pb2 import ExportSignaturesRequest, ForcedChange, FormSignature
+from littlehorse.connection.reads import Call
+from littlehorse.model import VariableValue, WfRunId
 from littlehorse.runs.form_json import fingerprint, finite, reported_field
-from littlehorse.runs.signatures import Difference, Signature, answer_time_ms, precedes, read_signatures
-from littlehorse.runs.story.run_data import without_rescue
+from littlehorse.runs.signatures import Difference, LeftSigners, Signature, kind_name, precedes
 from littlehorse.text.csv_table import Cell, csv_rows
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.timestamps import from_milliseconds
 
 PAGE_SIZE = 100
-_SEARCHES_PER_PAGE = 10
-"""A page ends after this many searches even if it is not full, so that no request reads without a bound."""
+_WHOLE_EXPORT_PAGE_SIZE = 1000
+"""The largest page. Each page makes the server flush its stores."""
 
 
 class ExportedChange(TypedDict):
@@ -89,16 +80,6 @@ class Selection:
     earliest: Timestamp | None = None
     latest: Timestamp | None = None
 
-    def has(self, task: UserTaskRun) -> bool:
-        """Returns whether a form was answered in the period."""
-        return task.status == DONE and self.has_time(answer_time_ms(task))
-
-    def has_time(self, time_ms: int) -> bool:
-        """Returns whether a time is in the period."""
-        is_too_early = self.earliest is not None and time_ms * 1_000_000 < self.earliest.ToNanoseconds()
-        is_too_late = self.latest is not None and time_ms * 1_000_000 > self.latest.ToNanoseconds()
-        return not is_too_early and not is_too_late
-
 
 @dataclass(frozen=True, slots=True)
 class ExportPage:
@@ -109,23 +90,25 @@ class ExportPage:
 
 
 def read_page(call: Call, selection: Selection, bookmark: bytes = b"", limit: int = PAGE_SIZE) -> ExportPage:
-    """Returns up to `limit` signatures, or more if one run of a tree has more. Raises grpc.RpcError."""
-    search = _signatures_of_all_runs if selection.run is None else _signatures_of_tree
-    signatures: list[ExportedSignature] = []
-    for _ in range(_SEARCHES_PER_PAGE):
-        found, bookmark = search(call, selection, bookmark, limit - len(signatures))
-        signatures += found
-        if not bookmark or len(signatures) >= limit:
-            break
-    return ExportPage(signatures, bookmark)
+    """Returns about `limit` signatures. Raises grpc.RpcError."""
+    earliest, latest = selection.earliest, selection.latest
+    request = ExportSignaturesRequest(
+        wf_run_id=selection.run,
+        earliest_ms=None if earliest is None else -(-earliest.ToNanoseconds() // 1_000_000),
+        latest_ms=None if latest is None else latest.ToNanoseconds() // 1_000_000,
+        limit=min(limit, _WHOLE_EXPORT_PAGE_SIZE),
+        bookmark=bookmark,
+    )
+    page = call("ExportSignatures", request)
+    return ExportPage([read_json(text) for text in page.signatures], page.bookmark)
 
 
 def read_pages(call: Call, selection: Selection) -> Iterator[ExportPage]:
     """Yields all pages, and at least one."""
-    page = read_page(call, selection)
+    page = read_page(call, selection, limit=_WHOLE_EXPORT_PAGE_SIZE)
     yield page
     while page.bookmark:
-        page = read_page(call, selection, page.bookmark)
+        page = read_page(call, selection, page.bookmark, _WHOLE_EXPORT_PAGE_SIZE)
         yield page
 
 
@@ -160,50 +143,16 @@ def _cell(content: object) -> Cell:
     return content if content is None or isinstance(content, str) else write_json(content)
 
 
-def _signatures_of_all_runs(
-    call: Call, selection: Selection, bookmark: bytes, limit: int
-) -> tuple[list[ExportedSignature], bytes]:
-    """Returns the signatures in one page of the answered forms of all runs, and the next bookmark.
-
-    The search has no earliest time, because the index has the time at which a form opened, and a form of any age may
-    have been signed in the period.
-    """
-    request = SearchUserTaskRunRequest(status=DONE, latest_start=selection.latest, bookmark=bookmark, limit=limit)
-    page = call("SearchUserTaskRun", request)
-    forms = (find(call, "GetUserTaskRun", id) for id in page.results)
-    return _signatures(call, selection, filter(None, forms)), page.bookmark
+def exported(found: Signature | LeftSigners, earliest_ms: int, latest_ms: int) -> list[ExportedSignature]:
+    """Returns the entries for what the server has found for a period."""
+    if isinstance(found, Signature):
+        return [_exported(found)]
+    return list(_deleted_signatures(found, earliest_ms, latest_ms))
 
 
-def _signatures_of_tree(
-    call: Call, selection: Selection, bookmark: bytes, limit: int
-) -> tuple[list[ExportedSignature], bytes]:
-    """Returns the signatures of one page of the descendants of a run, and the next bookmark.
-
-    The first page also has those of the run itself, which must exist.
-    """
-    own: list[WfRunId] = [] if bookmark else [call("GetWfRun", selection.run).id]
-    request = SearchWfRunRequest(parent_wf_run_id=selection.run, show_full_tree=True, bookmark=bookmark, limit=limit)
-    page = call("SearchWfRun", request)
-    runs = [*own, *(id for id in page.results if id != selection.run)]
-    signatures: list[ExportedSignature] = []
-    for id in runs:
-        with ignoring(NOT_FOUND):  # it was deleted after the search
-            signatures += _deleted_signatures(call, selection, id)
-        signatures += _signatures(call, selection, _forms_of_run(call, id))
-    return signatures, page.bookmark
-
-
-def _signatures(call: Call, selection: Selection, forms: Iterable[UserTaskRun]) -> list[ExportedSignature]:
-    return [_exported(found) for found in read_signatures(call, (form.id for form in forms if selection.has(form)))]
-
-
-def _deleted_signatures(call: Call, selection: Selection, id: WfRunId) -> Iterator[ExportedSignature]:
+def _deleted_signatures(found: LeftSigners, earliest_ms: int, latest_ms: int) -> Iterator[ExportedSignature]:
     """Yields what is left of the signatures of a run's earlier generations (06/E-5776)."""
-    history: WfRunHistory = call("GetWfRunHistory", without_rescue(id))
-    deleted = history.deleted_signatures
-    if not deleted.latest:
-        return
-    workflow = call("GetWfRun", id).wf_spec_id.name
+    history, deleted = found.history, found.history.deleted_signatures
     for number, entry in enumerate(deleted.latest):
         signature = entry.signature
         remark = "The run has continued as new, which has deleted this form with its values and its answer."
@@ -211,11 +160,11 @@ def _deleted_signatures(call: Call, selection: Selection, id: WfRunId) -> Iterat
         if is_oldest:
             remark += f" Earlier signatures, of which nothing is left: {deleted.unlisted}."
         # The oldest entry stands for the signatures before it, which may be in the period too.
-        if selection.has_time(signature.time_ms) or (is_oldest and _begins_before(selection, signature)):
+        if earliest_ms <= signature.time_ms and (signature.time_ms <= latest_ms or is_oldest):
             changes = [_exported_change(change, signature) for change in history.forced_changes]
             yield {
-                "run": run_name(id),
-                "workflow": workflow,
+                "run": run_name(found.run.id),
+                "workflow": found.run.wf_spec_id.name,
                 "user_task": None,
                 "form": entry.form,
                 "group": None,
@@ -235,16 +184,6 @@ def _deleted_signatures(call: Call, selection: Selection, id: WfRunId) -> Iterat
                 "changes": changes,
                 "remark": remark,
             }
-
-
-def _begins_before(selection: Selection, signature: FormSignature) -> bool:
-    return selection.earliest is None or selection.earliest.ToMilliseconds() <= signature.time_ms
-
-
-def _forms_of_run(call: Call, id: WfRunId) -> list[UserTaskRun]:
-    with ignoring(NOT_FOUND):  # it was deleted after the search
-        return sorted(all_results(call, "ListUserTaskRuns", ListUserTaskRunRequest(wf_run_id=id)), key=answer_time_ms)
-    return []
 
 
 def _exported(found: Signature) -> ExportedSignature:
@@ -271,7 +210,7 @@ def _exported(found: Signature) -> ExportedSignature:
         "values": values if form.has_recorded_values else None,
         "answer": _answer(form, fingerprint),
         "replaced_prefill": read_json(form.replaced_prefill or "{}"),
-        "is_refused": bool(form.repeated_as),
+        "is_refused": found.is_refused,
         "is_changed_after_signature": found.is_changed(),
         "changes": changes,
         "remark": None,
@@ -280,7 +219,7 @@ def _exported(found: Signature) -> ExportedSignature:
 
 def _exported_change(change: ForcedChange, signature: FormSignature) -> ExportedChange:
     return {
-        "kind": ForcedChange.Kind.Name(change.kind).lower(),
+        "kind": kind_name(change),
         "time": _time_text(change.time_ms),
         "by": change.principal,
         "run": run_name(change.wf_run_id),

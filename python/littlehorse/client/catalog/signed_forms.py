@@ -11,7 +11,7 @@ from littlehorse.client.answering import handed_over_fields, handed_over_text
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange
-from littlehorse.runs.signatures import change_text, circumstance
+from littlehorse.runs.signatures import change_text, circumstance, kind_name
 from littlehorse.values.readers.timestamps import from_milliseconds
 from littlehorse.values.readers.variables import value_text
 
@@ -63,7 +63,7 @@ def signer_warnings(found: InboxTask) -> list[str]:
 
 def _described(change: ForcedChange) -> DescribedChange:
     described = DescribedChange(
-        kind=ForcedChange.Kind.Name(change.kind).lower(),
+        kind=kind_name(change),
         time=from_milliseconds(change.time_ms).ToJsonString(),
         by=change.principal,
         name=change.name,

@@ -119,6 +119,8 @@ class VersionPlan:
             self._nodes[node["kind"], node["target"], node["place"]] = name
             self._nodes[node["kind"], node["target"], _ANY_CALL_SITE] = name
         self.node_kinds: dict[str, str] = {name: node["kind"] for name, node in facts["nodes"].items()}
+        self.shows: dict[str, list[str]] = {name: it["shows"] for name, it in facts["nodes"].items() if "shows" in it}
+        """The names in the `shows=` of signed forms, by node."""
         self.has_events = not {RECEIVE, HANDLE}.isdisjoint(self.node_kinds.values())
 
         parameters = {name: annotation for name, _, _, annotation, *_ in signature.parameters}

@@ -13,13 +13,14 @@ from littlehorse.connection.admin.inbox_pb2 import AnswerAuthor
 from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.definitions.calls import BINDING_INPUT, PLAIN_CALLS
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
+from littlehorse.durable.activation._shown_values import declared_values
 from littlehorse.durable.activation.arguments.bound_calls import inputs_by_rules
 from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS, converting, raise_conversion_fault
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.plan import CallPlan, VersionPlan
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.operations import Call
-from littlehorse.durable.machine.scope import Request
+from littlehorse.durable.machine.scope import Request, scope
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.durable.values.assignments import argument, argument_binding, literal
 from littlehorse.durable.values.assignments import call as server_call
@@ -218,8 +219,12 @@ def _ask(call: Call, context: RequestContext) -> Request:
     if rules:
         context.opens_signed_form = True
         prefill.signing.CopyFrom(signing_rules(*rules))
-        # A server that would ignore the rules lacks this function, and fails the step (06/E-4706).
-        texts["notes"] = server_call("ask_signed", texts.get("notes", literal(VariableValue())))
+        if paths := context.plan.shows.get(name):
+            frame = scope.loop.frame
+            prefill.shows.extend(declared_values(paths, {} if frame is None else frame.cells(), context.plan))
+        # A server that would ignore the rules or the values lacks this function, and fails the step (06/E-4706).
+        function = "shows" if paths else "ask_signed"
+        texts["notes"] = server_call(function, texts.get("notes", literal(VariableValue())))
     return name, user_task_node(texts, reassign_after).SerializeToString() + prefill.SerializeToString()
 
 

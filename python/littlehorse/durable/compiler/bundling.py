@@ -186,7 +186,7 @@ class _Seeding(Transformer):
 
 def stored_nodes(graph: Graph) -> dict[str, StoredNode]:
     """Returns what a worker must know of the nodes of operations."""
-    return {
+    nodes = {
         step.name: StoredNode(
             kind=step.kind,
             target=_target_name(step.target),
@@ -195,6 +195,10 @@ def stored_nodes(graph: Graph) -> dict[str, StoredNode]:
         )
         for step in graph.steps
     }
+    for step in graph.steps:
+        if step.call_site.shows:
+            nodes[step.name]["shows"] = list(step.call_site.shows)
+    return nodes
 
 
 def _target_name(target: Target) -> str | None:

@@ -75,6 +75,7 @@ from littlehorse.durable.compiler.spec._closed_handlers import early_closings
 from littlehorse.durable.compiler.spec._first_attempts import first_attempts
 from littlehorse.durable.compiler.spec._undeployed import undeployed_calls
 from littlehorse.durable.compiler.spec._untyped_events import annotate_as_any, untyped_receives
+from littlehorse.durable.compiler.spec._shown_names import unknown_names
 from littlehorse.durable.compiler.spec.annotations import Annotation, helper_types
 from littlehorse.durable.compiler.spec.call_sites import CallSites
 from littlehorse.durable.compiler.spec.flow import Stop, find_flow
@@ -334,6 +335,7 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
         }
     call_sites = CallSites(freezer)
     _require_signatures(workflow, call_sites)
+    _require_shown_names(workflow, call_sites)
     parameters = {name: parameter.annotation for name, parameter in definition.signature.parameters.items()}
     flow: set[tuple[Stop, Stop]] = set()
     with optional_analysis(workflow.location, "its diagram has no arrows"):
@@ -379,6 +381,21 @@ def _require_signatures(workflow: FrozenWorkflow, call_sites: CallSites) -> None
         for target in call_site.targets:
             if isinstance(target, DEFINITION_CLASSES):
                 require_signature(target, location, workflow.freezer.refusals)
+
+
+def _require_shown_names(workflow: FrozenWorkflow, call_sites: CallSites) -> None:
+    """Refuses a name in the `shows=` of a signed form that no run could show."""
+    definition, variables = workflow.definition, workflow.interface["variables"].values()
+    for call_site in call_sites.all:
+        if not call_site.shows or call_site.unit is None:
+            continue
+        parameters = {name: parameter.annotation for name, parameter in definition.signature.parameters.items()}
+        types = stated_annotations(workflow.tree, workflow.freezer.main) | parameters
+        reasons = unknown_names(call_site.shows, variables, types, definition.options.masked)
+        if workflow.is_wrapped:
+            reasons = iter(["shows needs the variables of the workflow function, which its other decorator hides"])
+        for reason in reasons:
+            workflow.freezer.refusals.add(reason, Location(call_site.unit.file, call_site.line))
 
 
 def _require_masked_names(workflow: FrozenWorkflow, graph: Graph, derivation: Derivation) -> None:
@@ -567,8 +584,10 @@ def _bundle(
         if call_rules(callee) != PLAIN_CALLS:
             key = call_key(TASK if isinstance(callee, TaskDefinition) else CHILD, callee.name)
             code.setdefault("calls", {})[key] = call_rules(callee).to_stored()
-            code["machine"] = runtime.VERSION
+            code["machine"] = 2
     if freezer.revisions.services:
+        code["machine"] = 2
+    if any(call_site.shows for call_site in call_sites.all):
         code["machine"] = runtime.VERSION
     if exceptions and any(callee.is_external and callee not in tasks for callee in freezer.definitions.values()):
         code["declares_children"] = True

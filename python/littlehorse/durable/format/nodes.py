@@ -10,7 +10,7 @@ A new kind of wait needs:
 5. what a cancellation does to it, in `Operation.cancel`, if the server may complete it at that moment.
 """
 
-from typing import Final, Literal, TypedDict
+from typing import Final, Literal, NotRequired, TypedDict
 
 TASK: Final = "task"
 CHILD: Final = "child"
@@ -50,3 +50,5 @@ class StoredNode(TypedDict):
     """The number that frozen code passes with the call. None for the node of calls that the source does not show."""
     awaited: str
     """The name of the node that has the outcome. For a child run, that is a second node, which waits for the child."""
+    shows: NotRequired[list[str]]
+    """The names in the `shows=` of a signed form."""

@@ -18,7 +18,7 @@ from littlehorse.durable.machine.scope import Fault, returning, scope
 from littlehorse.durable.machine.statements import Star, entered, exit_method, is_caught, leaving
 from littlehorse.durable.machine.tracking import holder, inspected, receiver, touch, view
 
-VERSION = 2
+VERSION = 3
 """Increases when bundles can need more of a worker. A worker hands back a version that needs a higher one."""
 
 __all__ = [

@@ -16,7 +16,7 @@ from littlehorse.durable.format import nodes
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.memory.calls import is_masked, value_of
 from littlehorse.durable.values import assignments
-from littlehorse.durable.values.user_tasks import signing_rules_in
+from littlehorse.durable.values.user_tasks import shown_values_in, signing_rules_in
 from littlehorse.model import Node, VariableAssignment, VariableValue
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.notes.format import notes_of
@@ -59,6 +59,8 @@ def arguments_of(node: Node, names: Iterable[str] = ()) -> Arguments:
             # The step does not say whether the rules derive from masked values, so they are masked to be safe.
             given["exclude"] = assignments.argument(VariableValue(json_arr=json.dumps(rules.excluded[:])), True)
             given["distinct"] = assignments.argument(VariableValue(str=rules.distinct), True)
+            for shown in shown_values_in(node):
+                given[f"shows {shown.variable}.{shown.field}".rstrip(".")] = assignments.argument(shown.value, True)
     elif node.HasField("external_event"):
         given = {"key": node.external_event.correlation_key}
     elif len(addressed := node.throw_event.content.format_string.args) == 2:

@@ -51,6 +51,21 @@ def checked_rules(exclude: object, distinct: object) -> tuple[tuple[str, ...], s
     return tuple(sorted(names)), "" if distinct is None else _checked_name(distinct, "distinct")
 
 
+def checked_shows(shows: object) -> tuple[str, ...]:
+    """Returns the paths in `shows=`, each once. Raises TypeError and ValueError."""
+    if shows is None:
+        return ()
+    paths = [shows] if isinstance(shows, str) else shows
+    if not isinstance(paths, (list, tuple)) or not all(isinstance(path, str) for path in paths):
+        raise TypeError('shows takes names of variables, as in shows=["invoice.amount"]')
+    if not paths:
+        raise ValueError("shows needs at least one name")
+    for path in paths:
+        if not path.partition(".")[0].isidentifier() or not all(path.split(".")):
+            raise ValueError(f"shows takes a variable or its field, such as invoice.amount, and not {path!r}")
+    return tuple(dict.fromkeys(map(str.__str__, paths)))
+
+
 def _checked_name(name: object, what: str) -> str:
     if not isinstance(name, str):
         raise TypeError(f"{what} must be a name, not {type(name).__name__}")

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import timedelta
 
-from littlehorse.connection.admin.signed_forms_pb2 import FormSignature, SigningRules
+from littlehorse.connection.admin.signed_forms_pb2 import DeclaredValue, FormSignature, SigningRules
 from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.definitions.signers import SignedForm
 from littlehorse.durable.values.assignments import literal
@@ -53,6 +53,11 @@ def signing_rules_in(arguments: Node) -> SigningRules | None:
     """Returns the rules among the unknown fields of a step's arguments; None unless its form is signed."""
     extension = UserTaskPrefill.FromString(arguments.SerializeToString())
     return extension.signing if extension.HasField("signing") else None
+
+
+def shown_values_in(arguments: Node) -> Sequence[DeclaredValue]:
+    """Returns the values of `shows=` in the arguments of a step."""
+    return UserTaskPrefill.FromString(arguments.SerializeToString()).shows
 
 
 def prefilled_results_in(arguments: Node) -> Mapping[str, VariableValue]:

@@ -18,6 +18,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 from littlehorse import model
 from littlehorse.connection.admin import admin_pb2 as admin
 from littlehorse.connection.admin import definition_owners_pb2 as owners
+from littlehorse.connection.admin import signed_forms_pb2 as signed_forms
 from littlehorse.connection.admin import task_queue_pb2 as task_queue
 from littlehorse.connection.admin import workflow_code_pb2 as code
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
@@ -58,6 +59,7 @@ from littlehorse.server.rpc.definitions import (
 )
 from littlehorse.server.rpc.definitions.unknown_fields import UnknownFields
 from littlehorse.server.rpc.runs import (
+    _signatures,
     inbox,
     node_run,
     purge,
@@ -167,9 +169,11 @@ ADMIN_TABLE = {
     "DeleteLimit": RpcEntry(admin.DeleteLimitRequest, limit.delete),
     "DeleteNotificationChannel": RpcEntry(admin.DeleteNotificationChannelRequest, notification_channel.delete),
     "DeleteSavedView": RpcEntry(admin.DeleteSavedViewRequest, saved_view.delete),
+    "DeleteSignatures": RpcEntry(signed_forms.DeleteSignaturesRequest, _signatures.delete, is_strict=True),
     "DeleteWebhook": RpcEntry(admin.DeleteWebhookRequest, changes.delete_webhook),
     "DrainServer": RpcEntry(admin.DrainServerRequest, cluster.drain_server),
     "EraseWfRuns": RpcEntry(admin.EraseWfRunsRequest, erasure_deletion.erase, is_strict=True),
+    "ExportSignatures": RpcEntry(signed_forms.ExportSignaturesRequest, _signatures.export),
     "FindWfRunsByValue": RpcEntry(admin.FindWfRunsByValueRequest, erasure_search.find, is_strict=True),
     "GetArchive": RpcEntry(admin.GetArchiveRequest, backup.get_archive),
     "GetInboxTask": RpcEntry(model.UserTaskRunId, inbox.get),

@@ -60,6 +60,7 @@ class Index(IntEnum):
     TITLE = 70
     FAILED_HANDLER = 71
     RUN_VALUE = 72
+    SIGNATURE = 80
 
 
 @dataclass(frozen=True, slots=True)

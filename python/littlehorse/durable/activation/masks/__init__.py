@@ -62,7 +62,7 @@ _EVERYTHING = "*"
 
 _READ = {EMIT: "the event", SEND: "the event", ASK: "the user task"}
 """The kinds of operations whose arguments people can read despite a mask, with their names for a warning."""
-_UNSHOWN_OPTIONS = ("prefill", "exclude", "distinct")
+_UNSHOWN_OPTIONS = ("prefill", "exclude", "distinct", "shows")
 """The options of `ask` that do not reveal a masked value, and thus need no warning."""
 
 _TEXTS_MAX = 32

@@ -30,6 +30,7 @@ from littlehorse.durable.analysis.trees import Transformer, children, last_name,
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
+from littlehorse.durable.compiler.spec import _shown_names
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_callee, static_value
 from littlehorse.durable.compiler.syntax.templates import expression
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition, TaskDefinition, WorkflowDefinition
@@ -98,6 +99,8 @@ class CallSite:
     """For an await without an operation: the name that people see, such as `gather`."""
     written_names: Sequence[str] = ()
     """The names of its events as they are written in the source. `targets` has their names on the server."""
+    shows: Sequence[str] = ()
+    """The names in the `shows=` of a signed form."""
 
 
 class _Position(NamedTuple):
@@ -173,7 +176,8 @@ class CallSites:
             return
         try:
             targets = self._targets(call, kind, position.function)
-        except _InvalidTarget as error:
+            shows = _shown_names.shown_names(call) if callee is primitives.ask_signed else ()
+        except (_InvalidTarget, ValueError) as error:
             self._table.refuse(str(error), position.unit, call.lineno)
             return
 
@@ -186,6 +190,7 @@ class CallSites:
             call_site.targets = targets
             call_site.call = call
             call_site.written_names = written_names
+            call_site.shows = shows
             return call_site
 
         if callee is primitives.on_request:
@@ -292,6 +297,8 @@ class Numbering(Transformer):
         on_server = {name: event_name(name) for name in call_site.written_names}
         if any(name != encoded for name, encoded in on_server.items()):
             node.args[0] = expression(f"{on_server!r}[V]", node, V=node.args[0])
+        if static_callee(node) is primitives.ask_signed:
+            node.keywords = [keyword for keyword in node.keywords if keyword.arg != _shown_names.KEYWORD]
         node.keywords.append(ast.keyword("_place_", expression(str(call_site.number), node)))
         return node
 

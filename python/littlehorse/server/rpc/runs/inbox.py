@@ -13,6 +13,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     SearchInboxRequest,
     SearchInboxResponse,
 )
+from littlehorse.connection.admin.signed_forms_pb2 import InboxTaskOptions
 from littlehorse.model import ASSIGNED, DONE, UNASSIGNED, UserTaskRunId
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import Code, RpcError, invalid, missing_permission, not_found
@@ -96,6 +97,8 @@ def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
     """Returns a task with its form. NOT_FOUND; PERMISSION_DENIED if it is neither the caller's nor of its groups."""
     if not id.wf_run_id.id or not id.user_task_guid:
         raise invalid("Missing required field wf_run_id or user_task_guid.")
+    wanted_file = InboxTaskOptions.FromString(id.SerializeToString()).shown_file
+    id = UserTaskRunId(wf_run_id=id.wf_run_id, user_task_guid=id.user_task_guid)
     for shard in shards_of_tree(services, call.tenant, id.wf_run_id):
         others = [other for other in range(len(services.stores)) if other != shard]
         with open_stores(services, is_exact=True, without=others) as views:
@@ -107,7 +110,9 @@ def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
                 row.task.refusal = row.restriction.refusal(call.profile.user_id, caller=call.profile.account)
             if row.draft is not None:
                 hide_foreign_draft(row.task, row.draft, call.profile)
-            return _for_caller(row.task, reader, call.profile)
+            task = _for_caller(row.task, reader, call.profile)
+            # A message has no room for the files of the answer and a shown file together.
+            return InboxTask(title_values=task.title_values, shown_file=row.shown_file(wanted_file)) if wanted_file else task
     raise not_found(f"Couldn't find UserTaskRun {id.user_task_guid}.")
 
 

@@ -37,7 +37,7 @@ def signed_draft(run: RunRecord, node: NodeRecord, find_spilled: NodeFinder) -> 
     task = node.user_task_run
     if not node.signing.HasField("shown") or task.status not in (ASSIGNED, UNASSIGNED):
         return None
-    prefill = _first_prefill(run, node, find_spilled)
+    prefill = first_prefill(run, node, find_spilled)
     return None if task.results == prefill else SignedDraft(_author(run, node), prefill)
 
 
@@ -68,7 +68,9 @@ def hide_foreign_draft(row: InboxTask, draft: SignedDraft, profile: CallerProfil
         task.events.insert(0, UserTaskEvent(time=task.scheduled_time, saved={"user_id": draft.author}))
 
 
-def replaced_prefill(run: RunRecord, node: NodeRecord, find_spilled: NodeFinder, form: Schema) -> str:
+def replaced_prefill(
+    prefill: Mapping[str, VariableValue], answer: Mapping[str, VariableValue], form: Schema, *, is_masked: bool
+) -> str:
     """Returns the prefilled fields that an answer has replaced, as a JSON object (06/E-5777).
 
     A file appears as its size and its hash, because a response has no room for both files.
@@ -78,16 +80,16 @@ def replaced_prefill(run: RunRecord, node: NodeRecord, find_spilled: NodeFinder,
         content = answer_content(data_of_message(value), form.get("properties", {}).get(name, {}), form)
         return reported_field(name, content, form, fingerprint)
 
-    answer, replaced = node.user_task_run.results, dict[str, object]()
-    for name, value in sorted(_first_prefill(run, node, find_spilled).items()):
+    replaced: dict[str, object] = {}
+    for name, value in sorted(prefill.items()):
         given = answer.get(name, VariableValue())
         # The same content may come back in another encoding.
         if given != value and reported(name, given) != (shown := reported(name, value)):
-            replaced[name] = MASK.str if node.has_masked_answer else shown
+            replaced[name] = MASK.str if is_masked else shown
     return write_json(replaced)
 
 
-def _first_prefill(run: RunRecord, node: NodeRecord, find_spilled: NodeFinder) -> Mapping[str, VariableValue]:
+def first_prefill(run: RunRecord, node: NodeRecord, find_spilled: NodeFinder) -> Mapping[str, VariableValue]:
     """Returns the workflow's prefill. A repeated form begins with the refused answer, so only the first form has it."""
     prefill = UserTaskPrefill.FromString(node.step.arguments)
     visited: set[str] = set()

@@ -48,6 +48,21 @@ def repeated_as(run: RunRecord, node: NodeRecord) -> str:
     return ""
 
 
+def is_refused(run: RunRecord, node: NodeRecord) -> bool:
+    """Returns whether a validator has refused the answer to a signed form, also if the run is too long to show how."""
+    listed = (guid.partition("g")[0] for guid in run.history.signed_values.refused_forms)
+    return node.user_task_run.id.user_task_guid.partition("g")[0] in listed or bool(repeated_as(run, node))
+
+
+def is_returned(node: NodeRecord) -> bool:
+    """Returns whether a member of the group may take a form from the author of a refused answer, as `owners.rs` does."""
+    task = node.user_task_run
+    if task.status != ASSIGNED or task.epoch != 1 or not task.user_group:
+        return False
+    author = refused_answer(node)
+    return author is not None and author.user == task.user_id and not any(it.HasField("saved") for it in task.events)
+
+
 def is_unchecked(run: RunRecord, node: NodeRecord) -> bool:
     """Returns whether a Python workflow has yet to read the answer to a form (06/E-5756)."""
     if node.user_task_run.status != DONE or not node.HasField("step") or run.wf_run.status in _ENDED:

@@ -12,6 +12,7 @@ from functools import partial
 from typing import NamedTuple
 
 from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, WfSpecSource
+from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.definitions.signers import Restriction, SignedForm
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
@@ -35,17 +36,20 @@ from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord, SpecRecord
 from littlehorse.server.search.inbox import related_forms
-from littlehorse.server.search.inbox.drafts import SignedDraft, replaced_prefill, signed_draft
+from littlehorse.server.search.inbox.drafts import SignedDraft, first_prefill, replaced_prefill, signed_draft
 from littlehorse.server.search.inbox.operator_changes import operator_changes
 from littlehorse.server.search.inbox.title_values import (
     MASK,
     TITLE_VALUES_MAX,
     changed_values,
+    masked_variables,
+    present_values,
     recorded_values,
     title_values,
 )
 from littlehorse.server.search.run_index import RunIndex, whole_record
 from littlehorse.shard.scan import FORMAT, View
+from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.notes.secrets import has_secret_notes
 
 # Largest value that is taken directly from a record. It is well below the size from which rows shorten a value.
@@ -61,6 +65,14 @@ class TaskRow(NamedTuple):
     task: InboxTask
     restriction: Restriction | None
     draft: SignedDraft | None
+    step_arguments: bytes
+
+    def shown_file(self, sha256: str) -> bytes | None:
+        """Returns a file of `shows=`, unless the title values of `task` lack it because of a mask or a right."""
+        if not any(f'"{sha256}"' in (it.value.json_obj or it.value.json_arr) for it in self.task.title_values):
+            return None
+        declared = UserTaskPrefill.FromString(self.step_arguments).shows
+        return next((value.files[sha256] for value in declared if sha256 in value.files), None)
 
 
 class TaskReader:
@@ -72,6 +84,7 @@ class TaskReader:
         self._services = services
         self._tenant = tenant
         self._specs: dict[tuple[int, int], WfSpec] = {}
+        self._schemas: dict[tuple[int, int], Mapping[str, Schema]] = {}
         self._titles: dict[tuple[int, int], list[str]] = {}
         self._forms: dict[tuple[str, int], UserTaskDef | None] = {}
         self._descriptions: dict[tuple[str, int, int], Mapping[str, str]] = {}
@@ -93,7 +106,7 @@ class TaskReader:
         stored = whole_record(keys, self.views[shard], key, stored)
         message = keys.message_in(key, stored)
         run = RunRecord.FromString(message[1] if message else b"")
-        node = next((it for it in run.nodes if it.user_task_run.id == id), None) or self._spilled_node(shard, id)
+        node = next((it for it in run.nodes if it.user_task_run.id == id), None) or self.spilled_node(shard, id)
         if node is None or not run.spec_uid:
             return None
 
@@ -108,15 +121,15 @@ class TaskReader:
 
         wf_spec = self._spec(shard, run, node.node_run.id.thread_run_number)
         deadlines = _deadlines(run, node, wf_spec, variables_of)
-        schemas = schemas_of(wf_spec).get("forms", {}) if with_schema else {}
+        schemas = self.form_schemas(shard, run, node) if with_schema else {}
         schema = schemas.get(node.user_task_run.user_task_def_id.name)
         names = self._title_names(shard, run)
         form = node.user_task_run.user_task_def_id.name
-        draft = signed_draft(run, node, partial(self._spilled_node, shard))
+        draft = signed_draft(run, node, partial(self.spilled_node, shard))
         results = node.user_task_run.results if draft is None else draft.prefill
         task = InboxTask(
             form=UserTaskDef(description=self._form_descriptions(wf_spec).get(form)),
-            task=_masked(node.user_task_run) if node.has_masked_answer else node.user_task_run,
+            task=masked_task(node.user_task_run) if node.has_masked_answer else node.user_task_run,
             deadline=min(deadlines, key=lambda deadline: deadline.due_ms, default=None),
             title_values=title_values(names, variables_of(0, names), run.history.title),
             wf_spec_name=run.wf_run.wf_spec_id.name,
@@ -125,24 +138,36 @@ class TaskReader:
             hand_over=related_forms.hand_over_of(node),
             refused_answer=related_forms.refused_answer(node),
             repeated_as=related_forms.repeated_as(run, node),
+            is_returned=related_forms.is_returned(node),
+            is_signed_form=node.HasField("signing"),
+            started_by=run.history.starter.name if node.HasField("signing") else "",
             is_unchecked=related_forms.is_unchecked(run, node),
             preceding_forms=self._preceding_forms(run, node, schemas) if with_schema else (),
             result_texts=() if with_schema or node.has_masked_answer else _result_texts(results),
         )
         if node.signing.HasField("shown"):
             task.ClearField("title_values")
-            task.title_values.extend(recorded_values(node.signing.shown, run))
+            task.title_values.extend(recorded_values(node.signing.shown, masked_variables(run)))
             task.has_recorded_values = True
         if with_schema and node.HasField("signing"):
-            task.changed_values.extend(changed_values(node.signing.shown, run, keys))
-            task.forced_changes.extend(operator_changes(run, partial(self._run_record, shard)))
+            task.changed_values.extend(changed_values(node.signing.shown, present_values(node.signing.shown, run, keys)))
+            task.forced_changes.extend(operator_changes(run, partial(self.run_record, shard)))
             if node.signing.HasField("signature") and schema is not None:
-                task.replaced_prefill = replaced_prefill(run, node, partial(self._spilled_node, shard), schema)
+                prefill, answer = first_prefill(run, node, partial(self.spilled_node, shard)), node.user_task_run.results
+                task.replaced_prefill = replaced_prefill(prefill, answer, schema, is_masked=node.has_masked_answer)
         else:
             del task.title_values[TITLE_VALUES_MAX:]
-        return TaskRow(task, _restriction(run, node), draft)
+        return TaskRow(task, _restriction(run, node), draft, node.step.arguments)
 
-    def _run_record(self, shard: int, id: WfRunId) -> RunRecord:
+    def form_schemas(self, shard: int, run: RunRecord, node: NodeRecord) -> Mapping[str, Schema]:
+        """Returns the schemas of the forms in the version of a NodeRun, by name."""
+        thread = node.node_run.id.thread_run_number
+        key = (shard, run.migration.spec_uids.get(thread, run.spec_uid))
+        if key not in self._schemas:
+            self._schemas[key] = schemas_of(self._spec(shard, run, thread)).get("forms", {})
+        return self._schemas[key]
+
+    def run_record(self, shard: int, id: WfRunId) -> RunRecord:
         """Returns the record of another run of the tree, which is empty if that run was deleted."""
         stored = self.index.run_record(shard, id)
         key = self._services.keys.run_key(self._tenant, id.SerializeToString())
@@ -154,7 +179,7 @@ class TaskReader:
             task = related_forms.shortened(earlier.user_task_run)
             schema = schemas.get(task.user_task_def_id.name)
             yield InboxTask(
-                task=_masked(task) if earlier.has_masked_answer else task,
+                task=masked_task(task) if earlier.has_masked_answer else task,
                 form=self.form(task.user_task_def_id),
                 form_schema="" if schema is None else json.dumps(schema),
                 signature=earlier.signing.signature,
@@ -178,7 +203,7 @@ class TaskReader:
             self._titles[key] = [it.var_def.name for it in chosen]
         return self._titles[key]
 
-    def _spilled_node(self, shard: int, id: UserTaskRunId) -> NodeRecord | None:
+    def spilled_node(self, shard: int, id: UserTaskRunId) -> NodeRecord | None:
         """Returns the NodeRun of a task that has a record of its own, as closed nodes of long runs have."""
         try:
             thread, position = map(int, id.user_task_guid.partition("g")[0].split("-"))
@@ -212,7 +237,7 @@ def _signed_form(node: NodeRecord) -> SignedForm:
     return SignedForm(node.signing.rules, holder, node.signing.signature, node.signing.excluded_accounts)
 
 
-def _masked(task: UserTaskRun) -> UserTaskRun:
+def masked_task(task: UserTaskRun) -> UserTaskRun:
     """Masks the answers of a task. An open task keeps its draft, because the form shows it (03/E-1287)."""
     drafts = [event.saved.results for event in task.events]
     for results in drafts if task.status in (UNASSIGNED, ASSIGNED) else [*drafts, task.results]:

@@ -6,7 +6,7 @@ when it opens, so that a later change can be shown next to what the signer saw.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from littlehorse.connection.admin.admin_pb2 import InboxTask, TitleValue
 from littlehorse.connection.admin.run_title_pb2 import RunTitle, TitlePart
@@ -20,6 +20,8 @@ from littlehorse.text.run_ids import run_name
 TITLE_VALUES_MAX = 4
 """Maximum number of title values, except on the page of a signed form. More do not fit into a row of a list."""
 MASK = VariableValue(str="*****")
+_OTHER_FILE = VariableValue(str="[another value with a file]")
+"""Stands for the present value in place of one of `shows=` with a file, which a variable has only as base64."""
 
 
 def title_values(names: Sequence[str], values: Mapping[str, VariableValue], title: RunTitle) -> list[TitleValue]:
@@ -30,24 +32,38 @@ def title_values(names: Sequence[str], values: Mapping[str, VariableValue], titl
     return [TitleValue(name=name, value=values[name]) for name in present]
 
 
-def recorded_values(shown: ShownValues, run: RunRecord) -> list[TitleValue]:
-    """Returns the values with which a signed form has opened. Values of variables that are masked now are hidden."""
-    masked = {it.id.name for it in run.variables if it.masked and it.id.thread_run_number == 0}
+def masked_variables(run: RunRecord) -> set[str]:
+    """Returns the names of the masked variables of thread 0."""
+    return {it.id.name for it in run.variables if it.masked and it.id.thread_run_number == 0}
+
+
+def recorded_values(shown: ShownValues, masked: Collection[str]) -> list[TitleValue]:
+    """Returns the values with which a signed form has opened. Those of the variables that are `masked` now are hidden."""
     visible = (it for it in shown.values if it.HasField("value") and not is_generated(it.variable))
     return [TitleValue(name=_name(it), value=MASK if it.variable in masked else it.value) for it in visible]
 
 
-def changed_values(shown: ShownValues, run: RunRecord, keys: KeyLayout) -> list[TitleValue]:
+def present_values(shown: ShownValues, run: RunRecord, keys: KeyLayout) -> ShownValues:
+    """Returns the values of a form as the run has them now."""
+    names = {recorded.variable for recorded in shown.values}
+    variables = [it.SerializeToString() for it in run.variables if it.id.name in names and it.id.thread_run_number == 0]
+    return ShownValues.FromString(keys.present_values(shown.SerializeToString(), variables))
+
+
+def changed_values(shown: ShownValues, present: ShownValues) -> list[TitleValue]:
     """Returns the present values that differ from the recorded ones. A value that has gone is returned as null.
 
     A variable without a value, such as the receipt of a later payment, was not on the form, so its value is no change.
     """
-    names = {recorded.variable for recorded in shown.values}
-    variables = [it.SerializeToString() for it in run.variables if it.id.name in names and it.id.thread_run_number == 0]
-    present = ShownValues.FromString(keys.present_values(shown.SerializeToString(), variables))
-    pairs = zip(shown.values, present.values, strict=True)
-    changed = (now for recorded, now in pairs if recorded.digest and now.digest != recorded.digest)
-    return [TitleValue(name=_name(it), value=it.value) for it in changed if not is_generated(it.variable)]
+    return [
+        TitleValue(name=_name(now), value=_OTHER_FILE if _has_file(recorded) and now.digest else now.value)
+        for recorded, now in zip(shown.values, present.values, strict=True)
+        if recorded.digest and now.digest != recorded.digest and not is_generated(now.variable)
+    ]
+
+
+def _has_file(shown: ShownValue) -> bool:
+    return '"sha256": ' in (shown.value.json_obj or shown.value.json_arr)
 
 
 def hide_other_values(row: InboxTask) -> None:

@@ -43,7 +43,7 @@ use crate::{
     },
     schema::entrances::task_of_jobs,
     state::Context,
-    version::SIGNED_VALUES,
+    version::{LASTING_SIGNATURES, SIGNED_VALUES},
 };
 
 /// Number of the runs of a repair whose reports its owner keeps.

@@ -12,6 +12,7 @@ from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import Code, RpcError, invalid
 from littlehorse.server.internal.command_pb2 import Command, EraseChanges
 from littlehorse.server.internal.record_pb2 import Changes
+from littlehorse.server.rpc.runs._signatures import delete_kept
 from littlehorse.server.rpc.runs.erasure import server_records
 from littlehorse.server.rpc.runs.erasure.feed_records import feed_records, runs_in
 from littlehorse.server.rpc.runs.erasure.matching import Subject
@@ -19,7 +20,7 @@ from littlehorse.server.search.run_index import open_index
 from littlehorse.server.search.store_views import SEARCH_SECONDS, refuse_if_stopped
 from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.server.services import Services
-from littlehorse.text.run_ids import run_name
+from littlehorse.text.run_ids import is_signature_record, run_name
 
 # Runs that one call may erase. All changes that the server retains are read for each call.
 ERASED_MAX = 5_000
@@ -34,12 +35,13 @@ COMMAND_BYTES = 1 << 20
 
 
 def erase(services: Services, call: Call, request: EraseWfRunsRequest) -> EraseWfRunsResponse:
-    """Deletes the runs, then their changes in the change feed, where a notice with their ids replaces them."""
+    """Deletes the runs, their signatures, and their changes in the change feed, where a notice replaces them."""
     if len(request.wf_runs) > ERASED_MAX:
         raise invalid(f"wf_runs must contain at most {ERASED_MAX} ids.")
     refuse_if_stopped(services.stopped_shards(), "Nothing was erased")
     by_shard: defaultdict[int, list[WfRunId]] = defaultdict(list)
-    for id in request.wf_runs:
+    runs = [id for id in request.wf_runs if not is_signature_record(id)]
+    for id in runs:
         if not id.id:
             raise invalid("wf_runs contains an empty id.")
         by_shard[_shard_of(services, call.tenant, id)].append(id)
@@ -47,9 +49,10 @@ def erase(services: Services, call: Call, request: EraseWfRunsRequest) -> EraseW
         server_records.clear(services, call.tenant, Subject(request.variable, request.value))
     for shard, ids in by_shard.items():
         _propose(services, shard, [Command(tenant=call.tenant, delete_wf_run=DeleteWfRunRequest(id=id)) for id in ids])
-    for id in _wait_for_deletion(services, call.tenant, list(request.wf_runs)):
+    for id in _wait_for_deletion(services, call.tenant, runs):
         command = Command(tenant=call.tenant, erase_changes=EraseChanges(early_events=id))
         _propose(services, _shard_of(services, call.tenant, id), [command])
+    delete_kept(services, call.tenant, request.wf_runs)
     # A run that has moved has changes in the feeds of several shards.
     shards = range(count_shards_with_runs(services))
     removed = sum(_erase_changes(services, call.tenant, shard, request) for shard in shards)

@@ -17,10 +17,11 @@ from dataclasses import dataclass
 
 from google.protobuf.message import Message
 
-from littlehorse.connection.admin.signed_forms_pb2 import Account
+from littlehorse.connection.admin.signed_forms_pb2 import Account, ForcedChange
 from littlehorse.model import Variable, VariableValue, VarNameAndVal
+from littlehorse.runs.signatures import VARIABLE_KINDS
 from littlehorse.server.errors import invalid
-from littlehorse.server.internal.record_pb2 import ActivationRecord, RunHistory, VariableBefore, VariableChange
+from littlehorse.server.internal.record_pb2 import ActivationRecord, KeptSignature, RunHistory, ShownValue, VariableBefore, VariableChange
 from littlehorse.server.rpc.runs.erasure import stored_objects
 from littlehorse.server.search.equal_scalars import equal_scalars
 from littlehorse.values.notes.format import notes_of
@@ -46,6 +47,8 @@ _PLACES = {
     "CorrelatedEvent": "its key or content",
     "ChildRun": "a child run",
     "Schedule": "its inputs",
+    "KeptSignature": "a signature",
+    "KeptChanges": "a change after a signature",
 }
 
 Names = tuple[str, ...]
@@ -117,6 +120,13 @@ class Evidence:
         elif isinstance(message, VariableBefore | VariableChange):
             for value in (message.value, *([message.before] if isinstance(message, VariableChange) else [])):
                 self._add_value(value, (message.name,), "an earlier value of the variable", is_variable=True)
+        elif isinstance(message, ShownValue):
+            names = (message.variable, *filter(None, message.field.split(".")))
+            self._add_value(message.value, names, "the values of a signed form", is_variable=True)
+        elif isinstance(message, ForcedChange) and message.kind in VARIABLE_KINDS and place == _PLACES["KeptChanges"]:
+            for value in (message.before, message.value):
+                self._add_value(value, (message.name,), "an earlier value of the variable", is_variable=True)
+            self._add_text(message.principal, (), place)
         elif isinstance(message, VarNameAndVal):
             self._add_value(message.value, (message.var_name,), "the input of a task")
         elif isinstance(message, ActivationRecord):
@@ -125,7 +135,7 @@ class Evidence:
             self._add_text(message.name, (), "the account of a signer or starter")
             self._add_text(message.subject, (), "the account of a signer or starter")
         else:
-            if isinstance(message, RunHistory) and message.HasField("starter"):  # 06/E-5725
+            if isinstance(message, RunHistory | KeptSignature) and message.HasField("starter"):  # 06/E-5725
                 self._add_scalar(VariableValue(str=message.starter.name), ("started_by",), "its start", True)
             for field, content in message.ListFields():
                 if field.name not in _WITHOUT_DATA:

@@ -299,4 +299,7 @@ def _object_in(record: RunRecord, id: WfRunId) -> tuple[str, Message] | None:
         return "schedule", ScheduledWfRunId(id=record.schedule.command.request.id)
     if record.HasField("correlation"):
         return ("correlated_event", record.correlation.event.id) if record.correlation.HasField("event") else None
-    return ("wf_run", id) if record.spec_uid or record.external_events else None
+    # Erasing a ledger empties its changes, but it stays for as long as other signatures need it.
+    changes = (change for kept in record.signature_ledger.changes for change in kept.changes)
+    has_signature_data = record.HasField("kept_signature") or any(change.principal for change in changes)
+    return ("wf_run", id) if record.spec_uid or record.external_events or has_signature_data else None
