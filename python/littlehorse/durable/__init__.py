@@ -76,6 +76,7 @@ from littlehorse.durable.primitives import (
 )
 from littlehorse.durable.schedule import Schedule
 from littlehorse.durable.task_defaults import set_task_defaults
+from littlehorse.durable.values._form_file import File
 from littlehorse.durable.values.signed import Signed
 from littlehorse.exceptions import RetryAfter
 from littlehorse.values.registry import register_context_variable, register_type
@@ -92,6 +93,7 @@ __all__ = [
     "CompileError",
     "DeploymentError",
     "DirectRun",
+    "File",
     "Limit",
     "RetryAfter",
     "RunIdentity",

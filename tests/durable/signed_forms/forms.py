@@ -1,7 +1,13 @@
-"""Finds the forms of a run on a server."""
+"""Finds the forms and the signatures of a run on a server."""
 
+import io
+import json
+from contextlib import redirect_stdout
 from typing import Any
 
+import pytest
+
+from littlehorse.cli.main import main
 from littlehorse.client import Run, UserTask
 from tests.support.driver import eventually
 
@@ -11,3 +17,12 @@ def open_form(run: Run[Any], group: str) -> UserTask:
     return eventually(lambda: [form for form in run.user_tasks() if form.is_open and form.group == group], "it opens")[
         0
     ]
+
+
+def exported(*words: str) -> list[Any]:
+    """Returns the signatures that `lh signatures export` prints with these arguments, in this process."""
+    with io.TextIOWrapper(io.BytesIO(), encoding="utf-8") as output, redirect_stdout(output):
+        with pytest.raises(SystemExit, match="0"):
+            main(["signatures", "export", *words, "--output", "json"])
+        output.seek(0)
+        return list(json.load(output)["signatures"])

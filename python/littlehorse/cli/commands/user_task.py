@@ -6,6 +6,7 @@ import argparse
 import base64
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 from littlehorse.cli.access.connection import Connection
@@ -58,7 +59,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
             "--result", action=Assignments, default=[], metavar="FIELD=VALUE", help="a field of the form; repeatable"
         )
         filling.add_argument(
-            "--file", action=Assignments, default=[], metavar="FIELD=PATH", help="a file for a bytes field; repeatable"
+            "--file", action=Assignments, default=[], metavar="FIELD=PATH", help="a file for a field; repeatable"
         )
         if name == "save":
             filling.add_argument("--override", action="store_true", help="even if it belongs to another user")
@@ -182,10 +183,11 @@ def _answers(found: InboxTask, arguments: argparse.Namespace) -> dict[str, Varia
 def _file(found: InboxTask, name: str, path: str) -> VariableValue:
     """Reads a file, since the operating system limits the length of an argument to far less than a form may have."""
     from littlehorse.client.catalog.answers import Answers  # these are slow to import
-    from littlehorse.client.catalog.files import FILES_BYTES_MAX, FILES_TOO_LARGE, takes_file
+    from littlehorse.client.catalog.files import FILES_BYTES_MAX, FILES_TOO_LARGE, takes_file, takes_named_file
 
     form = Answers(found)
-    if not takes_file(form, name):
+    has_name = takes_named_file(form, name)
+    if not has_name and not takes_file(form, name):
         raise CliError(f"Form {found.form.name} takes no file in a field {name!r}.")
     try:
         with open(path, "rb") as file:
@@ -195,7 +197,8 @@ def _file(found: InboxTask, name: str, path: str) -> VariableValue:
     if len(data) > FILES_BYTES_MAX:
         raise CliError(f"{FILES_TOO_LARGE}.")
     with refusing(name, f"The file {path} is not a value for field {name!r}"):
-        return form.value_of(name, base64.b64encode(data).decode())
+        content = base64.b64encode(data).decode()
+        return form.value_of(name, {"name": Path(path).name, "content": content} if has_name else content)
 
 
 def _answer(found: InboxTask, name: str, text: str) -> VariableValue:

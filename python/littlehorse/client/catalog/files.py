@@ -21,6 +21,13 @@ def takes_file(form: Answers, name: str) -> bool:
     return any(map(_is_file, _members(parts_at(form.schema, name), form.schema)))
 
 
+def takes_named_file(form: Answers, name: str) -> bool:
+    """Returns whether the form has this field, and a `File` is one of its values."""
+    records = (member.get("properties", {}) for member in _members(parts_at(form.schema, name), form.schema))
+    contents = [fields["content"] for fields in records if fields.keys() == {"name", "content"}]
+    return any(map(_is_file, _members(contents, form.schema)))
+
+
 def check_files(found: InboxTask, answers: Mapping[str, VariableValue]) -> None:
     """Raises InvalidRequest if the answers add a file, and the files of the form are then too large."""
     results = {**found.task.results, **answers}

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from functools import partial
 
+from google.protobuf.timestamp_pb2 import Timestamp
 from starlette.responses import Response
 
 from littlehorse.client.catalog.signature_export import PAGE_SIZE, ExportPage, Selection, csv_parts, read_page
 from littlehorse.text.csv_table import BYTE_ORDER_MARK, csv_rows
-from littlehorse.values.converter.json_schema import Schema, or_null
+from littlehorse.values.converter.json_schema import Schema, or_null, text_schema
 from littlehorse.values.readers.json_text import write_json
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.operation import Call, Operation
@@ -18,8 +19,15 @@ from littlehorse.web.api.run_search import timestamp_of
 _CSV = "text/csv"
 
 
+def _bound(call: Call, name: str, time_of_day: str) -> Timestamp | None:
+    """Reads an end of the period. A date stands for this time of that day in UTC."""
+    text: str | None = call.query.get(name)
+    is_date = text is not None and len(text) == len("2027-03-31")
+    return timestamp_of(f"{text}T{time_of_day}Z" if is_date else text)
+
+
 async def _page(call: Call) -> ExportPage:
-    earliest, latest = timestamp_of(call.query.get("earliest")), timestamp_of(call.query.get("latest"))
+    earliest, latest = _bound(call, "earliest", "00:00:00"), _bound(call, "latest", "23:59:59.999")
     if earliest is not None and latest is not None and earliest.ToNanoseconds() > latest.ToNanoseconds():
         raise Problem(400, "The parameter earliest is after latest")
     selection = Selection(await call.run_id() if "run" in call.path else None, earliest, latest)
@@ -49,9 +57,11 @@ def _optional_text(description: str) -> Schema:
     return schemas.described(or_null(schemas.TEXT), description)
 
 
+_KINDS = ["correction", "uncovered_correction", "rerun", "supplied_result", "migration", "present_value"]
+_DAY_OR_TIME: Schema = {"anyOf": [text_schema("date"), schemas.TIME]}
 _CHANGE = schemas.object_of(
     {
-        "kind": {"type": "string", "enum": ["correction", "rerun", "supplied_result", "migration", "present_value"]},
+        "kind": {"type": "string", "enum": _KINDS},
         "time": or_null(schemas.TIME),
         "by": or_null(schemas.TEXT),
         "run": schemas.described(schemas.TEXT, "The run that got the new value"),
@@ -80,12 +90,12 @@ _SIGNATURE = schemas.object_of(
         "is_refused": schemas.described(or_null(schemas.BOOLEAN), "The workflow's validator refused the answer"),
         "is_changed_after_signature": or_null(schemas.BOOLEAN),
         "changes": schemas.described(schemas.array_of(_CHANGE), "The changes in the tree of runs, oldest first"),
-        "remark": _optional_text("Says that the form was deleted when its run continued as new"),
+        "remark": _optional_text("Says that release 0.4.0 has deleted the form when its run continued as new"),
     }
 )
 _QUERY = {
-    "earliest": schemas.described(schemas.TIME, "Only signatures that were given at or after this time"),
-    "latest": schemas.described(schemas.TIME, "Only signatures that were given at or before this time"),
+    "earliest": schemas.described(_DAY_OR_TIME, "Only signatures from this time on, or from this day in UTC"),
+    "latest": schemas.described(_DAY_OR_TIME, "Only signatures until this time, or until the end of this day in UTC"),
     **schemas.PAGE,
     "limit": {**schemas.PAGE["limit"], "default": PAGE_SIZE},
 }
@@ -98,7 +108,7 @@ def _operations(path: str, name: str, subject: str) -> list[Operation]:
     return [
         Operation("GET", path, name, summary, _as_json, {200: _JSON_PAGE}, _QUERY),
         Operation(
-            "GET", f"{path}.csv", f"{name}_csv", f"{summary} as CSV", _as_csv, {200: _CSV_PAGE}, _QUERY, media_type=_CSV
+            "GET", f"{path}.csv", f"{name}_csv", f"{summary} as CSV for spreadsheets; the JSON is the exact copy", _as_csv, {200: _CSV_PAGE}, _QUERY, media_type=_CSV
         ),
     ]
 

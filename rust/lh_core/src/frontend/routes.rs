@@ -321,7 +321,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running RPCs access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 89] = [
+pub const ADMIN_ROUTES: [Route; 91] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),

@@ -18,7 +18,7 @@ from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.downloads.csv_table import Cell, csv_table
 from littlehorse.web.dashboard.downloads.form_file import download_form_file
 from littlehorse.web.dashboard.downloads.run_table import create_run_table
-from littlehorse.web.dashboard.downloads.signatures import signature_pages
+from littlehorse.web.dashboard.downloads.signatures import selection_of, signature_pages
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import Response
 from littlehorse.web.dashboard.run_pages import run_counts
@@ -77,16 +77,19 @@ def download_runs(client: ServerClient, query: Query) -> Response:
 
 
 def download_signatures_csv(client: ServerClient, query: Query) -> Response:
-    """Returns the signatures of the run `id` and its descendants, as CSV for spreadsheets."""
-    id = query.run_id()
-    table = "".join(csv_parts(signature_pages(client, id)))
-    return _file(f"signatures-{_safe_name(id)}.csv", BYTE_ORDER_MARK + table)
+    """Returns the signatures of the run `id` and its descendants, or of a period, as CSV for spreadsheets."""
+    table = "".join(csv_parts(signature_pages(client, selection_of(query))))
+    return _file(f"{_signatures_name(query)}.csv", BYTE_ORDER_MARK + table)
 
 
 def download_signatures_json(client: ServerClient, query: Query) -> Response:
     """Returns the same signatures as JSON."""
-    id = query.run_id()
-    return _file(f"signatures-{_safe_name(id)}.json", "".join(json_parts(signature_pages(client, id))))
+    return _file(f"{_signatures_name(query)}.json", "".join(json_parts(signature_pages(client, selection_of(query)))))
+
+
+def _signatures_name(query: Query) -> str:
+    parts = filter(None, ("signatures", query.text("id"), query.text("from"), query.text("to")))
+    return _UNSAFE.sub("-", " ".join(parts))[:_NAME_LENGTH_MAX]
 
 
 def _safe_name(id: WfRunId) -> str:

@@ -12,7 +12,7 @@ from littlehorse.model import VariableValue
 from littlehorse.values.converter.json_values import duration_of
 from littlehorse.values.readers.json_text import write_json
 from littlehorse.web.dashboard.forms.fields import ABSENT, FormField
-from littlehorse.web.dashboard.forms.files import describe_file, file_data
+from littlehorse.web.dashboard.forms.files import describe_file, file_data, is_named_file
 from littlehorse.web.dashboard.forms.sources import Form
 from littlehorse.web.dashboard.json_view import value_text
 
@@ -75,6 +75,8 @@ def _describe(field: FormField) -> dict[str, Any]:
         described["bytesMax"] = FILES_BYTES_MAX
     if field.needs_items and not field.is_nullable:
         described["needsItems"] = True
+    if is_named_file(field) and any(part.type == "FILE" for part in field.parts or ()):
+        described["isNamedFile"] = True
     if field.choices:
         described["choices"] = list(field.choices)
     if field.parts is not None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import base64
 import binascii
+import io
+import zipfile
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
@@ -28,22 +30,48 @@ _KINDS_BY_PREFIX = {
 }
 _ZIP_PREFIX = b"PK\x03\x04"
 _KINDS_BY_ZIP_MEMBER = {
-    b"word/document.xml": FileKind("Word document", "docx"),
-    b"xl/workbook.xml": FileKind("Excel workbook", "xlsx"),
-    # The empty name occurs in any data, so this entry is the fallback.
-    b"": FileKind("ZIP archive", "zip"),
+    "word/vbaProject.bin": FileKind("Word document with macros", "docm"),
+    "word/document.xml": FileKind("Word document", "docx"),
+    "xl/vbaProject.bin": FileKind("Excel workbook with macros", "xlsm"),
+    "xl/workbook.xml": FileKind("Excel workbook", "xlsx"),
+    "ppt/presentation.xml": FileKind("PowerPoint presentation", "pptx"),
 }
+"""The first member that an archive has decides."""
+
+
+class FormFile(NamedTuple):
+    """A file in a form, with the path that it has on the page. Only a `File` has a name."""
+
+    path: str
+    data: bytes
+    name: str = ""
 
 
 def file_kind(data: bytes) -> FileKind:
-    """Recognises a file by its content, since `bytes` have no name. HTML, SVG and scripts count as text."""
+    """Recognises a file by its content. HTML, SVG and scripts count as text."""
     for prefix, kind in _KINDS_BY_PREFIX.items():
         if data.startswith(prefix):
             return kind
     if data.startswith(_ZIP_PREFIX):
-        return next(kind for member, kind in _KINDS_BY_ZIP_MEMBER.items() if member in data)
+        members = _zip_members(data)
+        return next((it for name, it in _KINDS_BY_ZIP_MEMBER.items() if name in members), FileKind("ZIP archive", "zip"))
     is_text = b"\0" not in data and "\ufffd" not in data.decode(errors="replace")
     return FileKind("Text file", "txt") if is_text else FileKind("File", "bin")
+
+
+def _zip_members(data: bytes) -> set[str]:
+    """Returns the names in the directory of an archive, without unpacking anything; none if it is damaged."""
+    try:
+        with zipfile.ZipFile(io.BytesIO(data)) as archive:
+            return set(archive.namelist())
+    except (zipfile.BadZipFile, ValueError, NotImplementedError, OverflowError):
+        return set()
+
+
+def is_named_file(field: FormField) -> bool:
+    """Returns whether a field is a `File`, or another record with just a `name` and a `content` of bytes."""
+    types = {part.name: part.type for part in field.parts or ()}
+    return field.type == "RECORD" and types.keys() == {"name", "content"} and types["content"] in ("BYTES", "FILE")
 
 
 def file_data(content: object) -> bytes | None:
@@ -54,25 +82,31 @@ def file_data(content: object) -> bytes | None:
         return None
 
 
+def size_text(size: int) -> str:
+    """Returns the size of a file for people."""
+    return f"{size:,} bytes" if size < 1 << 10 else f"{size / (1 << 10):,.0f} KiB"
+
+
 def describe_file(data: bytes) -> str:
     """Returns the kind and the size of a file."""
-    size = f"{len(data):,} bytes" if len(data) < 1 << 10 else f"{len(data) / (1 << 10):,.0f} KiB"
-    return f"{file_kind(data).title}, {size}"
+    return f"{file_kind(data).title}, {size_text(len(data))}"
 
 
-def files_in(field: FormField, path: str, content: Any) -> Iterator[tuple[str, bytes]]:
-    """Yields the files in the JSON of a field, each with the path that it has on the page."""
+def files_in(field: FormField, path: str, content: Any) -> Iterator[FormFile]:
+    """Yields the files in the JSON of a field."""
     if field.type == "BYTES" and (data := file_data(content)) is not None:
-        yield path, data
-    parts = None if field.parts is None else field.split(content)
-    for name, inner in (parts or {}).items():
+        yield FormFile(path, data)
+    parts = (None if field.parts is None else field.split(content)) or {}
+    given_name = parts.get("name") if is_named_file(field) else None
+    for name, inner in parts.items():
         if (part := field.part(name)) is not None:
-            yield from files_in(part, f"{path}/{name}", inner)
+            files = files_in(part, f"{path}/{name}", inner)
+            yield from (file._replace(name=given_name) for file in files) if isinstance(given_name, str) else files
 
 
 def check_file_sizes(fields: Mapping[str, FormField], contents: Mapping[str, Any], texts: Mapping[str, object]) -> None:
     """Raises RequestError if the user has added a file, and the files of the form are too large."""
-    sizes = (len(data) for name, content in contents.items() for _, data in files_in(fields[name], name, content))
+    sizes = (len(file.data) for name, content in contents.items() for file in files_in(fields[name], name, content))
     uploads = [path for path, text in texts.items() if text and _is_file_at(fields, path)]
     if uploads and sum(sizes) > FILES_BYTES_MAX:
         problem = f"{FILES_TOO_LARGE}."

@@ -68,8 +68,9 @@ def parse_markdown(text: str) -> list[Element]:
 
 
 def plain_text(text: str) -> str:
-    """Returns the words of a text without its markup, on one line."""
-    return " ".join("".join(map(_text_of, parse_markdown(text))).split())
+    """Returns the words of a text without its markup, on one line. Tables would be unreadable, and are left out."""
+    blocks = (block for block in parse_markdown(text) if block["tag"] != "table")
+    return " ".join("".join(map(_text_of, blocks)).split())
 
 
 def _text_of(part: Element | str) -> str:

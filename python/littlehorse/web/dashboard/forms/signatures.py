@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, TypedDict
+from typing import Any, NamedTuple, TypedDict
 
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange
@@ -11,6 +11,7 @@ from littlehorse.model import UserTaskRun, VariableValue
 from littlehorse.runs.signatures import circumstance
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.web.dashboard.forms.display import describe_fields
+from littlehorse.web.dashboard.forms.files import size_text
 from littlehorse.web.dashboard.forms.markdown import plain_text
 from littlehorse.web.dashboard.forms.sources import answer_form
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds, truncate, value_text
@@ -45,6 +46,22 @@ class EarlierSignature(TypedDict):
     comments: list[Comment]
 
 
+class ShownFile(TypedDict):
+    """A file of `shows=`. Only a `File` has a name."""
+
+    name: str
+    size: int
+    sha256: str
+
+
+class ShownRow(NamedTuple):
+    """A value that a signed form shows, with a path such as `invoice.lines.1.amount`."""
+
+    path: str
+    text: str
+    file: ShownFile | None = None
+
+
 class ValueChange(TypedDict):
     """The texts of a value before and after a change. Either is None if it is unknown or hidden from the user."""
 
@@ -60,6 +77,7 @@ class ForcedValueChange(ValueChange):
     how: str
     circumstance: str
     isEarly: bool
+    isUncovered: bool
     time: int
 
 
@@ -100,23 +118,49 @@ def earlier_signatures(found: InboxTask) -> Iterator[EarlierSignature]:
         )
 
 
-def signed_values(found: InboxTask) -> Iterator[dict[str, object]]:
-    """Yields the title values of a signed form in full, and a record field by field. A card has only the beginning."""
+def shown_rows(found: InboxTask) -> Iterator[ShownRow]:
+    """Yields the values of a signed form in full, and a record field by field. A card has only the beginning."""
     for title in found.title_values:
-        content = read_json(title.value.json_obj) if title.value.json_obj else _text(title.value)
-        for name, text in _fields(title.name, content):
-            yield {"name": name, "value": {"type": "str", "text": text}}
+        text = title.value.json_obj or title.value.json_arr
+        yield from rows_of(title.name, read_json(text) if text else _text(title.value))
 
 
-def _fields(name: str, content: object) -> Iterator[tuple[str, str]]:
-    """Yields the paths and the texts of the fields of a record, or the name and the text of any other value."""
-    if isinstance(content, dict) and content:
+def rows_of(path: str, content: object) -> Iterator[ShownRow]:
+    """Yields a row for each field of a record and for each file, or one row for any other value."""
+    if (file := _file_in(content)) is not None:
+        yield ShownRow(path, f"{file['name'] or 'File'}, {size_text(file['size'])}", file)
+    elif isinstance(content, dict) and content:
         for field, inner in content.items():
-            yield from _fields(f"{name}.{field}", inner)
+            yield from rows_of(f"{path}.{field}", inner)
+    elif isinstance(content, list) and any(isinstance(item, dict) for item in content):
+        for number, item in enumerate(content, 1):
+            yield from rows_of(f"{path}.{number}", item)
     elif content is None:
-        yield name, "nothing"
+        yield ShownRow(path, "nothing")
     else:
-        yield name, content if isinstance(content, str) else write_json(content)
+        yield ShownRow(path, content if isinstance(content, str) else write_json(content))
+
+
+def _file_in(content: object) -> ShownFile | None:
+    """Returns the file that JSON data stand for: its size and its hash, alone or as the content of a `File`."""
+    match content:
+        case {"size": int(size), "sha256": str(sha256), **others} if not others:
+            return ShownFile(name="", size=size, sha256=sha256)
+        case {"name": str(name), "content": {"size": int(size), "sha256": str(sha256)}, **others} if not others:
+            return ShownFile(name=name, size=size, sha256=sha256)
+    return None
+
+
+def has_file(value: VariableValue) -> bool:
+    """Returns whether a value of a signed form is a file, or contains one."""
+    text = value.json_obj or value.json_arr
+    return value.HasField("bytes") or ('"sha256"' in text and any(row.file for row in rows_of("", read_json(text))))
+
+
+def signed_values(found: InboxTask) -> Iterator[dict[str, object]]:
+    """Yields the values of a signed form for its page."""
+    for row in shown_rows(found):
+        yield {"name": row.path, "value": {"type": "str", "text": row.text}} | ({"file": row.file} if row.file else {})
 
 
 def changed_values(found: InboxTask) -> Iterator[ValueChange]:
@@ -136,6 +180,7 @@ def forced_changes(found: InboxTask) -> Iterator[ForcedValueChange]:
             how=_HOW.get(forced.kind, "changed"),
             circumstance=circumstance(forced),
             isEarly=forced.is_early,
+            isUncovered=forced.is_uncovered,
             time=forced.time_ms,
         )
 

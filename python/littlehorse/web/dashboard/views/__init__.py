@@ -10,6 +10,7 @@ from littlehorse.web.dashboard import conversation, diagram, forms
 from littlehorse.web.dashboard.gaps import View, with_gaps
 from littlehorse.web.dashboard.search import find, suggestions
 from littlehorse.web.dashboard.views import (
+    _signature_export,
     access,
     calls,
     compare,
@@ -44,6 +45,7 @@ _VIEWS: dict[str, View] = {
     "log": calls.view_log,
     "step": run.view_step,
     "moment": run_history.view_moment,
+    "signature-export": _signature_export.view,
     "signatures": run_history.view_signatures,
     "text": run.view_text,
     "diagram": diagram.view,

@@ -27,6 +27,7 @@ from littlehorse.web.dashboard.forms.signatures import (
     comments_of,
     earlier_signatures,
     forced_changes,
+    has_file,
     signed_values,
 )
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_milliseconds
@@ -107,6 +108,8 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
         "fields": fields,
         "comments": comments_of(task),
         "signedAt": found.signature.time_ms or None,
+        "startedBy": found.started_by,
+        "isReturned": found.is_returned,
         "hasRecordedValues": found.has_recorded_values,
         "signatures": list(earlier_signatures(found)),
         "changedValues": list(changed_values(found)),
@@ -151,11 +154,12 @@ def _task(found: InboxTask) -> dict[str, Any]:
         "since": to_milliseconds(task.scheduled_time),
         "deadline": _deadline(found.deadline) if found.HasField("deadline") else None,
         "hint": hint if len(hint) <= LIST_TEXT_MAX else f"{hint[:LIST_TEXT_MAX]}…",
-        "about": [title_value(it.name, it.value) for it in found.title_values if not it.value.HasField("bytes")],
+        "about": [title_value(it.name, it.value) for it in found.title_values if not has_file(it.value)],
         "resultTexts": list(found.result_texts),
         "sender": found.hand_over.sender,
         "refusedAuthor": found.refused_answer.user,
         "repeatedAs": found.repeated_as,
+        "isSigned": found.is_signed_form,
         "isUnchecked": found.is_unchecked,
     }
 

@@ -22,6 +22,7 @@ from littlehorse.values.converter.json_schema import WRAPPED
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.schema_values import looks_wrapped, unwrapped
 from littlehorse.web.dashboard.gaps import omitting
+from littlehorse.web.dashboard.forms.signatures import shown_rows
 from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX, to_json_value, truncate
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rescue_choices import is_outdated
@@ -126,13 +127,13 @@ def view_signatures(client: ServerClient, query: Query) -> dict[str, object]:
 
 def _signature(signature: Signature) -> dict[str, object]:
     form = signature.form
-    shown = form.title_values if form.has_recorded_values else ()
+    shown = shown_rows(form) if form.has_recorded_values else ()
     return {
         "task": form.task.id.user_task_guid,
         "signer": signer_text(form.signature),
         "group": form.task.user_group,
         "time": form.signature.time_ms,
-        "values": [_named(each.name, each.value) for each in shown],
+        "values": [_named(row.path, VariableValue(str=row.text)) | {"file": row.file} for row in shown],
         "answer": [_named(name, VariableValue(str=text)) for name, text in answer_texts(form).items()],
         "isRefused": bool(form.repeated_as),
         "isChanged": signature.is_changed(),

@@ -3,7 +3,7 @@
 import { useId, useRef } from "preact/hooks";
 import type { Draft } from "./drafts";
 import { Container, isContainer } from "./forms/containers";
-import { FileField } from "./forms/file";
+import { FileField, NamedFileField } from "./forms/file";
 import { Icon } from "./icons";
 import type { QueryFields } from "./server";
 import type { Value } from "./shapes";
@@ -22,6 +22,8 @@ export interface FieldSpec {
   needsItems?: boolean;
   /** The maximum size of a file. */
   bytesMax?: number;
+  /** It is a record of a `name` and a `content`, which one upload fills in together. */
+  isNamedFile?: boolean;
 }
 
 const HINTS: Record<string, string> = {
@@ -70,6 +72,7 @@ export interface Placed { field: FieldSpec; path: string; draft: Draft; isLocked
 export function Field(placed: Placed) {
   zone.use();
   const { field, path, draft, isLocked } = placed;
+  if (field.isNamedFile) return <NamedFileField {...placed} />;
   if (isContainer(field)) return <Container {...placed} />;
   if (field.type === "FILE") return <FileField {...placed} />;
   const saved = savedText(field);

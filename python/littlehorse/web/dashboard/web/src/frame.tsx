@@ -21,6 +21,7 @@ import { RepairPage } from "./pages/repair";
 import { RunPage } from "./pages/run";
 import { RunsPage } from "./pages/runs";
 import { ServersPage } from "./pages/servers";
+import { SignaturesPage } from "./pages/signature-export";
 import { TasksPage } from "./pages/tasks";
 import { WorkflowPage, WorkflowsPage } from "./pages/workflow";
 import { SavedViews, SaveView } from "./saved";
@@ -47,6 +48,7 @@ const PAGES: Record<string, (props: { fields: URLSearchParams }) => preact.JSX.E
   definitions: Definitions,
   access: AccessPage,
   inbox: InboxPage,
+  signatures: SignaturesPage,
   found: FoundPage,
   login: LoginPage,
 };
@@ -66,7 +68,7 @@ const GROUPS: Entry[][] = [
     { page: "definitions", title: "Definitions", key: "d" },
     { page: "access", title: "Access", key: "a" },
   ],
-  [{ page: "inbox", title: "Inbox", key: "i" }],
+  [{ page: "inbox", title: "Inbox", key: "i" }, { page: "signatures", title: "Signatures", key: "u" }],
 ];
 const ENTRIES = GROUPS.flat();
 const PAGE_SUGGESTIONS = ENTRIES.map(({ page, title }) => ({ kind: "page", title, page, fields: {} }));

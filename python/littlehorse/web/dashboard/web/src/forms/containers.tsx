@@ -5,7 +5,7 @@ import { answerText, Entry, Field, type FieldSpec, type FieldValue, type Placed,
 import { type ApiError, switchView } from "../server";
 
 // The parts of a record that has a value. Those of a list are its positions, and that of a union its member.
-const PRESENT = "all";
+export const PRESENT = "all";
 
 export function isContainer({ parts }: FieldSpec): boolean {
   return parts !== undefined;

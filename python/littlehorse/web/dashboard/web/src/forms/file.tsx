@@ -3,6 +3,7 @@
 import { createContext } from "preact";
 import { useContext, useId, useRef, useState } from "preact/hooks";
 import { type Placed, Problem, Title } from "../fields";
+import { PRESENT } from "./containers";
 import { Icon } from "../icons";
 import { apiAddress, type QueryFields } from "../server";
 
@@ -24,7 +25,25 @@ function readBase64(file: File): Promise<string> {
   });
 }
 
-export function FileField({ field, path, draft, isLocked }: Placed) {
+/** The name of a file that keeps it. `enter` changes the record around the file, and null removes that record. */
+interface Naming { name: string | undefined; recordPath: string; enter: (name: string | null) => void }
+
+/** A `File`, which the user sees as one field. */
+export function NamedFileField({ field, path, draft, isLocked }: Placed) {
+  const start = field.value ?? field.default;
+  const isRemoved = !isLocked && draft.texts[`${path}/`] === null;
+  const saved = isRemoved ? undefined : start?.parts;
+  const enter = (name: string | null) => {
+    if (name === null) draft.reset(path);
+    else draft.enter(`${path}/name`, name);
+    draft.enter(`${path}/`, name !== null ? PRESENT : start?.parts ? null : undefined);
+  };
+  const content = { ...field.parts!.find(({ name }) => name === "content")!, title: field.title, help: field.help, isRequired: field.isRequired, value: saved?.content ?? null };
+  const name = (isLocked ? undefined : draft.texts[`${path}/name`]) ?? saved?.name?.text;
+  return <FileField field={content} path={`${path}/content`} draft={draft} isLocked={isLocked} naming={{ name, recordPath: path, enter }} />;
+}
+
+export function FileField({ field, path, draft, isLocked, naming }: Placed & { naming?: Naming }) {
   const id = useId();
   const owner = useContext(FileOwner);
   const input = useRef<HTMLInputElement>(null);
@@ -42,6 +61,7 @@ export function FileField({ field, path, draft, isLocked }: Placed) {
       if (file.size > field.bytesMax!) throw new Error(`${file.name} is larger than ${most}.`);
       draft.enter(path, await readBase64(file));
       setName(file.name);
+      naming?.enter(file.name);
       refuse("");
     } catch (error) {
       refuse(`${(error as Error).message} It was not added.`);
@@ -50,7 +70,8 @@ export function FileField({ field, path, draft, isLocked }: Placed) {
     if (input.current) input.current.value = "";
   };
   const remove = () => {
-    draft.enter(path, field.value?.text ? null : undefined);
+    if (naming) naming.enter(null);
+    else draft.enter(path, field.value?.text ? null : undefined);
     input.current?.focus();
   };
   return (
@@ -58,7 +79,7 @@ export function FileField({ field, path, draft, isLocked }: Placed) {
       <label for={isLocked ? undefined : id}><Title field={field} /></label>
       <p class="actions">
         {saved?.bytes && <a class="button" href={apiAddress("download/form-file", { ...owner, field: path })} download><Icon name="download" />Download <bdi>{field.title}</bdi></a>}
-        <bdi class={hasFile ? "file-name" : "file-name soft"}>{upload ? describeUpload(upload, name) : saved?.text ?? "No file"}</bdi>
+        <bdi class={hasFile ? "file-name" : "file-name soft"}>{upload ? describeUpload(upload, naming?.name ?? name) : !saved ? "No file" : naming?.name ? `${naming.name}: ${saved.text}` : saved.text}</bdi>
       </p>
       {!isLocked && (
         <p class="actions">
@@ -70,7 +91,7 @@ export function FileField({ field, path, draft, isLocked }: Placed) {
         </p>
       )}
       <p class="soft below" id={`${id}-help`}>
-        {refusal && <bdi class="bad" role="alert">{refusal}</bdi>}<Problem draft={draft} path={path} /><bdi>{field.help}</bdi>{!isLocked && ` At most ${most}.`}
+        {refusal && <bdi class="bad" role="alert">{refusal}</bdi>}<Problem draft={draft} path={path in draft.problems ? path : naming?.recordPath ?? path} /><bdi>{field.help}</bdi>{!isLocked && ` At most ${most}.`}
       </p>
     </div>
   );

@@ -108,6 +108,7 @@ function Badges({ task, list }: { task: Task; list: ListName }) {
   return (
     <>
       {isOpen && task.refusedAuthor && <span class="status bad">returned</span>}
+      {isOpen && task.isSigned && <span class="status">to sign</span>}
       {task.repeatedAs && <span class="status bad">not accepted</span>}
       {task.isUnchecked && <span class="status wait">not checked yet</span>}
       {list === "open" && task.user && <span class="status busy">yours</span>}

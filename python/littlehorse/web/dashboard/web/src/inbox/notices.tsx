@@ -77,7 +77,7 @@ export function Confirmation({ of: { task, summary, next }, answer, left }: { of
   if (repeatedAs) {
     return <p class="trouble"><TaskName form={task.title} subject={subjectOf(task)} /> was not accepted. <a href={to("inbox", { run: task.run, task: repeatedAs })}>Open it</a></p>;
   }
-  const state = isUnchecked ? "is sent, but not checked yet. If it is refused, it returns to you." : status === "DONE" ? "is done." : "is sent.";
+  const state = isUnchecked ? "is sent, but not checked yet. If it is refused, it returns to you." : status === "DONE" ? (task.isSigned ? "is signed." : "is done.") : "is sent.";
   return (
     <p class={answer || isUnchecked ? "saved queued" : "saved"}>
       <a href={to("inbox", { list: "done", run: task.run, task: task.task })}><TaskName form={task.title} subject={subjectOf(task)} /></a>

@@ -19,17 +19,23 @@ export interface Task extends TaskId {
   sender: string; refusedAuthor: string; repeatedAs: string;
   /** It is answered, and the workflow may still refuse the answer. */
   isUnchecked: boolean;
+  /** Its answer is a signature. */
+  isSigned: boolean;
 }
+/** A value that a form shows. A file can be downloaded by its hash. */
+export interface ShownValue extends Named { file?: { sha256: string } | null }
 export interface Markdown { tag: string; parts: (Markdown | string)[]; href?: string; number?: number }
 export interface Comment { by: string; text: string; time: number; isEdited: boolean }
 export interface Signature { user: string; actor: string; time: number; title: string; group: string; hint: string; fields: FieldSpec[]; comments: Comment[] }
 export interface ValueChange { name: string; before: string | null; after: string | null }
 export interface TaskDetails extends Task {
-  markdown: Markdown[]; fields: FieldSpec[];
+  markdown: Markdown[]; fields: FieldSpec[]; about: ShownValue[];
+  /** Who has started the run of a signed form, and whether a colleague may take it from the author of a refused answer. */
+  startedBy: string; isReturned: boolean;
   /** Why the previous answer was refused. */
   reason: string;
   signedAt: number | null; hasRecordedValues: boolean; signatures: Signature[];
-  changedValues: ValueChange[]; forcedChanges: (ValueChange & { by: string; how: string; circumstance: string; isEarly: boolean; time: number })[];
+  changedValues: ValueChange[]; forcedChanges: (ValueChange & { by: string; how: string; circumstance: string; isEarly: boolean; isUncovered: boolean; time: number })[];
   /** Why the user may not answer, and who has answered on behalf of `user`. Both are usually empty. */
   refusal: string; actor: string;
   comments: Comment[];

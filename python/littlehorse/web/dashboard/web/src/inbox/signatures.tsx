@@ -1,9 +1,37 @@
 // What a signer must know besides the form: who has signed before, and which values have changed.
 
 import { leafTexts } from "../forms/containers";
+import { Icon } from "../icons";
 import { Ago, Moment } from "../parts";
-import type { Comment, TaskDetails, ValueChange } from "./shapes";
-import { title } from "./words";
+import { apiAddress } from "../server";
+import type { Comment, ShownValue, TaskDetails, TaskId, ValueChange } from "./shapes";
+import { labelOf, title } from "./words";
+
+/** Says that an open form asks for a signature, and for whom. */
+export function SignatureRequest({ task }: { task: TaskDetails }) {
+  if (!task.isSigned || task.status === "DONE" || task.status === "CANCELLED") return null;
+  return (
+    <p class="signature-request">
+      <Icon name="signatures" />
+      <span>{task.startedBy ? <><strong><bdi>{task.startedBy}</bdi></strong> asks for a signature</> : "This form asks for a signature"}{task.group && <> from <bdi>{task.group}</bdi></>}.</span>
+    </p>
+  );
+}
+
+/** The values of the run that a form shows, which nobody can edit there. */
+export function ShownValues({ of: values, task: { run, task } }: { of: ShownValue[]; task: TaskId }) {
+  const paths = values.map(({ name }) => name);
+  return (
+    <dl class="values shown">
+      {values.map(({ name, value, file }) => (
+        <div key={name}>
+          <dt><bdi>{labelOf(name, paths)}</bdi></dt>
+          <dd>{file ? <a href={apiAddress("download/form-file", { run, task, shown: file.sha256 })} download><Icon name="download" /><bdi>{value.text}</bdi></a> : <bdi>{value.text}</bdi>}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
 
 export function CommentList({ of: comments }: { of: Comment[] }) {
   return (
@@ -47,12 +75,13 @@ function Change({ of: { name, before, after } }: { of: ValueChange }) {
 export function ChangedValues({ task }: { task: TaskDetails }) {
   const { forcedChanges, changedValues, signedAt, signatures } = task;
   if (!forcedChanges.length && !changedValues.length) return null;
-  const isChangedAfter = (time: number | null | undefined) => Boolean(time) && forcedChanges.some((change) => change.time >= time!);
+  const isChangedAfter = (time: number | null | undefined) => Boolean(time) && forcedChanges.some((change) => !change.isUncovered && change.time >= time!);
   const when = isChangedAfter(signedAt) ? "this signature" : isChangedAfter(signatures[0]?.time) ? "an earlier signature" : "the signing had begun";
   const isEarly = !changedValues.length && forcedChanges.every((change) => change.isEarly);
+  const isUncovered = !isEarly && !changedValues.length && forcedChanges.every((change) => change.isEarly || change.isUncovered);
   return (
     <div class="trouble changed-values" role="alert">
-      <p><strong>Values were changed {isEarly ? "before the signing began" : `after ${when}`}.</strong></p>
+      <p><strong>{isUncovered ? "Other values were changed" : `Values were changed ${isEarly ? "before the signing began" : `after ${when}`}`}.</strong></p>
       <ul>
         {forcedChanges.map((change, index) => (
           <li key={index}><bdi>{change.by}</bdi> {change.how} <Change of={change} />, {change.circumstance} (<Moment at={change.time} />).</li>

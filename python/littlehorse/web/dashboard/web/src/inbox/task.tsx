@@ -2,8 +2,8 @@
 
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { change, read, to } from "../address";
-import { type Draft, useDraftAt } from "../drafts";
-import { answerText, Fields, type FieldSpec, savedText } from "../fields";
+import { type Draft, type Texts, useDraftAt } from "../drafts";
+import { answerText, Fields, type FieldSpec, Problem, savedText } from "../fields";
 import { isContainer } from "../forms/containers";
 import { describeUpload, FileOwner } from "../forms/file";
 import { Action, Moment, Until, Waiting } from "../parts";
@@ -13,7 +13,7 @@ import { HandedOver, HandOverForm } from "./hand-over";
 import { linkTo } from "./list";
 import { Notes } from "./notes";
 import type { Profile, Task, TaskDetails, TaskId } from "./shapes";
-import { ChangedValues, CommentList, EarlierSignatures } from "./signatures";
+import { ChangedValues, CommentList, EarlierSignatures, ShownValues, SignatureRequest } from "./signatures";
 import { subjectOf, summaryOf, title } from "./words";
 
 const REFRESH_SECONDS = 5;
@@ -56,11 +56,12 @@ export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
     <article>
       {back}
       <h1 ref={heading} tabIndex={-1}><bdi>{title(data.title)}</bdi></h1>
+      <SignatureRequest task={data} />
       {data.description && <p class="description"><bdi>{data.description}</bdi></p>}
       <Returned task={data} user={user} />
       <ChangedValues task={data} />
       <Notes of={data.markdown} />
-      {data.about.length > 0 && <dl class="values">{data.about.map(({ name, value }) => <div key={name}><dt><bdi>{title(name)}</bdi></dt><dd><bdi>{value.text}</bdi></dd></div>)}</dl>}
+      {data.about.length > 0 && <ShownValues of={data.about} task={id} />}
       {data.signedAt && data.about.length > 0 && <p class="soft">{data.hasRecordedValues ? "These are the values that the signer saw." : "These are the present values. Those that the signer saw were not recorded."}</p>}
       <EarlierSignatures task={data} />
       {data.deadline && <p class="due">If it is not done by <Moment at={data.deadline.at} /> (<Until at={data.deadline.at} />), it <bdi>{data.deadline.what}</bdi>.</p>}
@@ -102,7 +103,7 @@ function State({ task, user, profile }: { task: TaskDetails; user: string; profi
   if (task.status === "DONE") {
     const name = <bdi>{task.user === user ? "you" : task.user}</bdi>;
     const signer = task.repeatedAs ? <p class="trouble">This answer by {name} was not accepted. <a href={linkTo({ task: task.repeatedAs })}>Open the returned form</a></p>
-      : task.isUnchecked ? <p class="status wait"><span>Sent by {name}, not checked yet</span></p> : <p class="status good">Done by {name}</p>;
+      : task.isUnchecked ? <p class="status wait"><span>Sent by {name}, not checked yet</span></p> : <p class="status good">{task.isSigned ? "Signed" : "Done"} by {name}</p>;
     return <>{signer}{task.actor && <p class="soft">Entered by <bdi>{task.actor}</bdi> on behalf of <bdi>{task.user}</bdi>.</p>}</>;
   }
   if (task.refusal) return <p role="status"><strong>A colleague must do this task.</strong> <bdi>{task.refusal}</bdi></p>;
@@ -113,14 +114,14 @@ function State({ task, user, profile }: { task: TaskDetails; user: string; profi
   const takeOver = () => write("AssignUserTaskRun", { userTaskRunId: messageOf(task), userId: user, overrideClaim: true, ...(task.group && { userGroup: task.group }) });
   return (
     <p class="actions" role="status">
-      <strong><bdi>{task.user}</bdi> is working on it.</strong>
-      {profile.mayActForOthers && <Action act={takeOver} ask={`Take it from ${task.user}?`}>Take it over</Action>}
+      <strong>{task.isReturned ? <>It has returned to <bdi>{task.user}</bdi>.</> : <><bdi>{task.user}</bdi> is working on it.</>}</strong>
+      {(task.isReturned || profile.mayActForOthers) && <Action act={task.isReturned ? () => changeTask(task, user, "CLAIM") : takeOver} ask={`Take it from ${task.user}?`}>Take it over</Action>}
     </p>
   );
 }
 
 /** Throws an error that names the required fields without a value. Without a connection, the server cannot do that. */
-function requireAll({ fields }: TaskDetails, { texts }: Draft): void {
+function requireAll({ fields }: TaskDetails, texts: Texts): void {
   const missing = fields.filter((field) => {
     const text = Object.hasOwn(texts, field.name) ? texts[field.name] : savedText(field);
     return field.isRequired && !isContainer(field) && text !== "" && !text?.trim();
@@ -139,6 +140,25 @@ function submitOnEnter(event: KeyboardEvent & { currentTarget: HTMLFormElement }
   if (!event.repeat) event.currentTarget.querySelector<HTMLElement>("button.main")?.click();
 }
 
+/** Returns the field that a signer decides with a button: the only yes-or-no field of a signed form, if it is required. */
+function decisionOf({ isSigned, fields }: TaskDetails): FieldSpec | undefined {
+  const [first, second] = fields.filter(({ type }) => type === "BOOL");
+  return isSigned && first?.isRequired && !second ? first : undefined;
+}
+
+/** Two buttons that sign. Neither is the main one, so Enter in a field decides nothing. */
+function Decision({ field, draft, decide }: { field: FieldSpec; draft: Draft; decide: (text: string) => Promise<void> }) {
+  const [yes, no] = /^(is_)?approved?$/.test(field.name) ? ["Approve and sign", "Reject and sign"] : ["Sign with Yes", "Sign with No"];
+  const saved = savedText(field);
+  return (
+    <fieldset class="field decision">
+      <legend><bdi>{field.title}</bdi></legend>
+      <p class="actions"><Action act={() => decide("true")}>{yes}</Action><Action act={() => decide("false")}>{no}</Action></p>
+      <p class="soft below"><Problem draft={draft} path={field.name} />{saved && `Filled in: ${answerText(field, saved)}. `}<bdi>{field.help}</bdi></p>
+    </fieldset>
+  );
+}
+
 /** The form of a task that is the user's, or that nobody has taken. Saving and completing it take it. */
 function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: Draft } & Pick<Props, "user" | "openNext">) {
   const id = { run: task.run, task: task.task };
@@ -147,12 +167,13 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
   useEffect(() => {
     if (Object.keys(draft.texts).length) say("");
   }, [draft.texts]);
-  const send = async () => {
-    requireAll(task, draft);
-    return complete({ ...id, since: task.since, user, texts: draft.texts, title: task.title, subject: subjectOf(task) });
+  const decision = decisionOf(task);
+  const send = async (texts: Texts) => {
+    requireAll(task, texts);
+    return complete({ ...id, since: task.since, user, texts, title: task.title, subject: subjectOf(task) });
   };
-  const finish = async () => {
-    const isSent = await draft.check(send());
+  const finish = async (decided: Texts = {}) => {
+    const isSent = await draft.check(send({ ...draft.texts, ...decided }));
     if (!isSent) return openNext(task, [], false);
     // The confirmation shows the values as the server has understood them, if they arrive in time.
     const answered = await fetchAnswered(id);
@@ -175,10 +196,12 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
   };
   const form = (
     <form onSubmit={(event) => event.preventDefault()} onKeyDown={submitOnEnter}>
-      <Fields fields={task.fields} draft={draft} />
+      <Fields fields={task.fields.filter((field) => field !== decision)} draft={draft} />
+      {task.isSigned && <p class="soft">You sign as <strong><bdi>{user}</bdi></strong>. Your name, the time, your answer and the values above are recorded.</p>}
+      {decision && <Decision field={decision} draft={draft} decide={(text) => finish({ [decision.name]: text })} />}
       <p class="actions">
-        <Action isMain act={finish}>Done</Action>
-        {task.fields.length > 0 && <Action act={save} done={() => say("Saved.")}>Save for later</Action>}
+        {!decision && <Action isMain act={() => finish()}>{task.isSigned ? "Sign" : "Done"}</Action>}
+        {task.fields.length > (decision ? 1 : 0) && <Action act={save} done={() => say("Saved.")}>Save for later</Action>}
         {!task.user && <Action act={() => changeTask(id, user, "CLAIM")}>Take it</Action>}
         {task.user && task.group && <Action act={() => changeTask(id, user, "RELEASE")} ask={`Give it back to ${task.group}?`}>Give it back</Action>}
         {task.group && <button type="button" aria-expanded={isHandingOver} onClick={() => showHandOver(!isHandingOver)}>Hand over</button>}
@@ -230,14 +253,18 @@ function Comments({ task, user }: { task: TaskDetails; user: string }) {
     await changeTask(task, user, "COMMENT", { comment: texts.comment });
     draft.discard(texts);
   };
+  const form = (
+    <form onSubmit={(event) => event.preventDefault()}>
+      <Fields draft={draft} fields={[{ name: "comment", title: "Your comment", help: task.isSigned ? "It is no part of the signature." : "", type: "TEXT", isRequired: true }]} />
+      <Action act={send}>Comment</Action>
+    </form>
+  );
+  // A signer must not take this box for a field of the answer.
   return (
     <section>
       <h2>Comments</h2>
       <CommentList of={task.comments} />
-      <form onSubmit={(event) => event.preventDefault()}>
-        <Fields draft={draft} fields={[{ name: "comment", title: "Your comment", help: "", type: "TEXT", isRequired: true }]} />
-        <Action act={send}>Comment</Action>
-      </form>
+      {task.isSigned ? <details><summary>Write to your colleagues</summary>{form}</details> : form}
     </section>
   );
 }

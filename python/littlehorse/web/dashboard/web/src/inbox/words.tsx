@@ -8,10 +8,18 @@ export function keyOf({ run, task }: TaskId): string {
   return `${run} ${task}`;
 }
 
+const ABBREVIATIONS = /\b(bic|iban|id|pdf|sku|url|vat)\b/g;
+
 /** Returns `Inspect parcel` for `inspect-parcel`. */
 export function title(name: string): string {
-  const words = name.replace(/[-_]+/g, " ").trim();
+  const words = name.replace(/[-_.]+/g, " ").trim().replace(ABBREVIATIONS, (word) => word.toUpperCase());
   return words.charAt(0).toUpperCase() + words.slice(1);
+}
+
+/** Returns `Number` for `req.number`. The variable stays in the label if another value would get the same one. */
+export function labelOf(path: string, all: string[]): string {
+  const fieldOf = (one: string) => one.replace(/^[^.]*\.(?!\d)/, "");
+  return title(all.some((other) => other !== path && fieldOf(other) === fieldOf(path)) ? path : fieldOf(path));
 }
 
 /** As on a card. The page of a signed form has more values. */

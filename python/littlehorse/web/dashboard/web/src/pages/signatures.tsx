@@ -2,13 +2,15 @@
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
+import type { ShownValue } from "../inbox/shapes";
+import { ShownValues } from "../inbox/signatures";
 import { Moment, Section, Trouble, Values } from "../parts";
 import { apiAddress, type ApiError, useView } from "../server";
 import type { Named, Run } from "../shapes";
 import { Choice } from "./rescue";
 
 interface Signature {
-  task: string; signer: string; group: string; time: number; values: Named[]; answer: Named[]; isRefused: boolean; isChanged: boolean;
+  task: string; signer: string; group: string; time: number; values: ShownValue[]; answer: Named[]; isRefused: boolean; isChanged: boolean;
 }
 
 interface RunSignatures { signatures: Signature[]; hasMore: boolean; warning: string; changes: { text: string; time: number | null }[] }
@@ -30,18 +32,18 @@ export function Signatures({ run }: { run: Run }) {
         </div>
       )}
       {data.hasMore && <p class="soft">These are the latest signatures. The export has all of them.</p>}
-      <ul class="run-signatures">{data.signatures.map((signature) => <SignatureCard key={signature.task} of={signature} />)}</ul>
+      <ul class="run-signatures">{data.signatures.map((signature) => <SignatureCard key={signature.task} of={signature} run={run.id} />)}</ul>
     </Section>
   );
 }
 
-function SignatureCard({ of: { signer, group, time, values, answer, isRefused, isChanged } }: { of: Signature }) {
+function SignatureCard({ of: { task, signer, group, time, values, answer, isRefused, isChanged }, run }: { of: Signature; run: string }) {
   return (
     <li>
       <p><strong>Signed by <bdi>{signer}</bdi></strong>{group && <> for <bdi>{group}</bdi></>}<span class="soft">, <Moment at={time} /></span></p>
       {isRefused && <p class="bad">The workflow has refused this answer.</p>}
       {isChanged && <p class="bad">This signature does not cover the later changes.</p>}
-      {values.length > 0 && <><h3>Values shown</h3><Values of={values} /></>}
+      {values.length > 0 && <><h3>Values shown</h3><ShownValues of={values} task={{ run, task }} /></>}
       <h3>Answer</h3>
       <Values of={answer} />
     </li>

@@ -1,0 +1,50 @@
+"""The page "Signatures": the first signatures of a period, beside the links to its export."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import TypedDict
+
+from littlehorse.client.catalog.signature_export import ExportedSignature, read_page
+from littlehorse.web.dashboard.downloads.signatures import selection_of
+from littlehorse.web.dashboard.forms.signatures import rows_of
+from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, truncate
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.server_client import ServerClient
+
+ROWS_MAX = 50
+
+
+class SignatureRow(TypedDict):
+    """A signature in a table. `values` and `answer` are short texts."""
+
+    time: int
+    signer: str
+    form: str
+    run: str
+    values: str
+    answer: str
+    isRefused: bool
+    isChanged: bool
+
+
+def view(client: ServerClient, query: Query) -> dict[str, object]:
+    """Returns the first signatures of the run `id`, or from the day `from` to the day `to`."""
+    page = read_page(client.call, selection_of(query), limit=ROWS_MAX)
+    return {"rows": [_row(signature) for signature in page.signatures], "hasMore": bool(page.bookmark)}
+
+
+def _row(signature: ExportedSignature) -> SignatureRow:
+    signer, actor = signature["signer"], signature["actor"]
+    values = [row for name, content in (signature["values"] or {}).items() for row in rows_of(name, content)]
+    answer = [row for name, content in (signature["answer"] or {}).items() for row in rows_of(name, content)]
+    return SignatureRow(
+        time=round(datetime.fromisoformat(signature["time"]).timestamp() * 1000),
+        signer=f"{actor} on behalf of {signer}" if actor else signer,
+        form=signature["form"],
+        run=signature["run"],
+        values=truncate(" · ".join(row.text for row in values), LIST_TEXT_MAX),
+        answer=truncate(" · ".join(f"{row.path}: {row.text}" for row in answer if row.text), LIST_TEXT_MAX),
+        isRefused=bool(signature["is_refused"]),
+        isChanged=bool(signature["is_changed_after_signature"]),
+    )
