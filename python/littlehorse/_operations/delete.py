@@ -2,6 +2,13 @@
 
 from __future__ import annotations
 
+import time
+
+import grpc
+from google.protobuf.empty_pb2 import Empty
+
+from littlehorse._operations.refusal import OperationRefused
+from littlehorse.connection.admin.signed_forms_pb2 import DeleteSignaturesRequest
 from littlehorse.connection.reads import Call
 from littlehorse.model import (
     CorrelatedEventId,
@@ -10,10 +17,35 @@ from littlehorse.model import (
     WfRunId,
 )
 
+_DELETION_SECONDS = 40.0
+_POLL_SECONDS = 0.1
+
 
 def delete_run(call: Call, id: WfRunId) -> None:
-    """Deletes a run in any status, or the events that were posted before it (07/D-2). Its child runs continue."""
+    """Deletes a run in any status, or the events that were posted before it (07/D-2). Its child runs continue.
+
+    Its signatures stay until its retention would have ended (06/E-6521).
+    """
     call("DeleteWfRun", DeleteWfRunRequest(id=id))
+
+
+def delete_with_signatures(call: Call, id: WfRunId) -> int:
+    """Deletes a run, and the signatures that would outlive it. Returns their number (06/E-6522).
+
+    The run may be gone already. Raises OperationRefused, before it deletes anything, if the caller lacks the right.
+    """
+    if not call("GetCallerProfile", Empty()).may_override_signatures:
+        raise OperationRefused("Deleting signatures before their time needs the right override-signatures.")
+    delete_run(call, id)
+    until = time.monotonic() + _DELETION_SECONDS
+    while True:
+        try:
+            return int(call("DeleteSignatures", DeleteSignaturesRequest(wf_run_id=id)).deleted)
+        except grpc.RpcError as error:
+            # The server deletes a large run in several steps, and refuses until the last one.
+            if error.code() is not grpc.StatusCode.FAILED_PRECONDITION or time.monotonic() > until:
+                raise
+        time.sleep(_POLL_SECONDS)
 
 
 def delete_correlated_events(call: Call, id: CorrelatedEventId) -> None:

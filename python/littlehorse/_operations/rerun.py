@@ -34,6 +34,8 @@ class Options:
     """New values, which apply from the first step on."""
     force: bool = False
     """Reruns although that repeats other work, keeps work that was undone, or changes signed values."""
+    override_signatures: bool = False
+    """Changes signed values, and forces nothing else."""
     migrate: bool = False
     """Executes the latest version."""
 
@@ -54,7 +56,7 @@ def plan(id: WfRunId, step: NodeRunId, options: Options) -> RerunWfRunRequest:
         position=step.position,
         variables=options.variables,
         avoids_repeats=not options.force,
-        is_forced=options.force,
+        is_forced=options.force or options.override_signatures,
         uses_latest=options.migrate,
     )
 

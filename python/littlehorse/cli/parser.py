@@ -128,3 +128,8 @@ def whole_number(text: str) -> int:
     if not re.fullmatch(r"-?[0-9]{1,9}", text):
         raise argparse.ArgumentTypeError(f"{text!r} is not a whole number like 5")
     return int(text)
+
+
+def add_override(parser: argparse.ArgumentParser, effect: str) -> None:
+    """Declares `--override-signatures`. `effect` says what the command then does."""
+    parser.add_argument("--override-signatures", action="store_true", help=f"{effect}; needs the right of this name")

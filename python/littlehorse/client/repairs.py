@@ -93,6 +93,7 @@ def rescue_run(
     result: object = ...,
     force: bool = False,
     migrate: bool = False,
+    override_signatures: bool = False,
 ) -> None:
     """Retries or skips the failed step of a run, or gives it a result; `...` stands for none. Raises Conflict."""
     if skip and result is not ...:
@@ -102,7 +103,10 @@ def rescue_run(
         writer = result_writer(
             call, lambda _, declared: to_request_value(result, "The result", declared), result, migrate
         )
-    plan = planning.plan(call, id, planning.Options(skip=skip_named(skip), result=writer, force=force, migrate=migrate))
+    options = planning.Options(
+        skip=skip_named(skip), result=writer, force=force, migrate=migrate, override_signatures=override_signatures
+    )
+    plan = planning.plan(call, id, options)
     if plan.leaves_origin_failed and not plan.refusal:
         _log.warning("Run %s skips its own step. %s", run_name(id), skipped_steps(call, plan).sentence())
     report_rescue(execution.execute(call, plan))

@@ -11,7 +11,7 @@ import contextlib
 import inspect
 import sys
 import time
-from collections.abc import Sequence, Callable, Coroutine, Iterable, Mapping
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from contextvars import Context, ContextVar, copy_context
 from datetime import timedelta
 from typing import Any, TypeVar, cast, overload
@@ -334,7 +334,7 @@ async def ask_signed(
             `started_by()` is the name of the person who has started the run.
         distinct: Any name. The forms of a run that have the same name need different people.
         shows: The values that the form shows, and that its signature covers: constant names of the workflow function's
-            variables or of their fields, such as `["invoice.amount", "invoice.pdf"]`. The default is the searchable ones.
+            variables or of their fields, such as `["invoice.amount", "invoice.pdf"]`. Default: the searchable ones.
         notes: As in `ask`.
         reassign_after: As in `ask`.
         reassign_to: As in `ask`.

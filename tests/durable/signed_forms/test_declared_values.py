@@ -49,7 +49,7 @@ def download(api: httpx.Client, form: str, sha256: str) -> httpx.Response:
 
 def signed_order(run: Run[Any]) -> Run[Any]:
     open_form(run, "finance").complete("ann", SignOff(False))
-    eventually(lambda: "approved" in run.variables() and run.variables()["approved"] is False, "it reads the answer")
+    eventually(lambda: run.waits_for("delivered"), "it reads the answer")
     return run
 
 

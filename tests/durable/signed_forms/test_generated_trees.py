@@ -129,7 +129,9 @@ class Scenario:
 
     def disturb(self) -> None:
         operations = [self.correct_amount, self.correct_note, self.migrate, self.outlast_children, self.delete_child]
-        for operation in self.random.choices([*operations, self.delete_child_with_override], k=self.random.randint(0, 2)):
+        for operation in self.random.choices(
+            [*operations, self.delete_child_with_override], k=self.random.randint(0, 2)
+        ):
             operation()
             self.check()
 
@@ -137,7 +139,9 @@ class Scenario:
         eventually(lambda: self.run.waits_for("go"), "the run waits for its event")
 
     def sign(self) -> None:
-        [form] = eventually(lambda: [it for it in self.client.user_tasks(group=self.customer) if it.is_open], "it opens")
+        [form] = eventually(
+            lambda: [it for it in self.client.user_tasks(group=self.customer) if it.is_open], "it opens"
+        )
         self.is_protected = True
         values: dict[str, object] = {"customer": self.customer, "euros": self.euros}
         if self.random.random() < 0.3:
@@ -178,7 +182,7 @@ class Scenario:
         assert self.run.result(timeout=DEADLINE_SECONDS) in (self.euros, self.euros + deals.SURCHARGE)
 
         def attempt(overrides: bool) -> None:
-            rerun = self.run.rerun("transfer", {"euros": 5}, override_signatures=overrides)
+            rerun = self.run.rerun("transfer", variables={"euros": 5}, override_signatures=overrides)
             rerun.result(timeout=DEADLINE_SECONDS)
 
         self.change("rerun", self.is_protected, attempt)

@@ -14,6 +14,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     CountWfRunsRequest,
     OutdatedRun,
 )
+from littlehorse.connection.admin.signed_forms_pb2 import MigrationOptions
 from littlehorse.connection.reads import Call, find
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import (
@@ -38,11 +39,16 @@ def store(call: Call, migration: Migration) -> WorkflowMigrationPlan:
     return stored
 
 
-def execute(call: Call, id: WfRunId, migration: Migration) -> WfRun:
+def execute(call: Call, id: WfRunId, migration: Migration, override_signatures: bool = False) -> WfRun:
     """Stores a plan and applies it to a run. Returns the run, which may move only later."""
     store(call, migration)
     plan = WorkflowMigrationPlanId(name=migration.request.name)
-    run: WfRun = call("ApplyWorkflowMigrationPlan", ApplyWorkflowMigrationPlanRequest(id=plan, wfRun_id=id))
+    return _send(call, ApplyWorkflowMigrationPlanRequest(id=plan, wfRun_id=id), override_signatures)
+
+
+def _send(call: Call, request: ApplyWorkflowMigrationPlanRequest, override_signatures: bool) -> WfRun:
+    request.MergeFromString(MigrationOptions(overrides_signatures=override_signatures).SerializeToString())
+    run: WfRun = call("ApplyWorkflowMigrationPlan", request)
     return run
 
 
@@ -108,10 +114,10 @@ def _problem_of_plan(call: Call, old: WfSpecId, new: WfSpecId) -> str:
     return ""
 
 
-def _apply_plan(call: Call, run: OutdatedRun) -> str:
+def _apply_plan(call: Call, run: OutdatedRun, override_signatures: bool) -> str:
     """Applies the migration plan to a run. Returns the reason if the server refuses, and otherwise an empty text."""
     try:
-        call("ApplyWorkflowMigrationPlan", plan_request(run))
+        _send(call, plan_request(run), override_signatures)
     except grpc.RpcError as error:
         if error.code() not in REFUSAL_CODES:
             raise
@@ -119,9 +125,9 @@ def _apply_plan(call: Call, run: OutdatedRun) -> str:
     return ""
 
 
-def apply_if_open(call: Call, run: OutdatedRun) -> str:
+def apply_if_open(call: Call, run: OutdatedRun, override_signatures: bool = False) -> str:
     """Like `_apply_plan`, but ignores the refusal for a run that has ended since its rescue."""
-    refusal = _apply_plan(call, run)
+    refusal = _apply_plan(call, run, override_signatures)
     return refusal if refusal and not call("GetWfRun", run.wf_run_id).HasField("end_time") else ""
 
 

@@ -80,18 +80,18 @@ def send_all(
     call: Call, failure: RescuePlan, request: RescueThreadRunRequest, options: Options, on_replay: replays.Listener
 ) -> WfRun:
     """Sends a request, with the migration plans and further rescues that it needs. Returns its response."""
-    force, migrate = options.force, options.migrate
+    force, migrate, overrides = options.force, options.migrate, options.override_signatures
     outdated = failure.outdated if migrate else ()
     stored_plans.put_plans(call, outdated)
     if any(run.is_resumable for run in outdated):
         replays.require_support(call, request.wf_run_id)
     may_replay = force or migrate or any(run.is_resumable for run in failure.outdated)  # it may have accepted a plan
     listener = on_replay if may_replay else None
-    response = _send(call, with_options(request, force=force, migrate=migrate), listener)
+    response = _send(call, with_options(request, force=force, migrate=migrate, override_signatures=overrides), listener)
     children = () if request.skip_current_node else failure.further
     for further in further_requests(children, partial(rescue_plan, call, migrate=migrate)):
-        _send(call, with_options(further, force=False, migrate=migrate), listener)
-    refusals = [stored_plans.apply_if_open(call, run) for run in outdated if not run.is_resumable]
+        _send(call, with_options(further, force=False, migrate=migrate, override_signatures=overrides), listener)
+    refusals = [stored_plans.apply_if_open(call, run, overrides) for run in outdated if not run.is_resumable]
     if refusal := next(filter(None, refusals), ""):
         raise OperationRefused(f"{refusal} It was rescued on its own version.")
     return response

@@ -51,6 +51,8 @@ class Options:
     """Continues after the failed task with this result. It excludes `skip`."""
     force: bool = False
     """Rescues a run that has reacted to its failure."""
+    override_signatures: bool = False
+    """Rescues a run although that changes what people have signed. `force` includes it, for the callers of 0.4.0."""
     migrate: bool = False
     """Continues with the latest version."""
     thread: int = 0

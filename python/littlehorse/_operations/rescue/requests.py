@@ -113,11 +113,13 @@ def with_options(
     *,
     force: bool,
     migrate: bool,
+    override_signatures: bool = False,
     is_dry: bool = False,
     own_workflows: Iterable[str] = (),
 ) -> RescueThreadRunRequest:
     """Returns a request with the choices that the contract lacks. Older servers ignore them."""
     options = RescueOptions(is_forced=force, uses_latest=migrate, is_dry=is_dry, own_workflows=" ".join(own_workflows))
+    options.overrides_signatures = override_signatures
     return RescueThreadRunRequest.FromString(request.SerializeToString() + options.SerializeToString())
 
 

@@ -10,7 +10,7 @@ from google.protobuf.empty_pb2 import Empty
 from littlehorse._operations import cancel as cancelling
 from littlehorse._operations import schedules
 from littlehorse._operations import stop as stopping
-from littlehorse._operations.delete import delete_correlated_events, delete_run
+from littlehorse._operations.delete import delete_correlated_events, delete_run, delete_with_signatures
 from littlehorse._operations.rescue import execution, planning
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse.cli.access.connection import Connection
@@ -23,7 +23,7 @@ from littlehorse.cli.get_kinds import correlated_event_id
 from littlehorse.cli.input.questions import agrees, can_ask
 from littlehorse.cli.input.values import parse_result, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
-from littlehorse.cli.parser import add_command, whole_number
+from littlehorse.cli.parser import add_command, add_override, whole_number
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.repairs import result_writer
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest, RescuePlan
@@ -98,8 +98,9 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
         "--force",
         action="store_true",
         help="even if the run has executed steps since its failure, or has raised an exception of its own for it; "
-        "with --result, even if a signed form has opened",
+        "includes --override-signatures",
     )
+    add_override(parser, "skip, supply a result or change shown values after a signed form")
     parser.add_argument(
         "--migrate", action="store_true", help="continue with the latest version: its code, timeouts and retries"
     )
@@ -113,6 +114,7 @@ def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.Argum
     kinds = parser.add_subparsers(required=True, metavar="KIND")
     runs = add_command(kinds, "wf-run", delete_wf_run, "a run in any status, and everything that belongs to it", output)
     runs.add_argument("wf_run", nargs="+", metavar="RUN", help="id of a run; several may be given")
+    add_override(runs, "also delete its signatures, which otherwise stay for its retention")
     of_schedule = add_command(kinds, "schedule", delete_schedule, "a schedule, which then starts no more runs", output)
     of_schedule.add_argument("id", metavar="SCHEDULE", help="id of the schedule")
     events = add_command(
@@ -240,6 +242,7 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         skip=skip,
         result=None if arguments.result is None else _result_writer(connection, arguments),
         force=arguments.force,
+        override_signatures=arguments.override_signatures,
         migrate=arguments.migrate,
         thread=arguments.thread,
         allows_unread_run=True,
@@ -332,11 +335,17 @@ def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> Comm
     for wf_run_id in [parse_wf_run_id(text) for text in arguments.wf_run]:
         # DeleteWfRun responds the same in both cases, and also deletes events that were posted before a run (07/D-2).
         existed = find(connection, "GetWfRun", wf_run_id) is not None
-        delete_run(connection.call, wf_run_id)
+        signatures = 0
+        if arguments.override_signatures:
+            signatures = delete_with_signatures(connection.call, wf_run_id)
+        else:
+            delete_run(connection.call, wf_run_id)
         if existed:
             deleted.results.append(wf_run_id)
         name = run_name(wf_run_id)
         lines.append(f"Deleted {name}" if existed else f"There was no {word('run', 'WfRun')} {name}")
+        if signatures:
+            lines.append(f"Deleted {signatures} signature{'s' * (signatures != 1)} of {name}")
     return CommandResult(deleted, [], "\n".join(lines))
 
 

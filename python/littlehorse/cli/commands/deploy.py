@@ -36,6 +36,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input import json_file
 from littlehorse.cli.input.required import required_inputs
 from littlehorse.cli.lookup import find
+from littlehorse.cli.parser import add_override
 from littlehorse.cli.user_code import output_to_stderr, with_user_location
 from littlehorse.model import (
     GetLatestWfSpecRequest,
@@ -73,6 +74,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--migrate", action="store_true", help="then move open runs to the new versions, where possible"
     )
+    add_override(parser, "with --migrate, also move the runs that people have signed")
 
 
 def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -80,6 +82,8 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     source = arguments.source
     if arguments.check and (arguments.force or arguments.migrate):
         raise CliError("--check changes nothing, so it excludes --force and --migrate.", 2)
+    if arguments.override_signatures and not arguments.migrate:
+        raise CliError("--override-signatures needs --migrate.", 2)
     if source == json_file.STANDARD_INPUT or source.lower().endswith(".json"):
         if arguments.check or arguments.migrate:
             raise CliError("--check and --migrate need a Python file or module.", 2)
@@ -107,7 +111,7 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             prunes=arguments.prune,
             resets_release=arguments.reset_release,
         )
-    return _with_migrations(connection, result) if arguments.migrate else result
+    return _with_migrations(connection, result, arguments.override_signatures) if arguments.migrate else result
 
 
 def _findings(
@@ -153,15 +157,15 @@ def _check(
     )
 
 
-def _with_migrations(connection: Connection, result: CommandResult) -> CommandResult:
-    """Moves the open runs of the registered workflows. The exit code is 1 if some runs could not move."""
+def _with_migrations(connection: Connection, result: CommandResult, override_signatures: bool) -> CommandResult:
+    """Moves the open runs of the registered workflows. The exit code is 1 if an unsigned run could not move."""
     from littlehorse.cli.commands.many_runs.versions import migrate_all
 
     assert isinstance(result.message, WfSpecIdList)
-    table, rows = migrate_all(connection, [id.name for id in result.message.results])
+    table, rows = migrate_all(connection, [id.name for id in result.message.results], override_signatures)
     registered = json_format.MessageToDict(result.message, always_print_fields_with_no_presence=True)
     content = struct_of(registered | {"migrations": rows})
-    has_stayed = any(row["stayed"] for row in rows)
+    has_stayed = any(row["stayed"] > row["signed"] for row in rows)
     return CommandResult(content, [*result.blocks, *[table] * bool(rows)], result.note, int(has_stayed))
 
 

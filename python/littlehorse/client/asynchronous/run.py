@@ -470,6 +470,7 @@ class AsyncRun(Generic[R]):
         result: Any = ...,
         force: bool = False,
         migrate: bool = False,
+        override_signatures: bool = False,
     ) -> None:
         """Retries the failed step of a run, once you have fixed the cause. All results so far are kept.
 
@@ -482,15 +483,27 @@ class AsyncRun(Generic[R]):
                 this run's own step, so a failed child stays failed, and a warning names the steps that will not run.
             result: The result with which the run continues after its failed task instead.
             force: Whether to rescue it despite those steps, or an exception that it has raised because of an error.
-                After a signed form, `skip` and `result` need it too, and the right `override-signatures`.
+                It includes `override_signatures`.
             migrate: Whether to continue with the latest version. A run that cannot do so stays failed.
+            override_signatures: Whether to skip, to supply a result or to change shown values after a signed form. That
+                needs the right `override-signatures`.
         """
         await self._connection.fetch_with(
-            partial(rescue_run, id=self.wf_run_id, skip=skip, result=result, force=force, migrate=migrate)
+            partial(
+                rescue_run,
+                id=self.wf_run_id,
+                skip=skip,
+                result=result,
+                force=force,
+                migrate=migrate,
+                override_signatures=override_signatures,
+            )
         )
         self._may_be_replayed |= migrate
 
-    async def set_variable(self, name: str, value: Any, *, force: bool = False) -> tuple[str, ...]:
+    async def set_variable(
+        self, name: str, value: Any, *, force: bool = False, override_signatures: bool = False
+    ) -> tuple[str, ...]:
         """Corrects a variable of a run that has failed, was stopped or is running.
 
         Later steps and attempts that no worker has yet use the new value, and a condition that waits for it is checked
@@ -501,15 +514,24 @@ class AsyncRun(Generic[R]):
         Raises Conflict if the run has ended otherwise, and InvalidRequest if there is no such variable, if the value
         has the wrong type, or if it is `*****` in place of a masked value.
 
-        Once a signed form has opened, it raises Conflict unless you have the right `override-signatures` and `force`.
+        If a signed form covers the variable, it raises Conflict without `override_signatures` or its older name
+        `force`. Both need the right `override-signatures`.
         """
         typed = await corrections(self._connection, self.wf_run_id, {name: value})
-        request = SetVariableRequest(wf_run_id=self.wf_run_id, name=name, value=typed[name], is_forced=force)
+        request = SetVariableRequest(
+            wf_run_id=self.wf_run_id, name=name, value=typed[name], is_forced=force or override_signatures
+        )
         await self._connection.fetch_with(partial(correct.execute, request=request))
         return await self._connection.fetch_with(partial(report_correction, wf_run_id=self.wf_run_id, name=name))
 
     async def rerun(
-        self, step: str | int, *, variables: Mapping[str, Any] | None = None, force: bool = False, migrate: bool = False
+        self,
+        step: str | int,
+        *,
+        variables: Mapping[str, Any] | None = None,
+        force: bool = False,
+        migrate: bool = False,
+        override_signatures: bool = False,
     ) -> AsyncRun[R]:
         """Starts a new run that begins with the history of this one up to a step, and returns it.
 
@@ -521,22 +543,27 @@ class AsyncRun(Generic[R]):
                 workflow.
             variables: New values to use from that step on.
             force: Whether to rerun a failed run although that repeats an earlier rerun, or the work of other branches.
-                After a signed form, a rerun with other values needs it too, and the right `override-signatures`.
+                It includes `override_signatures`.
             migrate: Whether the new run executes the latest version of the workflow, instead of that of this run.
+            override_signatures: Whether to use other values after a signed form. That needs the right
+                `override-signatures`.
         """
         try:
             node = await self._connection.fetch_with(partial(find_step, wf_run_id=self.wf_run_id, step=str(step)))
         except ValueError as error:
             raise InvalidRequest(str(error)) from error
         values = await corrections(self._connection, self.wf_run_id, variables, migrate) if variables else {}
-        request = rerun.plan(self.wf_run_id, node, rerun.Options(variables=values, force=force, migrate=migrate))
+        options = rerun.Options(variables=values, force=force, migrate=migrate, override_signatures=override_signatures)
+        request = rerun.plan(self.wf_run_id, node, options)
         run = await self._connection.fetch_with(partial(start_rerun, request=request))
         await self._connection.fetch_with(partial(report_rerun, run=run, names=variables or ()))
         if not migrate:
             await self._connection.fetch_with(partial(report_version_of_rerun, run=run))
         return AsyncRun(self._connection, run.id, result_type=self._result_type)._existing(run)
 
-    async def migrate(self, *, renamed: Mapping[str, str] | None = None, rescue: bool = False) -> bool:
+    async def migrate(
+        self, *, renamed: Mapping[str, str] | None = None, rescue: bool = False, override_signatures: bool = False
+    ) -> bool:
         """Moves the run to the latest version of its workflow; returns whether it is there now.
 
         Steps with the same purpose correspond. A run moves later if it is stopped, in a task, or at a step without a
@@ -547,6 +574,8 @@ class AsyncRun(Generic[R]):
         Args:
             renamed: Names of steps in the run's version and in the latest one, if they differ.
             rescue: Whether to rescue a failed run of a Python workflow, which then moves before it continues.
+            override_signatures: Whether to move a run that people have signed, which otherwise raises Conflict. That
+                needs the right `override-signatures`.
         """
         rpcs, run = self._connection.rpcs, await self._fetch()
         old = await self._connection.call(rpcs.GetWfSpec, run.wf_spec_id)
@@ -554,12 +583,15 @@ class AsyncRun(Generic[R]):
         if old.id != new.id:
             fetch = partial(fetch_migration, old=old, new=new, renamed=renamed)
             migration = await self._connection.fetch_with(fetch)
+            move = partial(
+                stored_plans.execute, id=run.id, migration=migration, override_signatures=override_signatures
+            )
             try:
-                run = await self._connection.fetch_with(partial(stored_plans.execute, id=run.id, migration=migration))
+                run = await self._connection.fetch_with(move)
             except Conflict as error:
                 raise Conflict(with_titles(error.message) if is_python(old) else error.message) from error.__cause__
         if rescue and run.status == LHStatus.ERROR:
-            await self.rescue()
+            await self.rescue(override_signatures=override_signatures)
             run = await self._fetch()
         if is_resumable(old) and run.wf_spec_id != new.id:
             run = await self._wait_for_migration(run, new)

@@ -13,3 +13,8 @@ def count_left_behind(repair: Repair) -> int:
 def is_incomplete(repair: Repair) -> bool:
     """Returns whether a repair has ended without its effect on all of its runs."""
     return repair.state == "done" and (repair.is_ended_early or count_left_behind(repair) > 0)
+
+
+def is_signed_refusal(text: str) -> bool:
+    """Returns whether the text of a result says that a signature has prevented the action (06/E-6511)."""
+    return text.startswith("A signed form covers")

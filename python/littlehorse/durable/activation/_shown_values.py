@@ -1,6 +1,6 @@
 """Reads the values that `shows=` names from the variables of a run, for a signed form that opens (06/E-6500).
 
-Unlike a Variable, such a value is never shortened or replaced by a description: it is recorded whole, or the call raises.
+Unlike a Variable, such a value is never shortened or only described: it is recorded whole, or the call raises.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from littlehorse.values.passing.answers import holds_secret
 from littlehorse.worker.calling.masked_texts import MASK
 
 VALUES_BYTES_MAX = 128 << 10
-"""Size of the values of one form without their files. Nobody reads more before signing, and each signature has a copy."""
+"""Size of the values of one form without their files. Nobody reads more, and each signature has a copy."""
 FILES_BYTES_MAX = 2 << 20
 """Size of the files that one form shows, which is also the most that people can upload in a form."""
 _DEPTH_MAX = 32
@@ -35,7 +35,7 @@ _EXACT_INTS = range(-(2**63), 2**63)
 
 
 def declared_values(paths: Iterable[str], cells: Mapping[str, CellType], plan: VersionPlan) -> list[DeclaredValue]:
-    """Returns the values at these paths. Raises NameError, AttributeError, TypeError and ValueError, without a value."""
+    """Returns the values at these paths. Raises NameError, AttributeError, TypeError and ValueError."""
     stored_names = {variable.name: variable.stored_name for variable in plan.variables.values()}
     reader = _Reader()
     declared = []
@@ -49,7 +49,9 @@ def declared_values(paths: Iterable[str], cells: Mapping[str, CellType], plan: V
     if sum(each.value.ByteSize() for each in declared) > VALUES_BYTES_MAX:
         raise _too_large()
     if sum(map(len, reader.files.values())) > FILES_BYTES_MAX:
-        raise ValueError(f"The files in shows have more than {FILES_BYTES_MAX >> 20} MiB: show a link and a hash instead")
+        raise ValueError(
+            f"The files in shows have more than {FILES_BYTES_MAX >> 20} MiB: show a link and a hash instead"
+        )
     return declared
 
 
@@ -113,7 +115,9 @@ class _Reader:
         if isinstance(value, Mapping):
             keys = (self.data(key, path, depth + 1) for key in value)
             items = zip(keys, value.values(), strict=True)
-            return {key if isinstance(key, str) else dump_json(key): self.data(it, path, depth + 1) for key, it in items}
+            return {
+                key if isinstance(key, str) else dump_json(key): self.data(it, path, depth + 1) for key, it in items
+            }
         if isinstance(value, (list, tuple, set, frozenset)) and not hasattr(value, "_fields"):
             parts = [self.data(item, path, depth + 1) for item in value]
             return sorted(parts, key=dump_json) if isinstance(value, (set, frozenset)) else parts

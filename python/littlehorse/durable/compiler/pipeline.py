@@ -73,9 +73,9 @@ from littlehorse.durable.compiler.shortcuts.search import NeedsWorker, Shortcuts
 from littlehorse.durable.compiler.shortcuts.survey import Survey, survey
 from littlehorse.durable.compiler.spec._closed_handlers import early_closings
 from littlehorse.durable.compiler.spec._first_attempts import first_attempts
+from littlehorse.durable.compiler.spec._shown_names import unknown_names
 from littlehorse.durable.compiler.spec._undeployed import undeployed_calls
 from littlehorse.durable.compiler.spec._untyped_events import annotate_as_any, untyped_receives
-from littlehorse.durable.compiler.spec._shown_names import unknown_names
 from littlehorse.durable.compiler.spec.annotations import Annotation, helper_types
 from littlehorse.durable.compiler.spec.call_sites import CallSites
 from littlehorse.durable.compiler.spec.flow import Stop, find_flow

@@ -21,6 +21,7 @@ from typing import Any
 
 from google.protobuf.json_format import ParseDict
 
+from littlehorse.connection.admin.repair_outcome import is_signed_refusal
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import (
     COMPLETED,
@@ -156,9 +157,10 @@ class RepairJob:
     own_workflows: list[str] = field(default_factory=list)
     # The type notes of `variables` in base64, because protobuf's JSON form omits them.
     type_notes: dict[str, str] = field(default_factory=dict)
-    # For a forced repair with `variables` or `migrates`: the name of the creator, if the creator may override
-    # signatures (06/E-5714).
+    # The name of the creator, if the repair overrides signatures (06/E-5714).
     overrider: str = ""
+    # For `migrate`: the number of `refused` runs that stay on their version because people have signed them.
+    signed: int = 0
 
     @classmethod
     def from_json(cls, stored: StoredDefinition) -> RepairJob:
@@ -192,6 +194,7 @@ class RepairJob:
             "preview",
             "has_masks",
             "overrider",
+            "signed",
         )
         content = {name: value for name, value in asdict(self).items() if name not in optional or value}
         content["told"] = content.pop("results")
@@ -231,6 +234,8 @@ class RepairJob:
         if result == "pending":
             entry |= {"result": "good", "is_pending": True}
             self.good += 1
+        if self.does == MIGRATE and result == "refused" and is_signed_refusal(text):
+            self.signed += 1
         other_results = [earlier for earlier in self.results if earlier["run"] != run]
         self.results = [*other_results, entry]
 

@@ -90,7 +90,7 @@ from littlehorse.server.jobs.reruns import (
     rerun_command,
     result_of_rerun,
 )
-from littlehorse.server.jobs.rescues import Rescue, plan_of, result_after_replay
+from littlehorse.server.jobs.rescues import Rescue, as_operator, plan_of, result_after_replay
 from littlehorse.server.jobs.retried_steps import RetriedSteps
 from littlehorse.server.jobs.run_reads import RunReads
 from littlehorse.server.jobs.task_conditions import task_conditions
@@ -408,9 +408,9 @@ class RepairRunner:
                 wf_run_id=run.id, reason=f"repair {repair.id}", cleanup=repair.cleanup
             )},
             DELETE: {"delete_wf_run": DeleteWfRunRequest(id=run.id)},
-            MIGRATE: {"apply_migration_plan": ApplyWorkflowMigrationPlanRequest(
+            MIGRATE: {"apply_migration_plan": as_operator(ApplyWorkflowMigrationPlanRequest(
                 id=WorkflowMigrationPlanId(name=repair.plan), wfRun_id=run.id
-            )},
+            ), repair)},
         }  # fmt: skip
         if repair.does == RERUN:
             step = None if repair.step else self._first_step(repair, run.id, reads.node_runs(run.id))

@@ -81,7 +81,7 @@ def rerun_command(id: WfRunId, new_id: str, repair: RepairJob, step: NodeRun | N
         principal=repair.principal,
         avoids_repeats=not repair.force,
         uses_latest=repair.migrates,
-        is_forced=repair.force,
+        is_forced=repair.force or bool(repair.overrider),
         overrider=repair.overrider,
     )
 

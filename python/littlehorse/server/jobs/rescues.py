@@ -13,9 +13,10 @@ from littlehorse._operations.rescue.requests import (
     with_options,
 )
 from littlehorse.connection.admin.admin_pb2 import RescueOptions, RescuePlan
+from littlehorse.connection.admin.signed_forms_pb2 import MigrationOptions
 from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
-from littlehorse.model import ERROR, RescueThreadRunRequest, WfRun, WfRunId
+from littlehorse.model import ERROR, ApplyWorkflowMigrationPlanRequest, RescueThreadRunRequest, WfRun, WfRunId
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.replays import next_calls, summary_of
 from littlehorse.server.internal.command_pb2 import Command
@@ -72,16 +73,26 @@ class Rescue:
         for run in self.plan.outdated if self.repair.migrates else ():
             is_own = not self.repair.own_workflows or run.wf_spec_id.name in self.repair.own_workflows
             if is_own and not run.is_resumable:
-                yield Command(tenant=self.tenant, apply_migration_plan=plan_request(run))
+                yield Command(tenant=self.tenant, apply_migration_plan=as_operator(plan_request(run), self.repair))
 
     def _rescue(self, request: RescueThreadRunRequest) -> Command:
         status = self.run.status if request.wf_run_id == self.run.id else ERROR
         request = with_options(
             request, force=self.repair.force, migrate=self.repair.migrates, own_workflows=self.repair.own_workflows
         )
-        operator = RescueOptions(principal=self.repair.principal, overrider=self.repair.overrider)
+        overrider = self.repair.overrider
+        overrides = bool(overrider) and not self.repair.force
+        operator = RescueOptions(principal=self.repair.principal, overrider=overrider, overrides_signatures=overrides)
         request.MergeFromString(operator.SerializeToString())
         return conditional_command(self.tenant, request.wf_run_id, status, rescue_thread_run=request)
+
+
+def as_operator(request: ApplyWorkflowMigrationPlanRequest, repair: RepairJob) -> ApplyWorkflowMigrationPlanRequest:
+    """Adds the name and the right of a repair's creator to a migration, as the frontend does for a caller."""
+    overrider = repair.overrider
+    options = MigrationOptions(principal=repair.principal, overrider=overrider, overrides_signatures=bool(overrider))
+    request.MergeFromString(options.SerializeToString())
+    return request
 
 
 def result_after_replay(

@@ -76,6 +76,8 @@ REPLAYS_SINCE = 19
 RANGES_SINCE = 21
 # First machine version that protects signed values (`SIGNED_VALUES`).
 SIGNED_VALUES_SINCE = 21
+# First machine version with overrides that force nothing else (`LASTING_SIGNATURES`).
+OVERRIDES_SINCE = 22
 
 _ACTIONS_OF_FIELDS = {
     "step": (RERUN,),
@@ -83,6 +85,7 @@ _ACTIONS_OF_FIELDS = {
     "force": (RERUN, RESCUE),
     "migrates": (RERUN, RESCUE),
     "cleanup": (CANCEL,),
+    "overrides_signatures": (RERUN, RESCUE, MIGRATE),
 }
 
 
@@ -237,12 +240,17 @@ def _task(services: Services, call: Call, request: CreateRepairRequest) -> TaskS
 
 def _principal(services: Services, call: Call, does: str) -> str:
     """Returns the name under which runs record the changes of a repair. Earlier releases know it only for reruns."""
-    is_recorded = does == RERUN or (does == RESCUE and not earlier_members(services, SIGNED_VALUES_SINCE))
+    is_recorded = does == RERUN or (does in (RESCUE, MIGRATE) and not earlier_members(services, SIGNED_VALUES_SINCE))
     return (call.profile.user_id or call.principal) if is_recorded else ""
 
 
 def _overrider(services: Services, call: Call, request: CreateRepairRequest) -> str:
-    """Returns the caller's name if it forces new values or new code, and may override signatures (06/E-5714)."""
+    """Returns the caller's name if it overrides signatures, also by forcing new values or new code (06/E-5714)."""
+    if request.overrides_signatures:
+        if not call.profile.may_override_signatures:
+            raise RpcError(Code.PERMISSION_DENIED, "This repair needs the right override-signatures.")
+        require_upgraded_members(services, OVERRIDES_SINCE, "This repair cannot be created")
+        return call.profile.user_id or call.principal
     is_overriding = (
         request.force and bool(request.variables or request.migrates) and call.profile.may_override_signatures
     )
@@ -333,7 +341,9 @@ def _to_message(repair: RepairJob) -> Repair:
     fields = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
     del fields["parts"], fields["principal"], fields["rescues"], fields["has_masks"], fields["own_workflows"]
     del fields["type_notes"], fields["overrider"]
-    fields |= {name: fields[name] or None for name in ("pending", "is_ended_early", "force", "migrates", "cleanup")}
+    fields |= {
+        name: fields[name] or None for name in ("pending", "signed", "is_ended_early", "force", "migrates", "cleanup")
+    }
     if repair.task is not None:
         del fields["task"]["where"]
     return Repair(**fields)

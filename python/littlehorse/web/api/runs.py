@@ -216,6 +216,7 @@ OPERATIONS = [
                 ),
                 "dry_run": schemas.described(schemas.BOOLEAN, "With `skip`: only returns the `skipped_steps`"),
                 "force": schemas.described(schemas.BOOLEAN, "Even if the run has reacted to its failure"),
+                "override_signatures": schemas.described(schemas.BOOLEAN, "Even if that changes what was signed"),
                 "migrate": schemas.described(schemas.BOOLEAN, "Continues with the latest version of the workflow"),
             }
         ),

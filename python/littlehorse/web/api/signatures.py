@@ -108,7 +108,14 @@ def _operations(path: str, name: str, subject: str) -> list[Operation]:
     return [
         Operation("GET", path, name, summary, _as_json, {200: _JSON_PAGE}, _QUERY),
         Operation(
-            "GET", f"{path}.csv", f"{name}_csv", f"{summary} as CSV for spreadsheets; the JSON is the exact copy", _as_csv, {200: _CSV_PAGE}, _QUERY, media_type=_CSV
+            "GET",
+            f"{path}.csv",
+            f"{name}_csv",
+            f"{summary} as CSV for spreadsheets; the JSON is the exact copy",
+            _as_csv,
+            {200: _CSV_PAGE},
+            _QUERY,
+            media_type=_CSV,
         ),
     ]
 

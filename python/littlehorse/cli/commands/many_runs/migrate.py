@@ -12,6 +12,7 @@ from littlehorse.cli.commands.run import get_wf_spec
 from littlehorse.cli.commands.runs.filters import search_request
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
+from littlehorse.cli.parser import add_override
 from littlehorse.connection.admin.admin_pb2 import CreateRepairRequest
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import PutWorkflowMigrationPlanRequest, WfSpec
@@ -39,6 +40,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--plan-only", action="store_true", help="store and show the plan, but move no run")
     parser.add_argument("--rescue", action="store_true", help="also rescue the failed runs of a Python workflow")
+    add_override(parser, "also move the runs that people have signed")
     repair.add_run_filters(parser)
     parser.set_defaults(status=None)
 
@@ -69,6 +71,7 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
         does="migrate",
         plan=migration.request.name,
         rescues=arguments.rescue,
+        overrides_signatures=arguments.override_signatures,
         node=arguments.node,
         search=search_request(connection, arguments),
         rate=arguments.rate,

@@ -34,7 +34,7 @@ from littlehorse.cli.commands.runs.filters import add_variable_filter, search_re
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import if_permitted
-from littlehorse.cli.parser import Assignments, add_command, whole_number
+from littlehorse.cli.parser import Assignments, add_command, add_override, whole_number
 from littlehorse.connection.admin.admin_pb2 import (
     ChangeRepairRequest,
     CreateRepairRequest,
@@ -165,6 +165,9 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
             "--force", action="store_true", help="even if that repeats completed work, or changes signed values"
         )
         parser.add_argument("--migrate", action="store_true", help="execute the latest version of the workflow")
+    if does in ("rescue", "rerun"):
+        add_override(parser, "even if that changes what people have signed")
+    parser.set_defaults(override_signatures=False)
     unused = dict.fromkeys(("failure", "cause", "status", "step", "set"))
     parser.set_defaults(carry_out=create, does=does, skip=False, force=False, migrate=False, cleanup=False, **unused)
 
@@ -202,6 +205,7 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         rate=arguments.rate,
         step=arguments.step,
         force=arguments.force,
+        overrides_signatures=arguments.override_signatures,
         migrates=arguments.migrate,
         cleanup=arguments.cleanup,
         task=task_filter.of(connection, arguments),

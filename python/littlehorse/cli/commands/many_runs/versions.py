@@ -15,7 +15,7 @@ from littlehorse.cli.display.output import CommandResult, Table, struct_of
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.connection.admin.admin_pb2 import ChangeRepairRequest, CreateRepairRequest, GetRepairRequest, Repair
-from littlehorse.connection.admin.repair_outcome import count_left_behind
+from littlehorse.connection.admin.repair_outcome import count_left_behind, is_signed_refusal
 from littlehorse.connection.reads import all_results
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, WfSpec
@@ -68,7 +68,9 @@ def versions(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     return CommandResult(struct_of({"versions": rows}), [table])
 
 
-def migrate_all(connection: Connection, workflows: Sequence[str]) -> tuple[Table, list[dict[str, Any]]]:
+def migrate_all(
+    connection: Connection, workflows: Sequence[str], override_signatures: bool = False
+) -> tuple[Table, list[dict[str, Any]]]:
     """Moves the runs of all earlier versions to the latest ones, as far as they can move.
 
     Returns a table, and its rows as JSON data. Raises grpc.RpcError.
@@ -78,9 +80,9 @@ def migrate_all(connection: Connection, workflows: Sequence[str]) -> tuple[Table
     for old in VersionsInUse(connection.call, workflows).versions:
         new = Version(connection.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=old.workflow)))
         if (old.open_runs or old.failed_runs) and old.spec.id != new.spec.id:
-            started.append((old, new, _start(connection, old.spec, new.spec)))
+            started.append((old, new, _start(connection, old.spec, new.spec, override_signatures)))
     for old, new, outcome in started:
-        row: dict[str, Any] = {"workflow": old.workflow, "from": old.number, "to": new.number}
+        row: dict[str, Any] = {"workflow": old.workflow, "from": old.number, "to": new.number, "signed": 0}
         runs = old.open_runs + old.failed_runs
         if isinstance(outcome, str):
             row |= {"moved": 0, "stayed": runs, "reasons": [outcome]}
@@ -89,8 +91,16 @@ def migrate_all(connection: Connection, workflows: Sequence[str]) -> tuple[Table
             # A run is "good" if it has accepted the migration. It is also pending if it still has threads on the old
             # version, and then it does not count as moved.
             others = [it for it in repair.results if it.result != "good" or it.is_pending]
+            signed = [it.run for it in others if is_signed_refusal(it.text)][:_NAMED_MAX]
+            others = [it for it in others if not is_signed_refusal(it.text)]
             reasons = [f"{it.run}: {it.text or 'it moves later'}" for it in others[:_NAMED_MAX]]
-            reasons += [f"see lh repairs show {repair.id}"] if others[_NAMED_MAX:] or repair.state != "done" else []
+            if repair.signed:
+                reasons.append(
+                    f"{repair.signed:,} signed ({', '.join(signed)}), which --override-signatures would move"
+                )
+            has_more = others[_NAMED_MAX:] or repair.signed > len(signed) or repair.state != "done"
+            reasons += [f"see lh repairs show {repair.id}"] if has_more else []
+            row["signed"] = repair.signed
             # A repair that has stopped early has not counted all runs. At least one run is reported for it, so that
             # the table shows the reasons.
             stayed = count_left_behind(repair) if repair.state == "done" else max(runs - repair.good, 1)
@@ -101,7 +111,7 @@ def migrate_all(connection: Connection, workflows: Sequence[str]) -> tuple[Table
     return table, rows
 
 
-def _start(connection: Connection, old: WfSpec, new: WfSpec) -> Repair | str:
+def _start(connection: Connection, old: WfSpec, new: WfSpec, override_signatures: bool) -> Repair | str:
     """Creates the repair that moves the runs of a version. Returns the reason if there can be none."""
     from littlehorse._operations.migrate.planning import fetch_migration  # slow to import
     from littlehorse._operations.migrate.stored_plans import store
@@ -121,7 +131,11 @@ def _start(connection: Connection, old: WfSpec, new: WfSpec) -> Repair | str:
             raise
         return str(error.details())
     request = CreateRepairRequest(
-        wf_spec=old.id.name, does="migrate", plan=migration.request.name, rate=_RUNS_PER_SECOND
+        wf_spec=old.id.name,
+        does="migrate",
+        plan=migration.request.name,
+        rate=_RUNS_PER_SECOND,
+        overrides_signatures=override_signatures,
     )
     repair: Repair = connection.call_admin("CreateRepair", request)
     return repair

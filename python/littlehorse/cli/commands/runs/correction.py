@@ -17,7 +17,7 @@ from littlehorse.cli.display.wait_reasons import obstacle
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import find_variable, parse_annotated, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
-from littlehorse.cli.parser import Assignments, add_command, whole_number
+from littlehorse.cli.parser import Assignments, add_command, add_override, whole_number
 from littlehorse.connection.admin.admin_pb2 import SetVariableRequest
 from littlehorse.model import (
     ERROR,
@@ -61,7 +61,8 @@ def add_set_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
     variable.add_argument(
         "--thread", type=whole_number, default=0, metavar="N", help="the thread that declares it (default: 0)"
     )
-    variable.add_argument("--force", action="store_true", help="even if a signed form has opened")
+    add_override(variable, "even if a signed form covers the variable")
+    variable.add_argument("--force", action="store_true", help="the same as --override-signatures")
 
 
 def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
@@ -85,8 +86,9 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--force",
         action="store_true",
-        help="even if that repeats other work, keeps work that was undone, or changes signed values",
+        help="even if that repeats other work, or keeps work that was undone; includes --override-signatures",
     )
+    add_override(parser, "use other values after a signed form")
     parser.add_argument("--dry-run", action="store_true", help="only check it, and list the steps that would run again")
     parser.add_argument("--migrate", action="store_true", help="execute the latest version of the workflow")
 
@@ -104,7 +106,12 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     version = "" if original is None or arguments.migrate else version_of_rerun(connection.call, original.wf_spec_id)
     repeats = describe_repeats(nodes, step.thread_run_number, step.position, has_failed=status in (ERROR, EXCEPTION))
     variables = _rerun_values(connection, wf_run_id, step.thread_run_number, arguments.var)
-    options = reruns.Options(variables=variables, force=arguments.force, migrate=arguments.migrate)
+    options = reruns.Options(
+        variables=variables,
+        force=arguments.force,
+        migrate=arguments.migrate,
+        override_signatures=arguments.override_signatures,
+    )
     request = reruns.plan(wf_run_id, step, options)
     if arguments.dry_run:
         names = repeated_steps(nodes, step.thread_run_number, step.position)
@@ -150,7 +157,7 @@ def set_variable(connection: Connection, arguments: argparse.Namespace) -> Comma
     """Corrects a variable, and says which tasks get the value, and how the run continues."""
     wf_run: WfRun = connection.call("GetWfRun", parse_wf_run_id(arguments.wf_run))
     request = SetVariableRequest(wf_run_id=wf_run.id, thread_run_number=arguments.thread, name=arguments.name)
-    request.is_forced = arguments.force
+    request.is_forced = arguments.force or arguments.override_signatures
     request.value.CopyFrom(VariableValue() if arguments.null else _value(connection, wf_run, arguments))
     variable = correct.execute(connection.call_admin, request)
     note = "Steps that start from now on use the new value"

@@ -22,7 +22,9 @@ def shown_names(call: ast.Call) -> tuple[str, ...]:
     given = next((keyword.value for keyword in call.keywords if keyword.arg == KEYWORD), None)
     if given is None:
         return ()
-    names = [static_value(item) for item in given.elts] if isinstance(given, (ast.List, ast.Tuple)) else static_value(given)
+    names = (
+        [static_value(item) for item in given.elts] if isinstance(given, (ast.List, ast.Tuple)) else static_value(given)
+    )
     try:
         return checked_shows(names)
     except TypeError:

@@ -32,7 +32,7 @@ from littlehorse.values.readers.json_text import write_json
 LIMIT_DEFAULT = 100
 LIMIT_MAX = 1000
 PAGE_SECONDS = 10.0
-"""A page ends after this time even if it is not full, because most forms of an earlier release may have no signature."""
+"""A page ends after this time even if it is not full, because many forms of an earlier release are not signed."""
 RECORDS_PER_COMMAND = 16
 """The shard reads each record that it deletes, and a record may have large files."""
 COMMAND_TIMEOUT_MS = 30_000
@@ -60,7 +60,9 @@ def export(services: Services, call: Call, request: ExportSignaturesRequest) -> 
                     response.bookmark = candidate.bookmark
                     break
                 found = search.read(candidate)
-                texts = [] if found is None else [*map(write_json, exported(found, period.earliest_ms, period.latest_ms))]
+                texts = (
+                    [] if found is None else [*map(write_json, exported(found, period.earliest_ms, period.latest_ms))]
+                )
                 page_bytes += sum(result_bytes(len(text.encode())) for text in texts)
                 if response.signatures and page_bytes > PAGE_BYTES_MAX:
                     response.bookmark = candidate.bookmark
@@ -72,10 +74,12 @@ def export(services: Services, call: Call, request: ExportSignaturesRequest) -> 
 
 
 def delete(services: Services, call: Call, request: DeleteSignaturesRequest) -> DeleteSignaturesResponse:
-    """Deletes what a deleted run has left. PERMISSION_DENIED without the right; FAILED_PRECONDITION if the run exists."""
+    """Deletes what a deleted run has left. PERMISSION_DENIED without the right; FAILED_PRECONDITION if it exists."""
     run = _checked(request.wf_run_id)
     if not call.profile.may_override_signatures:
-        raise RpcError(Code.PERMISSION_DENIED, "Deleting signatures before their time needs the right override-signatures.")
+        raise RpcError(
+            Code.PERMISSION_DENIED, "Deleting signatures before their time needs the right override-signatures."
+        )
     with open_index(services, call.tenant) as index:
         if index.find_run(run) is not None:
             raise RpcError(Code.FAILED_PRECONDITION, f"WfRun {run_name(run)} exists. Delete it first.")
@@ -100,7 +104,9 @@ def delete_kept(services: Services, tenant: str, ids: Collection[WfRunId]) -> in
         shard, remaining = next(shards_of_tree(services, tenant, WfRunId(id=root))), iter(sorted(record_ids))
         while part := list(islice(remaining, RECORDS_PER_COMMAND)):
             command = Command(tenant=tenant, delete_signatures=DeleteSignatures(root_id=root, records=part))
-            for error in filter(None, services.engine.propose(shard, [command.SerializeToString()], COMMAND_TIMEOUT_MS)):
+            for error in filter(
+                None, services.engine.propose(shard, [command.SerializeToString()], COMMAND_TIMEOUT_MS)
+            ):
                 raise RpcError(Code.UNAVAILABLE, f"Not all signatures could be deleted, so repeat the call: {error}")
     return sum(map(len, doomed.values()))
 

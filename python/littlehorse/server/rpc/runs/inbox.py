@@ -112,7 +112,11 @@ def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
                 hide_foreign_draft(row.task, row.draft, call.profile)
             task = _for_caller(row.task, reader, call.profile)
             # A message has no room for the files of the answer and a shown file together.
-            return InboxTask(title_values=task.title_values, shown_file=row.shown_file(wanted_file)) if wanted_file else task
+            return (
+                InboxTask(title_values=task.title_values, shown_file=row.shown_file(wanted_file))
+                if wanted_file
+                else task
+            )
     raise not_found(f"Couldn't find UserTaskRun {id.user_task_guid}.")
 
 

@@ -21,7 +21,16 @@ from littlehorse.server.search._signatures.reading import SignatureReader
 from littlehorse.server.search.inbox.rows import TaskReader
 from littlehorse.server.search.run_index import TEXT_END, Index, read
 from littlehorse.server.storage.stored_state import read_applied
-from littlehorse.shard.scan import FORMAT, FoundEntry, InvalidPage, Position, TimeRange, View, decode_position, encode_position
+from littlehorse.shard.scan import (
+    FORMAT,
+    FoundEntry,
+    InvalidPage,
+    Position,
+    TimeRange,
+    View,
+    decode_position,
+    encode_position,
+)
 
 _INDEXED_FROM_VERSION = 22
 """`LASTING_SIGNATURES` in rust/lh_machine/src/version/signatures.rs."""

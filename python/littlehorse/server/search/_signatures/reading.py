@@ -29,7 +29,7 @@ from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.values.notes.secrets import has_secret_notes
 
 _CACHED_RUNS_MAX = 16
-"""Number of decoded runs that a reader keeps. Signatures of one tree tend to follow each other, and runs may be large."""
+"""Number of decoded runs that a reader keeps. Runs may be large, and their signatures tend to be adjacent."""
 
 
 class SignatureReader:

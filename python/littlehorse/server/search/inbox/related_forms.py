@@ -55,7 +55,7 @@ def is_refused(run: RunRecord, node: NodeRecord) -> bool:
 
 
 def is_returned(node: NodeRecord) -> bool:
-    """Returns whether a member of the group may take a form from the author of a refused answer, as `owners.rs` does."""
+    """Returns whether a member of the group may take a form from the author of a refused answer (06/E-6530)."""
     task = node.user_task_run
     if task.status != ASSIGNED or task.epoch != 1 or not task.user_group:
         return False

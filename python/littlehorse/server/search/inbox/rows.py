@@ -150,10 +150,15 @@ class TaskReader:
             task.title_values.extend(recorded_values(node.signing.shown, masked_variables(run)))
             task.has_recorded_values = True
         if with_schema and node.HasField("signing"):
-            task.changed_values.extend(changed_values(node.signing.shown, present_values(node.signing.shown, run, keys)))
+            task.changed_values.extend(
+                changed_values(node.signing.shown, present_values(node.signing.shown, run, keys))
+            )
             task.forced_changes.extend(operator_changes(run, partial(self.run_record, shard)))
             if node.signing.HasField("signature") and schema is not None:
-                prefill, answer = first_prefill(run, node, partial(self.spilled_node, shard)), node.user_task_run.results
+                prefill, answer = (
+                    first_prefill(run, node, partial(self.spilled_node, shard)),
+                    node.user_task_run.results,
+                )
                 task.replaced_prefill = replaced_prefill(prefill, answer, schema, is_masked=node.has_masked_answer)
         else:
             del task.title_values[TITLE_VALUES_MAX:]

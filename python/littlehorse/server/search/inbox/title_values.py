@@ -38,7 +38,7 @@ def masked_variables(run: RunRecord) -> set[str]:
 
 
 def recorded_values(shown: ShownValues, masked: Collection[str]) -> list[TitleValue]:
-    """Returns the values with which a signed form has opened. Those of the variables that are `masked` now are hidden."""
+    """Returns the values with which a signed form has opened. Those of variables that are `masked` now are hidden."""
     visible = (it for it in shown.values if it.HasField("value") and not is_generated(it.variable))
     return [TitleValue(name=_name(it), value=MASK if it.variable in masked else it.value) for it in visible]
 

@@ -41,6 +41,6 @@ def signature_pages(client: ServerClient, selection: Selection) -> list[ExportPa
     for page in read_pages(client.call, selection):
         pages.append(page)
         if page.bookmark and len(pages) == PAGES_MAX:
-            text = "These are too many signatures for a download. Choose a shorter period, or use `lh signatures export`."
+            text = "There are too many signatures to download. Choose a shorter period, or use `lh signatures export`."
             raise RequestError(413, "too large", text)
     return pages

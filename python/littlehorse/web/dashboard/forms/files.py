@@ -54,7 +54,9 @@ def file_kind(data: bytes) -> FileKind:
             return kind
     if data.startswith(_ZIP_PREFIX):
         members = _zip_members(data)
-        return next((it for name, it in _KINDS_BY_ZIP_MEMBER.items() if name in members), FileKind("ZIP archive", "zip"))
+        return next(
+            (it for name, it in _KINDS_BY_ZIP_MEMBER.items() if name in members), FileKind("ZIP archive", "zip")
+        )
     is_text = b"\0" not in data and "\ufffd" not in data.decode(errors="replace")
     return FileKind("Text file", "txt") if is_text else FileKind("File", "bin")
 

@@ -21,7 +21,14 @@ from littlehorse.connection.admin.signed_forms_pb2 import Account, ForcedChange
 from littlehorse.model import Variable, VariableValue, VarNameAndVal
 from littlehorse.runs.signatures import VARIABLE_KINDS
 from littlehorse.server.errors import invalid
-from littlehorse.server.internal.record_pb2 import ActivationRecord, KeptSignature, RunHistory, ShownValue, VariableBefore, VariableChange
+from littlehorse.server.internal.record_pb2 import (
+    ActivationRecord,
+    KeptSignature,
+    RunHistory,
+    ShownValue,
+    VariableBefore,
+    VariableChange,
+)
 from littlehorse.server.rpc.runs.erasure import stored_objects
 from littlehorse.server.search.equal_scalars import equal_scalars
 from littlehorse.values.notes.format import notes_of
