@@ -173,7 +173,7 @@ def test_a_refused_answer_is_marked(client: Client) -> None:
 def test_a_period_goes_by_the_time_of_the_signature(
     client: Client, api: httpx.Client, lh_server_of_session: Server
 ) -> None:
-    """06/E-5772, E-5774. All forms open before the period, and the first pages have none of its signatures."""
+    """06/E-5772, E-5774. All forms open before the period, and no page is spent on the earlier signatures."""
     forms = [open_form(client.start(consent, number), "a") for number in range(13)]
     for form in forms[:10]:
         form.complete("early", Consent(True))
@@ -188,7 +188,7 @@ def test_a_period_goes_by_the_time_of_the_signature(
     pages = [ok(api.get("/signatures", params={**period, "limit": 1}))]
     while bookmark := pages[-1].get("next_bookmark"):
         pages.append(ok(api.get("/signatures", params={**period, "limit": 1, "bookmark": bookmark})))
-    assert pages[0]["signatures"] == []
+    assert [len(page["signatures"]) for page in pages] == [1, 1]
     assert [each for page in pages for each in page["signatures"]] == in_period
 
     partial = api.get("/signatures.csv", params={"limit": 1})

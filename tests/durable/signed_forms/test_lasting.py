@@ -40,7 +40,7 @@ def signed_purchase(client: Client, buyer: str) -> Run[int]:
     run = client.start(purchase, buyer, 900, key=buyer)
     for remark in ("refuse", "fine"):
         forms = eventually(lambda: [it for it in client.user_tasks(group="finance") if it.is_open], "it opens")
-        forms[0].complete("ann", SignOff(True, remark))
+        forms[0].complete("ann", {"approved": True, "remark": remark})
     eventually(lambda: run.waits_for("delivered"), "the child has ended")
     return run
 

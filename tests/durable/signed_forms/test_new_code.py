@@ -106,7 +106,7 @@ def test_a_fix_after_the_form_needs_no_right_but_is_exported(
     with released(staff, shop, LATER):
         moved = move(failed, force)
         assert moved.result(timeout=DEADLINE_SECONDS) == 124
-    assert moves_of(staff, moved) == [("ops", "0.0", True)]
+    assert moves_of(staff, moved) == moves_of(staff, failed) == [("ops", "0.0", True)]
 
 
 @pytest.mark.parametrize(("move", "edits", "paid"), [(rescue, SHOWN, 2000), (rescue, NOTED, 221), (rerun, SHOWN, 2000)])

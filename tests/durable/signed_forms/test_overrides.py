@@ -80,7 +80,7 @@ def test_a_colleague_takes_over_a_refused_form_unless_its_author_works_on_it(sta
     """06/E-6530, E-6531."""
     left, resumed = (staff.client("ops").start(raised, 900) for _ in range(2))
     for run in (left, resumed):
-        staff.answer("ann", open_form(run, "finance"), SignOff(False, "refuse"))
+        staff.answer("ann", open_form(run, "finance"), {"approved": False, "remark": "refuse"})
     staff.client("ann").user_task(open_form(resumed, "finance").id).save("ann", {"remark": "again"})
     assert [staff.shown("bob", open_form(run, "finance")).is_returned for run in (left, resumed)] == [True, False]
     with pytest.raises(Conflict):

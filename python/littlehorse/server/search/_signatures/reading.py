@@ -118,6 +118,19 @@ class SignatureReader:
                 yield from left.changes
         for run in lineage:
             yield from _corrections(run, opened_ms)
+            yield from self._moves_of_reruns(shard, run)
+
+    def _moves_of_reruns(self, shard: int, origin: RunRecord) -> Iterator[ForcedChange]:
+        """Yields the moves of a run's reruns to other code. Only the rerun records that, once a worker accepts it."""
+        waiting, visited = list(origin.history.reruns), set[str]()
+        while waiting:
+            id = waiting.pop()
+            if id.id not in visited:
+                visited.add(id.id)
+                history = self.record(shard, id).history
+                changes = history.signed_values.forced_changes
+                yield from (it for it in changes if it.kind == ForcedChange.MIGRATION and it.wf_run_id == id)
+                waiting += history.reruns
 
 
 def _form_with_fields(kept: KeptSignature) -> UserTaskDef:

@@ -331,19 +331,6 @@ pub(crate) fn on_migrated(run: &mut Run, destination: &pb::WfSpecId, context: &m
     }
 }
 
-/// Describes for the signatures in the tree of `old` that its rerun moves to the latest version, if it does.
-pub(crate) fn of_rerun_with_latest(
-    state: &State,
-    old: &Run,
-    command: &internal::RerunWfRun,
-    stamp: &Stamp,
-) -> Option<ForcedChange> {
-    let is_moved = command.uses_latest && MachineVersion::from_stamp(stamp).is_at_least(LASTING_SIGNATURES);
-    let latest = state.definitions.wf_spec(&old.tenant, &old.spec.id.name, None, None).filter(|_| is_moved)?;
-    let change = of_migration(state, old, &latest.id, &command.principal, stamp)?;
-    Some(ForcedChange { wf_run_id: Some(pb::WfRunId { id: command.id.clone(), parent_wf_run_id: None }), ..change })
-}
-
 /// Checks the result that a rescue supplies for a task, and returns the forced changes to pass to [`record`].
 fn of_result(
     state: &State,

@@ -110,11 +110,9 @@ impl CommandBehavior for internal::RerunWfRun {
             position: step.position,
             node_name: moment.node_name.clone(),
         });
-        let moved = signatures::of_rerun_with_latest(state, old, self, stamp);
         link_to_origin(state, &mut run, id, version);
         if is_protected {
             signatures::record(state, tenant, id, &changes);
-            signatures::record(state, tenant, id, moved.as_slice());
         }
         let mut context = state.context(stamp, effects);
         for (variable, value) in values {
