@@ -85,6 +85,7 @@ fn quotas_count_commands() {
         "DeleteLimit",
         "DeleteNotificationChannel",
         "DeleteSavedView",
+        "DeleteSignatures",
         "DeleteWebhook",
         "EraseWfRuns",
         "PauseTask",
