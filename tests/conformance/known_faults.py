@@ -42,7 +42,6 @@ KNOWN_FAULTS: list[KnownFault] = [
         "an early event gets an old default", "has broker = ", "workflow,event before the start,by name,renamed field"
     ),
     KnownFault("a team cannot list its runs", "Missing permissions", "workflow,search,typed client,minimal rights"),
-    KnownFault("a child takes its signature along", "the signatures of", "signed form,read,lh,retention"),
     KnownFault("a timer ignores a corrected clock", "the timer of", "workflow,read,lh,corrected clock"),
     KnownFault("a full disk times out a task", "has ended before its (wait|end)", "builder workflow,read,lh,full disk"),
 ]

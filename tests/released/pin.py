@@ -12,6 +12,7 @@ from tests.released.journals import make as journals
 from tests.released.orders import make as orders
 from tests.released.owned import make as owned
 from tests.released.resumable import make_again as resumable
+from tests.released.signatures import make as signatures
 from tests.released.timers import make as timers
 from tests.support.driver import ROOT
 
@@ -25,7 +26,7 @@ def main() -> None:
     if forms_file(commit).exists():
         sys.exit(f"{version} is already pinned, and the files of a release are never replaced.")
     names.RELEASED.write_text(names.written(names.names()))
-    for archives in (authenticated.ARCHIVES, orders.ARCHIVES, journals.ARCHIVES):
+    for archives in (authenticated.ARCHIVES, orders.ARCHIVES, journals.ARCHIVES, signatures.ARCHIVES):
         archives.save(commit)
     # The digests come last, because their file marks the release as pinned.
     for save in (timers.save, configured.save, owned.save, resumable.save, compiled.save):

@@ -54,6 +54,8 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     "ChangeSchedule": ("ACL_WORKFLOW", "RUN"),
     **dict.fromkeys(("GetInboxTask", "SearchInbox"), ("ACL_USER_TASK", "READ")),
     "ChangeInboxTask": ("ACL_USER_TASK", "RUN"),
+    "ExportSignatures": ("ACL_USER_TASK", "READ"),
+    "DeleteSignatures": ("ACL_WORKFLOW", "WRITE_METADATA"),
     **dict.fromkeys(("GetWfSpecCode", "ListChildWorkflows", "ReadRows", "StageRows"), ("ACL_TASK", "RUN")),
     **dict.fromkeys(("GetTaskDefSchema", "ListLimitUse"), ("ACL_TASK", "READ")),
     "PutTaskDefWithSchema": ("ACL_TASK", "WRITE_METADATA"),
@@ -66,6 +68,7 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("CancelWfRun", "RerunWfRun", "SetVariable", "StartWfRun"), ("ACL_WORKFLOW", "RUN")),
     **dict.fromkeys(("ReportProgress", "SettleClaims", "WatchTaskAttempt", "WorkerSession"), ("ACL_TASK", "RUN")),
 }
+NEED_A_SECOND_PERMISSION = {"ExportSignatures"}
 GLOBAL_RESOURCES = ("ACL_PRINCIPAL", "ACL_TENANT", "ACL_QUOTA")
 SINGLE_PERMISSIONS = [
     (resource, action)
@@ -166,11 +169,9 @@ def test_admin_rpcs_need_their_permissions(callers: Callers, service: str) -> No
     def problems(rpc: str, needed: tuple[str, str] | None) -> list[str]:
         path = f"{service}/{rpc}"
         opened = [grant for grant in SINGLE_PERMISSIONS if callers.code(principal_with(grant), path) != REFUSED]
-        found = (
-            []
-            if opened == [grant for grant in SINGLE_PERMISSIONS if grant in (needed, ALTERNATIVES.get(rpc))]
-            else [f"{rpc} is open to {opened}"]
-        )
+        sufficient = () if rpc in NEED_A_SECOND_PERMISSION else (needed, ALTERNATIVES.get(rpc))
+        expected = [grant for grant in SINGLE_PERMISSIONS if grant in sufficient]
+        found = [] if opened == expected else [f"{rpc} is open to {opened}"]
         may_read = needed is not None and needed[1] == "READ"
         for caller, tenant, may in (
             ("nobody", None, False),

@@ -1,18 +1,17 @@
 """The application of `test_invoice_journey.py`. Its run fails between the two signatures."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-from littlehorse.durable import ask, ask_signed, started_by, task, workflow
+from littlehorse.durable import File, ask, ask_signed, started_by, task, workflow
 
 
 @dataclass
 class Upload:
-    invoice: bytes = field(metadata={"label": "Invoice"})
+    invoice: File
 
 
 @dataclass
 class Approval:
-    invoice: bytes = field(metadata={"label": "Invoice"})
     approved: bool
 
 
@@ -22,12 +21,14 @@ async def book(euros: int) -> int:
     raise RuntimeError("the ledger is closed")
 
 
+SHOWN = ("supplier", "euros", "upload.invoice")
+
+
 @workflow(searchable=["supplier", "euros"])
 async def invoice(supplier: str, euros: int) -> str:
     requester = started_by()
-    upload = await ask(Upload, user=requester)
-    prefill = {"invoice": upload.invoice}
-    finance = await ask_signed(Approval, group="finance", exclude=requester, distinct="approvers", prefill=prefill)
+    upload = await ask(Upload, user=requester)  # noqa: F841  # the forms show it
+    finance = await ask_signed(Approval, group="finance", exclude=requester, distinct="approvers", shows=SHOWN)
     booked = await book(euros)
-    legal = await ask_signed(Approval, group="legal", exclude=requester, distinct="approvers", prefill=prefill)
+    legal = await ask_signed(Approval, group="legal", exclude=requester, distinct="approvers", shows=SHOWN)
     return f"{booked} euros to {supplier}, signed by {finance.user} and {legal.user}"

@@ -33,10 +33,10 @@ GROUPS = {
 }
 RIGHTS = {
     "staff": "inbox",
-    "buyers": "workflow:read,workflow:run",
+    "buyers": "requester:invoice",
     "operators": "all:read,workflow:run",
     "supervisors": "override-signatures",
-    "auditors": "workflow:read,user-task:read,task:read,external-event:read,workflow-event:read",
+    "auditors": "auditor",
     "task-readers": "user-task:read",
 }
 OVERRIDE = "Override the signatures"
@@ -59,22 +59,23 @@ def await_failure(office: Company, run: str) -> None:
     eventually(lambda: json.loads(office.lh("admin", f"runs get {run} -o json"))["status"] == "ERROR", "booking fails")
 
 
-def downloaded(page: Any, link: str) -> Path:
+def downloaded(page: Any, link: str | re.Pattern[str], file_name: str = "") -> Path:
     with page.expect_download() as download:
-        page.get_by_role("link", name=link, exact=True).click()
+        page.get_by_role("link", name=link, exact=True).first.click()
+    assert download.value.suggested_filename.endswith(file_name)
     return Path(download.value.path())
 
 
-def finish(page: Any) -> None:
-    page.locator("article").get_by_role("button", name="Done").click()
+def finish(page: Any, button: str = "Done") -> None:
+    page.locator("article").get_by_role("button", name=button).click()
     page.locator(".saved").wait_for()
 
 
 def sign(page: Any) -> None:
     """Reads the invoice, and approves it."""
-    assert downloaded(page, "Download Invoice").read_bytes() == PDF
-    page.get_by_label("Yes").check()
-    finish(page)
+    page.get_by_text("rita asks for a signature").wait_for()
+    assert downloaded(page, re.compile(r"^acme\.pdf"), "acme.pdf").read_bytes() == PDF
+    finish(page, "Approve and sign")
 
 
 def fits_the_screen(page: Any) -> bool:
@@ -174,7 +175,7 @@ def force_changes(office: Company, browser: Any) -> str:
     third = latest_rerun(office, second)
     sam.context.close()
     assert SIGNED in office.refusal("sam", f"runs rescue {third} --result 940")
-    office.lh("sam", f"runs rescue {third} --result 940 --force")
+    office.lh("sam", f"runs rescue {third} --result 940 --override-signatures")
     return third
 
 
@@ -202,7 +203,7 @@ def audit(office: Company, browser: Any, run: str) -> None:
         rows = [(row["signer"], row["is_changed_after_signature"]) for row in csv.DictReader(table)]
     assert rows == [("ann", "yes"), ("bob", "no")]
 
-    assert (ann["values"], bob["values"]) == ({"supplier": "Acme", "euros": 900}, {"supplier": "Acme", "euros": 930})
+    assert (ann["values"]["euros"], bob["values"]["euros"]) == (900, 930)
     assert [(change["kind"], change["by"], change["value"]) for change in ann["changes"]] == [
         ("correction", "sam", 910),
         ("rerun", "sam", 920),
@@ -211,26 +212,38 @@ def audit(office: Company, browser: Any, run: str) -> None:
     ]
     for signature in signatures:
         assert (signature["subject"], signature["started_by"]) == (signature["signer"], "rita")
-        assert signature["answer"]["invoice"]["sha256"] == hashlib.sha256(PDF).hexdigest()
+        file = {"name": "acme.pdf", "content": {"size": len(PDF), "sha256": hashlib.sha256(PDF).hexdigest()}}
+        assert (signature["values"]["supplier"], signature["values"]["upload.invoice"]) == ("Acme", file)
     assert json.loads(office.lh("audrey", f"signatures export {run} -o json"))["signatures"] == signatures
     for user in ("bob", "tom"):
         assert "permission" in office.refusal(user, "signatures export").lower()
 
+    day = ann["time"][:10]
+    audrey.goto(f"{office.url}#/signatures?from={day}&to={bob['time'][:10]}")
+    audrey.get_by_role("list", name="Signatures of the period").get_by_text("Signed by bob").wait_for()
+    assert fits_the_screen(audrey)
+    period = json.loads(downloaded(audrey, "Download JSON").read_text())["signatures"]
+    assert [signature for signature in period if signature["run"] == run] == signatures
 
-def name_the_actor(office: Company, browser: Any) -> None:
+
+def name_the_actor(office: Company, browser: Any, pdf: Path) -> None:
     """An administrator answers the forms of another invoice on behalf of staff."""
     office.lh("rita", "runs start invoice --id april --var supplier=Acme --var euros=5")
-    for owner, user, results in (("rita", "rita", "invoice=AA=="), ("finance", "ann", "approved=true")):
+    for owner, user, results in (
+        ("rita", "rita", f"--file invoice={pdf}"),
+        ("finance", "ann", "--result approved=true"),
+    ):
         task = form_address(office, "april", owner).rpartition("=")[2]
-        office.lh("admin", f"user-tasks complete april/{task} --user {user} --result {results}")
+        office.lh("admin", f"user-tasks complete april/{task} --user {user} {results}")
     assert "admin on behalf of ann" in office.lh("audrey", "runs describe april")
     office.sign_in(browser, "audrey", "run?id=april").get_by_text("Signed by admin on behalf of ann").wait_for()
     [signature] = json.loads(office.lh("audrey", "signatures export april -o json"))["signatures"]
     assert (signature["signer"], signature["actor"], signature["subject"]) == ("ann", "admin", "admin")
+    assert signature["values"]["upload.invoice"]["name"] == "april.pdf"
 
 
 def test_no_change_of_a_signed_amount_goes_unnoticed(tmp_path: Path) -> None:
-    """06/E-5770, E-5771, E-5773, E-5775."""
+    """06/E-5770, E-5771, E-5773, E-5775, E-6502, E-6524."""
     program = Path(__file__).with_name("invoices.py")
     with company(tmp_path, GROUPS, RIGHTS) as office, office.working(program), chromium() as browser:
         submit_and_sign_for_finance(office, browser)
@@ -239,4 +252,5 @@ def test_no_change_of_a_signed_amount_goes_unnoticed(tmp_path: Path) -> None:
         sign_for_legal(office, browser, run)
         assert json.loads(office.lh("admin", f"runs result {run}")) == "940 euros to Acme, signed by ann and bob"
         audit(office, browser, run)
-        name_the_actor(office, browser)
+        (tmp_path / "april.pdf").write_bytes(PDF)
+        name_the_actor(office, browser, tmp_path / "april.pdf")

@@ -80,7 +80,7 @@ class Office:
     def require_refusal(self, page: Any, user: str, form: str, reason: str) -> None:
         page.get_by_text("A colleague must do this task.").wait_for()
         assert reason in page.locator("article").inner_text()
-        assert page.locator("article").get_by_role("button", name="Done").count() == 0
+        assert page.locator("article").get_by_role("button", name="Approve and sign").count() == 0
         assert self.http(user, "?text=march").json()["matches"] == 0
         for verb, body in (("claim", {}), ("complete", {"answers": {"approved": True}})):
             response = self.http(user, f"/{form}/{verb}", body)
@@ -131,8 +131,7 @@ def secured(folder: Path) -> Iterator[Office]:
 
 
 def approve(page: Any) -> None:
-    page.get_by_label("Yes").check()
-    page.locator("article").get_by_role("button", name="Done").click()
+    page.locator("article").get_by_role("button", name="Approve and sign").click()
     page.locator(".saved").get_by_text("Yes").wait_for()
 
 

@@ -91,6 +91,12 @@ async def unrecordable(kind: str) -> None:
     await ask_signed(SignOff, group="finance", shows="value.part")
 
 
+@workflow(searchable=["connection.host"])
+async def undeclared() -> None:
+    connection = Connection()  # noqa: F841  # the form would show its field
+    await ask_signed(SignOff, group="finance")
+
+
 @workflow(retention=DAY)
 async def sign_off(customer: str, euros: int) -> bool:
     prefill = {"remark": "as ordered"}

@@ -31,7 +31,7 @@ UNRECORDABLE = {
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    names = "uploaded", "shipped", "shipped_by_child", "raised", "hidden", "unrecordable"
+    names = "uploaded", "shipped", "shipped_by_child", "raised", "hidden", "unrecordable", "undeclared"
     with served(lh_server_of_session, *(getattr(purchases, name) for name in names)) as client:
         yield client
 
@@ -129,6 +129,14 @@ def test_a_form_whose_values_cannot_be_recorded_does_not_open(client: Client, ki
     with pytest.raises(RunFailed, match=UNRECORDABLE[kind]):
         run.result(timeout=DEADLINE_SECONDS)
     assert list(run.user_tasks()) == []
+
+
+def test_a_form_whose_searchable_fields_cannot_be_recorded_does_not_open(client: Client) -> None:
+    """06/E-6504."""
+    run = client.start(purchases.undeclared)
+    with pytest.raises(RunFailed, match="cannot record the searchable fields of connection"):
+        run.result(timeout=DEADLINE_SECONDS)
+    assert [form for form in run.user_tasks() if form.is_open] == []
 
 
 @pytest.mark.parametrize("kind", UNRECORDABLE)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from littlehorse.client import NotAllowed, Run, RunFailed, UserTask
-from littlehorse.client.catalog.signature_export import ExportedSignature, ExportPage, Selection, csv_parts, read_page
+from littlehorse.client.catalog.signature_export import ExportedSignature, Selection, read_page
 from littlehorse.client.catalog.signed_forms import signer_warnings
 from littlehorse.durable import ask_signed, emit, receive, started_by, task, workflow
 from tests.durable.signed_forms.forms import open_form
@@ -152,19 +152,18 @@ def test_a_value_that_was_set_before_the_form_is_shown(staff: Staff, kind: str) 
     assert changes_of(signed(staff, run)) == [(kind, "ops", 9000, 900, False)]
 
 
-@pytest.mark.parametrize("forms", [1, 51])
-def test_the_export_names_the_signers_of_earlier_generations(staff: Staff, forms: int) -> None:
-    """06/E-5776."""
+@pytest.mark.parametrize("forms", [1, pytest.param(51, marks=pytest.mark.slow)])
+def test_the_export_has_the_signatures_of_earlier_generations(staff: Staff, forms: int) -> None:
+    """06/E-6520. A run itself remembers only its latest 100 signers."""
     run = staff.client("rita").start(monthly, forms, 2)
     for name in ["ann"] * forms + ["bob"] * forms:
         staff.answer(name, open_form(run, "a"), YES)
     eventually(lambda: list(run.events("renewed")), "it has continued as new")
-    first, *_, last = signatures = exported(staff, run)
-    assert (first["signer"], last["signer"], last["form"], last["values"]) == ("ann", "bob", "consent", None)
-    assert last["is_changed_after_signature"] is None
-    assert len(signatures) == min(2 * forms, 100)
-    assert str(first["remark"]).endswith("nothing is left: 2." if forms > 1 else "its answer.")
-    assert "has continued as new" in "".join(csv_parts([ExportPage(signatures, b"")]))
+    found = [(it["signer"], it["form"], it["values"], it["remark"]) for it in exported(staff, run)]
+    assert found == [
+        *[("ann", "consent", {"forms": forms, "months": 2}, None)] * forms,
+        *[("bob", "consent", {"forms": forms, "months": 1}, None)] * forms,
+    ]
 
 
 def test_the_export_has_the_prefill_that_an_answer_has_replaced(staff: Staff) -> None:

@@ -88,8 +88,7 @@ def follow_suggestions(demo: Demo, page: Any) -> None:
         page.get_by_label("Your groups").fill("legal")
         page.get_by_role("button", name="Show my tasks").click()
         page.get_by_role("link", name=re.compile("invoice-")).last.click()
-        page.get_by_role("radio", name="Yes").check()
-        page.get_by_role("article").locator("button.main").click()
+        page.get_by_role("button", name="Approve and sign").click()
         eventually(lambda: list(client.user_tasks(user="visitor", status="DONE")), "the visitor has signed")
 
         eventually(lambda: client.count_runs("order", status="ERROR") >= 5, "the first Swiss orders have failed")

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import io
 import random
+import zipfile
 
 import pytest
 
@@ -16,6 +18,14 @@ from tests.web.dashboard.inbox.staff import PDF, Company, encoded, new_group
 
 LARGEST = b"%PDF-" + random.Random(0).randbytes(FILES_BYTES_MAX - 5)
 SAVE = "SaveUserTaskRunProgress"
+
+
+def zipped(name: str, content: bytes = b"") -> bytes:
+    """Returns an archive with one member, which is not compressed."""
+    buffer = io.BytesIO()
+    with zipfile.ZipFile(buffer, "w") as archive:
+        archive.writestr(zipfile.ZipInfo(name), content)
+    return buffer.getvalue()
 
 
 def test_a_file_is_uploaded_and_downloaded_but_not_sent_with_its_form(company: Company) -> None:
@@ -44,8 +54,10 @@ def test_a_file_is_uploaded_and_downloaded_but_not_sent_with_its_form(company: C
         (b"<html><script>document.title = 'ran'</script>", "txt"),
         (b"<svg xmlns='http://www.w3.org/2000/svg' onload='alert(1)'/>", "txt"),
         (b"MZ\x90\x00", "bin"),
-        (b"PK\x03\x04xl/workbook.xml", "xlsx"),
-        (b"PK\x03\x04META-INF/MANIFEST.MF", "zip"),
+        (zipped("xl/workbook.xml"), "xlsx"),
+        (zipped("META-INF/MANIFEST.MF"), "zip"),
+        (zipped("offer.docx", zipped("word/document.xml")), "zip"),
+        (b"PK\x03\x04xl/workbook.xml", "zip"),
     ],
     ids=lambda given: given if isinstance(given, str) else "",
 )

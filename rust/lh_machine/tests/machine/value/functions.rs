@@ -42,6 +42,15 @@ fn the_notes_of_a_signed_form_are_an_error_before_version_20() {
     assert_eq!(error.message, "the server has no function ask_signed with 1 arguments");
 }
 
+/// 06/E-6503
+#[test]
+fn the_notes_of_a_form_with_declared_values_are_an_error_before_version_22() {
+    let notes = call("shows", [lit(text("notes"))]);
+    assert_eq!(World::new().value(&notes), text("notes"));
+    let error = resolve::resolve(&notes, &Earlier(World::new(), 21)).unwrap_err();
+    assert_eq!(error.message, "the server has no function shows with 1 arguments");
+}
+
 /// 01/FUN-1
 #[test]
 fn a_call_is_a_malformed_format_before_version_9() {
