@@ -1,4 +1,4 @@
-"""Saves declared values, an uncovered correction, and the signatures of a deleted child and of an earlier generation."""
+"""Saves declared values, an uncovered correction, and the signatures of a deleted child and an earlier generation."""
 
 import json
 from contextlib import AbstractContextManager

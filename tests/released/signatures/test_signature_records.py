@@ -38,7 +38,7 @@ def test_kept_signatures_and_declared_values_last(name: str, tmp_path: Path) -> 
         open_form(client.run("subscription"), "finance").complete("dora", program.Consent(True))
         client.run("purchase").delete()
         assert [it["signer"] for it in exported()] == ["ann", "bob", "cem", "dora"]
-        assert main(["runs", "delete", "purchase", "--override-signatures", "--yes"]) == 0
+        assert main(["runs", "delete", "purchase", "--override-signatures"]) == 0
         assert [it["signer"] for it in exported()] == ["bob", "cem", "dora"]
         assert server.terminate() == 0, server.log()
     doctor(folder / "server")
