@@ -1,12 +1,13 @@
 """Workflows whose forms declare what they show, and whose signatures must outlive their steps."""
 
+import asyncio
 from dataclasses import dataclass
 from datetime import date, timedelta
 from decimal import Decimal
 
 from pydantic import BaseModel, SecretStr
 
-from littlehorse.durable import File, ask, ask_signed, receive, workflow
+from littlehorse.durable import File, ask, ask_signed, receive, task, workflow
 
 PDF = b"%PDF-1.4\n%\xe2\xe3\xcf\xd3\n\x00\xff"
 DAY = timedelta(days=1)
@@ -75,6 +76,21 @@ async def raised(euros: int) -> int:
     return euros
 
 
+@task
+async def book() -> None:
+    pass
+
+
+@workflow
+async def itemised(adds_item: bool) -> None:
+    items = list(range(1500))
+    await book()
+    items.append(1500)
+    await asyncio.gather(ask_signed(SignOff, group="finance", shows="items"), book())
+    if adds_item:
+        items.append(1501)
+
+
 @workflow(masked=["card"])
 async def hidden(card: bytes, login: Login) -> None:
     copy = card[:]  # noqa: F841  # the form shows it
@@ -93,7 +109,7 @@ async def unrecordable(kind: str) -> None:
 
 @workflow(searchable=["connection.host"])
 async def undeclared() -> None:
-    connection = Connection()  # noqa: F841  # the form would show its field
+    connection = Connection  # noqa: F841  # its variable only says "<type>"
     await ask_signed(SignOff, group="finance")
 
 

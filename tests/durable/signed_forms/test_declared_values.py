@@ -31,7 +31,7 @@ UNRECORDABLE = {
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    names = "uploaded", "shipped", "shipped_by_child", "raised", "hidden", "unrecordable", "undeclared"
+    names = "uploaded", "shipped", "shipped_by_child", "raised", "hidden", "unrecordable", "undeclared", "itemised"
     with served(lh_server_of_session, *(getattr(purchases, name) for name in names)) as client:
         yield client
 
@@ -84,6 +84,16 @@ def test_a_shown_value_that_the_workflow_changes_is_listed(client: Client) -> No
     run.result(timeout=DEADLINE_SECONDS)
     [change] = exported(run.id)[0]["changes"]
     assert (change["kind"], change["before"], change["value"]) == ("present_value", 900, 901)
+
+
+@pytest.mark.parametrize("adds_item", [False, True])
+def test_a_large_value_is_compared_although_a_task_was_open(client: Client, adds_item: bool) -> None:
+    """06/E-6501. Without `shows=`, the server would have only a description of the list when the form opens."""
+    run = client.start(purchases.itemised, adds_item)
+    open_form(run, "finance").complete("ann", SignOff(True))
+    run.result(timeout=DEADLINE_SECONDS)
+    [signature] = exported(run.id)
+    assert (signature["values"], signature["is_changed_after_signature"]) == ({"items": list(range(1501))}, adds_item)
 
 
 def test_only_a_correction_of_covered_values_needs_an_override(client: Client) -> None:

@@ -115,7 +115,13 @@ class AsyncRunOfKey(AsyncRun[R]):
         return await run.request(name, content, reply=reply, key=key, timeout=timeout)
 
     async def rerun(
-        self, step: str | int, *, variables: Mapping[str, Any] | None = None, force: bool = False, migrate: bool = False
+        self,
+        step: str | int,
+        *,
+        variables: Mapping[str, Any] | None = None,
+        force: bool = False,
+        migrate: bool = False,
+        override_signatures: bool = False,
     ) -> AsyncRun[R]:
         run = await self._latest()
         # A repair script that is executed twice would otherwise rerun its own successful rerun.
@@ -123,7 +129,9 @@ class AsyncRunOfKey(AsyncRun[R]):
             history = await history_of(self._connection, run.wf_run_id)
             if history.HasField("origin"):
                 raise Conflict(f"The rerun {run.id} has taken over this key. To repeat its steps, force the rerun.")
-        return await run.rerun(step, variables=variables, force=force, migrate=migrate)
+        return await run.rerun(
+            step, variables=variables, force=force, migrate=migrate, override_signatures=override_signatures
+        )
 
     status = _of_latest(AsyncRun.status)
     waits_for = _of_latest(AsyncRun.waits_for)

@@ -144,6 +144,7 @@ def _simpler(value: Any, path: str) -> object:
         return to_json_step(value)
     if encoding := passed_encoding(cls):
         return encoding.to_data(value)
-    if is_installed(cls) and cls.__str__ is not object.__str__:  # such as a URL or an IP address
+    has_own_text = any("__str__" in vars(base) for base in cls.__mro__[:-1])
+    if is_installed(cls) and has_own_text:  # such as a URL or an IP address
         return str(value)
     raise TypeError(f"shows cannot record the {cls.__name__} in {path}: name its fields, or make it a dataclass")

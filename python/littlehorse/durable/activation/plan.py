@@ -92,6 +92,8 @@ class VariablePlan:
     is_parameter: bool
     is_task_result: bool
     is_searchable: bool
+    is_compared: bool
+    """Whether the server needs its present value after every change, for searches or for the `shows=` of a form."""
 
     @functools.cached_property
     def read(self) -> Reader:
@@ -125,6 +127,7 @@ class VersionPlan:
 
         parameters = {name: annotation for name, _, _, annotation, *_ in signature.parameters}
         self.annotations: dict[str, Any] = {**types, **parameters}
+        compared = {*facts["searchable"], *(path.partition(".")[0] for paths in self.shows.values() for path in paths)}
         self.variables = {
             stored_name: VariablePlan(
                 name,
@@ -133,6 +136,7 @@ class VersionPlan:
                 is_parameter=name in parameters,
                 is_task_result=name in facts["results"],
                 is_searchable=name in facts["searchable"],
+                is_compared=name in compared,
             )
             for stored_name, name in facts["variables"].items()
         }

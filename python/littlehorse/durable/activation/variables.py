@@ -159,12 +159,13 @@ class Variables:
     ) -> None:
         """Adds a variable that may be large, or withholds it.
 
-        A large value is always shown if the run ends, if the variable is searchable, or if it was just assigned a value
-        that does not continue its previous one. Otherwise it is shown only if the run rests and its debt allows it.
+        A large value is always shown if the run ends, if the variable is searchable or signed, or if it was just
+        assigned a value that does not continue its previous one. Otherwise it is shown only if the run rests and its
+        debt allows it.
         """
         heap = self._state.heap
         withheld = self._withheld = self._withheld or set()
-        is_free = is_last or variable.is_searchable or (heap.is_written(cell) and not self._has_grown(variable, value))
+        is_free = is_last or variable.is_compared or (heap.is_written(cell) and not self._has_grown(variable, value))
         is_due = is_free or (self._debt < _DEBT_MAX and self._is_resting())
         if variable.name in withheld and not is_due:
             return
@@ -208,7 +209,7 @@ class Variables:
         is_default = "defaults" in self._state.notes and has_worker_default(self._state, variable.name, value)
         if is_default and not variable.is_searchable:
             return
-        space = _VALUE_BYTES_MAX if variable.is_searchable else _BYTES_MAX - self._total_bytes
+        space = _VALUE_BYTES_MAX if variable.is_compared else _BYTES_MAX - self._total_bytes
         if len(shown) > space or len(shown) > _VALUE_BYTES_MAX:
             shown = _described(value, "too large to show")
         self._total_bytes += len(shown)
@@ -246,7 +247,7 @@ class Variables:
             is_public = variable.is_searchable or shown == self._received.get(variable.name)
             if not is_public and (named := self.without_settings(value)) is not value:
                 shown = rendered(named).SerializeToString()
-        if variable.is_searchable and len(shown) > _VALUE_BYTES_MAX:
+        if variable.is_compared and len(shown) > _VALUE_BYTES_MAX:
             shown = rendered(value, has_long_texts=False).SerializeToString()
         self._shown[variable.name] = value, shown
         return shown

@@ -160,7 +160,10 @@ def has_file(value: VariableValue) -> bool:
 def signed_values(found: InboxTask) -> Iterator[dict[str, object]]:
     """Yields the values of a signed form for its page."""
     for row in shown_rows(found):
-        yield {"name": row.path, "value": {"type": "str", "text": row.text}} | ({"file": row.file} if row.file else {})
+        shown: dict[str, object] = {"name": row.path, "value": {"type": "str", "text": row.text}}
+        if row.file:
+            shown["file"] = row.file
+        yield shown
 
 
 def changed_values(found: InboxTask) -> Iterator[ValueChange]:
