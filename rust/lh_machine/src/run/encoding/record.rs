@@ -231,7 +231,7 @@ pub fn into_run(
     let of_signatures =
         kept_signature.map(TreeRecord::KeptSignature).or(signature_ledger.map(TreeRecord::SignatureLedger));
     let wf_run = wf_run.unwrap_or_default();
-    let spec_uid = spec.uid;
+    let is_wf_run = spec.uid != 0; // only a WfRun has a WfSpec
     let children = crate::run::related_runs::by_id(children);
     let mut run = Run {
         key,
@@ -257,19 +257,23 @@ pub fn into_run(
         advanced_ms,
         events: crate::run::events::RunEvents::of_record(external_events, workflow_events, workflow_event_counts),
         registrations: correlation::of_records(registrations),
-        // Only a WfRun has a WfSpec, so the uid 0 marks the other kinds of records.
-        kind: of_signatures.unwrap_or_else(|| TreeRecord::of_stored(spec_uid != 0, correlation, schedule)),
+        kind: of_signatures.unwrap_or_else(|| TreeRecord::of_stored(is_wf_run, correlation, schedule)),
         reported_status: None,
         history: history.unwrap_or_default(),
         migration: migrated.map(Box::new),
         stored: StoreState::of_record(record_bytes, armed_ms != 0, large_values),
     };
     apply_mutants(&mut run);
-    run.reported_status = Some(run.wf_run.status());
-    run.stored.index = crate::index::of_run(&run).into_keys().collect();
-    run.stored.counted = crate::state::counts::of_run(&run);
-    run.stored.bytes = run.footprint();
+    derive_stored_state(&mut run);
     run
+}
+
+/// Derives what the store has about a run besides its record.
+fn derive_stored_state(run: &mut Run) {
+    run.reported_status = Some(run.wf_run.status());
+    run.stored.index = crate::index::of_run(run).into_keys().collect();
+    run.stored.counted = crate::state::counts::of_run(run);
+    run.stored.bytes = run.footprint();
 }
 
 /// Applies the *mutants*, deliberate bugs that tests switch on, that lose data of runs that are read from the store.
