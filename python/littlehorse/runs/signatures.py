@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from littlehorse.connection.admin.admin_pb2 import InboxTask, WfRunHistory
 from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange, FormSignature
 from littlehorse.connection.reads import ABSENT_CODES, Call, find, ignoring
-from littlehorse.model import DONE, UserTaskRun, UserTaskRunId, VariableValue, WfRun, WfRunId
+from littlehorse.model import DONE, UserTaskRun, UserTaskRunId, VariableValue, WfRunId
 from littlehorse.runs.story.run_data import without_rescue
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.variables import value_text
@@ -61,14 +61,6 @@ class Signature:
     def is_changed(self) -> bool:
         """Returns whether a value has changed after the signature, or may have."""
         return any(self.precedes(it) and not it.is_uncovered for it in self.changes) or bool(self.differences())
-
-
-@dataclass(frozen=True, slots=True)
-class LeftSigners:
-    """A run that has continued as new under 0.4.0. Its history has only who had signed before (06/E-5776)."""
-
-    run: WfRun
-    history: WfRunHistory
 
 
 @dataclass(frozen=True, slots=True)

@@ -50,7 +50,12 @@ class Connection:
 async def uploaded() -> str:
     status = "new"
     invoice: Invoice = await ask(Invoice, group="clerks")
-    await ask_signed(SignOff, group="finance", shows=["invoice.pdf", "invoice.amount", "invoice.iban", "invoice.due"])
+    await ask_signed(
+        SignOff,
+        group="finance",
+        shows=["invoice.pdf", "invoice.amount", "invoice.iban", "invoice.due"],
+        timeout=999 * DAY,
+    )
     status = "signed"
     await receive("delivered", None)
     return f"{status} {invoice.pdf.name} {invoice.pdf.content == PDF}"

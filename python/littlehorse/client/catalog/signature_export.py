@@ -1,12 +1,13 @@
 """Exports signatures for auditors, as JSON and as CSV, for `lh`, the HTTP API and the dashboard (06/E-5770).
 
-A signature records who has answered a signed form, which is a user task with rules about who may answer it. The server
-builds each entry with `exported`. An export is read page by page, and each page is converted to text on its own.
+A signature records who has answered a signed form, which is a user task with rules about who may answer it. An export
+is read page by page, and each page is converted to text on its own.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+import math
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TypedDict
@@ -15,12 +16,12 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.schemas import to_exact_json
-from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.connection.admin.admin_pb2 import FoundSignature, InboxTask
 from littlehorse.connection.admin.signed_forms_pb2 import ExportSignaturesRequest, ForcedChange, FormSignature
 from littlehorse.connection.reads import Call
 from littlehorse.model import VariableValue, WfRunId
-from littlehorse.runs.form_json import fingerprint, finite, reported_field
-from littlehorse.runs.signatures import Difference, LeftSigners, Signature, kind_name, precedes
+from littlehorse.runs.form_json import finite, reported_field
+from littlehorse.runs.signatures import Difference, Signature, kind_name, precedes
 from littlehorse.text.csv_table import Cell, csv_rows
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.json_text import read_json, write_json
@@ -100,7 +101,7 @@ def read_page(call: Call, selection: Selection, bookmark: bytes = b"", limit: in
         bookmark=bookmark,
     )
     page = call("ExportSignatures", request)
-    return ExportPage([read_json(text) for text in page.signatures], page.bookmark)
+    return ExportPage([entry for found in page.signatures for entry in _entries(found, request)], page.bookmark)
 
 
 def read_pages(call: Call, selection: Selection) -> Iterator[ExportPage]:
@@ -143,14 +144,15 @@ def _cell(content: object) -> Cell:
     return content if content is None or isinstance(content, str) else write_json(content)
 
 
-def exported(found: Signature | LeftSigners, earliest_ms: int, latest_ms: int) -> list[ExportedSignature]:
-    """Returns the entries for what the server has found for a period."""
-    if isinstance(found, Signature):
-        return [_exported(found)]
-    return list(_deleted_signatures(found, earliest_ms, latest_ms))
+def _entries(found: FoundSignature, request: ExportSignaturesRequest) -> Iterable[ExportedSignature]:
+    if found.HasField("form"):
+        signature = Signature(found.form, found.history, list(found.changes), found.is_refused)
+        return [_exported(signature, read_json(found.answer))]
+    latest_ms = request.latest_ms if request.HasField("latest_ms") else math.inf
+    return _deleted_signatures(found, request.earliest_ms, latest_ms)
 
 
-def _deleted_signatures(found: LeftSigners, earliest_ms: int, latest_ms: int) -> Iterator[ExportedSignature]:
+def _deleted_signatures(found: FoundSignature, earliest_ms: int, latest_ms: float) -> Iterator[ExportedSignature]:
     """Yields what is left of the signatures of a run's earlier generations (06/E-5776)."""
     history, deleted = found.history, found.history.deleted_signatures
     for number, entry in enumerate(deleted.latest):
@@ -163,8 +165,8 @@ def _deleted_signatures(found: LeftSigners, earliest_ms: int, latest_ms: int) ->
         if earliest_ms <= signature.time_ms and (signature.time_ms <= latest_ms or is_oldest):
             changes = [_exported_change(change, signature) for change in history.forced_changes]
             yield {
-                "run": run_name(found.run.id),
-                "workflow": found.run.wf_spec_id.name,
+                "run": run_name(found.renewed_run.id),
+                "workflow": found.renewed_run.wf_spec_id.name,
                 "user_task": None,
                 "form": entry.form,
                 "group": None,
@@ -186,7 +188,7 @@ def _deleted_signatures(found: LeftSigners, earliest_ms: int, latest_ms: int) ->
             }
 
 
-def _exported(found: Signature) -> ExportedSignature:
+def _exported(found: Signature, answer: dict[str, object]) -> ExportedSignature:
     form, history = found.form, found.history
     task, signature = form.task, form.signature
     run = run_name(task.id.wf_run_id)
@@ -208,7 +210,7 @@ def _exported(found: Signature) -> ExportedSignature:
         "rerun_of": run_name(history.origin.wf_run_id) if history.HasField("origin") else None,
         "notes": task.notes,
         "values": values if form.has_recorded_values else None,
-        "answer": _answer(form, fingerprint),
+        "answer": answer,
         "replaced_prefill": read_json(form.replaced_prefill or "{}"),
         "is_refused": found.is_refused,
         "is_changed_after_signature": found.is_changed(),
@@ -245,15 +247,12 @@ def _exported_difference(difference: Difference, run: str) -> ExportedChange:
 
 def answer_texts(form: InboxTask) -> dict[str, str]:
     """Returns the answer to a form by field, for people."""
-    answer = _answer(form, lambda data: f"a file of {len(data):,} bytes")
-    return {name: content if isinstance(content, str) else write_json(content) for name, content in answer.items()}
-
-
-def _answer(form: InboxTask, describe_file: Callable[[bytes], object]) -> dict[str, object]:
-    """Returns the answer as JSON, in which a description replaces each file."""
     answers = Answers(form)
-    contents = answers.contents(form.task.results)
-    return {name: reported_field(name, contents[name], answers.schema, describe_file) for name in sorted(contents)}
+    texts = {}
+    for name, content in sorted(answers.contents(form.task.results).items()):
+        shown = reported_field(name, content, answers.schema, lambda data: f"a file of {len(data):,} bytes")
+        texts[name] = shown if isinstance(shown, str) else write_json(shown)
+    return texts
 
 
 def _json(value: VariableValue) -> object:

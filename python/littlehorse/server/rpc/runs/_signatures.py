@@ -7,11 +7,11 @@ from collections import defaultdict
 from collections.abc import Collection
 from itertools import islice
 
+from littlehorse.connection.admin.admin_pb2 import ExportSignaturesResponse
 from littlehorse.connection.admin.signed_forms_pb2 import (
     DeleteSignaturesRequest,
     DeleteSignaturesResponse,
     ExportSignaturesRequest,
-    ExportSignaturesResponse,
 )
 from littlehorse.model import WfRunId
 from littlehorse.server.data_services import Call
@@ -27,7 +27,6 @@ from littlehorse.server.search.tree_lookup import shards_of_tree
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import PAGE_BYTES_MAX, TIME_MS_MAX, InvalidPage, TimeRange, result_bytes
 from littlehorse.text.run_ids import is_signature_record, run_name
-from littlehorse.values.readers.json_text import write_json
 
 LIMIT_DEFAULT = 100
 LIMIT_MAX = 1000
@@ -40,8 +39,6 @@ COMMAND_TIMEOUT_MS = 30_000
 
 def export(services: Services, call: Call, request: ExportSignaturesRequest) -> ExportSignaturesResponse:
     """Returns a page of the export. NOT_FOUND for a run that neither exists nor has left a signature."""
-    from littlehorse.client.catalog.signature_export import exported  # the client is slow to import
-
     if not 0 <= request.limit <= LIMIT_MAX:
         raise invalid(f"The limit is {request.limit}; it can be from 1 to {LIMIT_MAX}.")
     run = _checked(request.wf_run_id) if request.HasField("wf_run_id") else None
@@ -60,14 +57,13 @@ def export(services: Services, call: Call, request: ExportSignaturesRequest) -> 
                     response.bookmark = candidate.bookmark
                     break
                 found = search.read(candidate)
-                texts = (
-                    [] if found is None else [*map(write_json, exported(found, period.earliest_ms, period.latest_ms))]
-                )
-                page_bytes += sum(result_bytes(len(text.encode())) for text in texts)
+                if found is None:
+                    continue
+                page_bytes += result_bytes(found.ByteSize())
                 if response.signatures and page_bytes > PAGE_BYTES_MAX:
                     response.bookmark = candidate.bookmark
                     break
-                response.signatures.extend(texts)
+                response.signatures.append(found)
         except InvalidPage as error:
             raise invalid(str(error)) from error
     return response

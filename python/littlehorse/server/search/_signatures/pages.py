@@ -10,10 +10,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import IntEnum
 
-from littlehorse.connection.admin.admin_pb2 import WfRunHistory
+from littlehorse.connection.admin.admin_pb2 import FoundSignature, WfRunHistory
 from littlehorse.definitions.spec_extensions import RENEWING
-from littlehorse.model import DONE, UserTaskRunId, WfRunId, WfSpec
-from littlehorse.runs.signatures import LeftSigners, Signature
+from littlehorse.model import DONE, UserTaskRunId, WfRun, WfRunId, WfSpec
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import SpecRecord
 from littlehorse.server.search._signatures import records
@@ -77,7 +76,7 @@ class SignatureSearch:
                 entries = self._entries(stage, start if stage == first else None)
                 yield from (Candidate(stage, entry) for entry in entries)
 
-    def read(self, candidate: Candidate) -> Signature | LeftSigners | None:
+    def read(self, candidate: Candidate) -> FoundSignature | None:
         """Returns what a candidate has for the selection."""
         entry = candidate.entry
         if not records.is_in_run(entry, self._run):
@@ -127,7 +126,7 @@ class SignatureSearch:
                 if is_wanted[name]:
                     yield prefix
 
-    def _left_signers(self, entry: FoundEntry) -> LeftSigners | None:
+    def _left_signers(self, entry: FoundEntry) -> FoundSignature | None:
         run = self._reader.record(entry.shard, WfRunId.FromString(read(entry).id))
         signed = run.history.signed_values
         if not signed.deleted_signatures.latest:
@@ -139,7 +138,7 @@ class SignatureSearch:
         )
         if run.history.HasField("origin"):
             history.origin.wf_run_id.CopyFrom(run.history.origin.wf_run_id)
-        return LeftSigners(run.wf_run, history)
+        return FoundSignature(renewed_run=WfRun(id=run.wf_run.id, wf_spec_id=run.wf_run.wf_spec_id), history=history)
 
 
 def _parse(bookmark: bytes) -> tuple[Stage, Position | None]:

@@ -6,15 +6,15 @@ import functools
 import json
 from collections.abc import Iterator
 
-from littlehorse.connection.admin.admin_pb2 import InboxTask, RerunOrigin, WfRunHistory
+from littlehorse.connection.admin.admin_pb2 import FoundSignature, InboxTask, RerunOrigin, WfRunHistory
 from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange
-from littlehorse.model import UserTaskDef, UserTaskField, UserTaskRunId, VariableType, WfRunId
-from littlehorse.runs.signatures import Signature, without_repetitions
+from littlehorse.model import UserTaskRunId, WfRunId
+from littlehorse.runs.signatures import without_repetitions
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import KeptSignature, NodeRecord, RunRecord, SignatureLocation
 from littlehorse.server.search._signatures.records import ledger_id
 from littlehorse.server.search.inbox import related_forms
-from littlehorse.server.search.inbox.drafts import first_prefill, replaced_prefill
+from littlehorse.server.search.inbox.drafts import first_prefill, replaced_prefill, reported_result
 from littlehorse.server.search.inbox.operator_changes import operator_changes
 from littlehorse.server.search.inbox.rows import TaskReader, masked_task
 from littlehorse.server.search.inbox.title_values import (
@@ -27,6 +27,7 @@ from littlehorse.server.search.inbox.title_values import (
 from littlehorse.shard.scan import TIME_MS_MAX
 from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.values.notes.secrets import has_secret_notes
+from littlehorse.values.readers.json_text import write_json
 
 _CACHED_RUNS_MAX = 16
 """Number of decoded runs that a reader keeps. Runs may be large, and their signatures tend to be adjacent."""
@@ -52,7 +53,7 @@ class SignatureReader:
         resident = (node for node in self.record(shard, id.wf_run_id).nodes if node.user_task_run.id == id)
         return next(resident, None) or self._tasks.spilled_node(shard, id)
 
-    def at(self, shard: int, location: SignatureLocation) -> Signature | None:
+    def at(self, shard: int, location: SignatureLocation) -> FoundSignature | None:
         """Returns the signature of an index entry; None if its run is being deleted, and has just passed it on."""
         if location.HasField("kept"):
             kept = self.record(shard, location.kept).kept_signature
@@ -60,7 +61,7 @@ class SignatureReader:
         node = self.form(shard, location.form)
         return None if node is None else self.in_form(shard, node)
 
-    def in_form(self, shard: int, node: NodeRecord) -> Signature:
+    def in_form(self, shard: int, node: NodeRecord) -> FoundSignature:
         """Returns the signature in a NodeRun. It is first put into the shape that the machine would give its record."""
         task = node.user_task_run
         run = self.record(shard, task.id.wf_run_id)
@@ -80,14 +81,12 @@ class SignatureReader:
         )
         return self._signature(shard, kept, TIME_MS_MAX)
 
-    def _signature(self, shard: int, kept: KeptSignature, last_ms: int) -> Signature:
+    def _signature(self, shard: int, kept: KeptSignature, last_ms: int) -> FoundSignature:
         """Completes a signature whose NodeRun has existed until `last_ms`."""
         shown, schema = kept.signing.shown, json.loads(kept.form_schema or "{}")
         replaced = replaced_prefill(kept.prefill, kept.task.results, schema, is_masked=kept.has_masked_answer)
         form = InboxTask(
             task=kept.task,
-            form=self._tasks.form(kept.task.user_task_def_id) or _form_with_fields(kept),
-            form_schema=kept.form_schema,
             wf_spec_name=kept.wf_spec_name,
             signature=kept.signing.signature,
             has_recorded_values=kept.signing.HasField("shown"),
@@ -97,9 +96,16 @@ class SignatureReader:
         )
         if kept.has_masked_answer:
             masked_task(form.task)
+        answer = {name: reported_result(name, value, schema) for name, value in sorted(form.task.results.items())}
+        # The results and the drafts in the events may have large files.
+        form.task.ClearField("results")
+        form.task.ClearField("events")
         origin = RerunOrigin(wf_run_id=kept.rerun_of) if kept.HasField("rerun_of") else None
         changes = without_repetitions([*kept.own_changes, *self._changes(shard, kept, last_ms)])
-        return Signature(form, WfRunHistory(starter=kept.starter, origin=origin), changes, kept.is_refused)
+        history = WfRunHistory(starter=kept.starter, origin=origin)
+        return FoundSignature(
+            form=form, answer=write_json(answer), history=history, changes=changes, is_refused=kept.is_refused
+        )
 
     def _changes(self, shard: int, kept: KeptSignature, last_ms: int) -> Iterator[ForcedChange]:
         """Yields the changes in the tree of a signature, possibly several times."""
@@ -131,11 +137,6 @@ class SignatureReader:
                 changes = history.signed_values.forced_changes
                 yield from (it for it in changes if it.kind == ForcedChange.MIGRATION and it.wf_run_id == id)
                 waiting += history.reruns
-
-
-def _form_with_fields(kept: KeptSignature) -> UserTaskDef:
-    """Stands for a UserTaskDef that was deleted. The schema of the signature has the types of the fields."""
-    return UserTaskDef(fields=[UserTaskField(name=name, type=VariableType.STR) for name in kept.task.results])
 
 
 def _with_ancestors(id: WfRunId) -> Iterator[WfRunId]:

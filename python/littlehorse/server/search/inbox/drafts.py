@@ -68,6 +68,12 @@ def hide_foreign_draft(row: InboxTask, draft: SignedDraft, profile: CallerProfil
         task.events.insert(0, UserTaskEvent(time=task.scheduled_time, saved={"user_id": draft.author}))
 
 
+def reported_result(name: str, value: VariableValue, form: Schema) -> object:
+    """Returns the JSON of one result of a form, in which a file appears as its size and its hash."""
+    content = answer_content(data_of_message(value), form.get("properties", {}).get(name, {}), form)
+    return reported_field(name, content, form, fingerprint)
+
+
 def replaced_prefill(
     prefill: Mapping[str, VariableValue], answer: Mapping[str, VariableValue], form: Schema, *, is_masked: bool
 ) -> str:
@@ -75,16 +81,11 @@ def replaced_prefill(
 
     A file appears as its size and its hash, because a response has no room for both files.
     """
-
-    def reported(name: str, value: VariableValue) -> object:
-        content = answer_content(data_of_message(value), form.get("properties", {}).get(name, {}), form)
-        return reported_field(name, content, form, fingerprint)
-
     replaced: dict[str, object] = {}
     for name, value in sorted(prefill.items()):
         given = answer.get(name, VariableValue())
         # The same content may come back in another encoding.
-        if given != value and reported(name, given) != (shown := reported(name, value)):
+        if given != value and reported_result(name, given, form) != (shown := reported_result(name, value, form)):
             replaced[name] = MASK.str if is_masked else shown
     return write_json(replaced)
 
