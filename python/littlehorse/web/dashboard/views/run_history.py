@@ -21,8 +21,8 @@ from littlehorse.text.run_ids import run_name
 from littlehorse.values.converter.json_schema import WRAPPED
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.schema_values import looks_wrapped, unwrapped
-from littlehorse.web.dashboard.gaps import omitting
 from littlehorse.web.dashboard.forms.signatures import shown_rows
+from littlehorse.web.dashboard.gaps import omitting
 from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX, to_json_value, truncate
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rescue_choices import is_outdated
