@@ -13,7 +13,7 @@ use protox::prost_reflect::prost_types::{
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
 /// The field 1163 is an `lhadmin.ScheduledTime`, and the field 1260 an `lhadmin.RunTitle`.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 39] = [
+const ADDED_FIELDS: [(&str, &str, i32, Type); 41] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
@@ -50,7 +50,9 @@ const ADDED_FIELDS: [(&str, &str, i32, Type); 39] = [
     ("TaskRun", "is_held", 1070, Type::Bool),
     ("RescueThreadRunRequest", "supplied_result", 1220, Type::Bytes), // 03/E-2230
     ("NodeRun", "step_context", 1000, Type::Bytes),
-    ("VariableValue", "type_notes", 1220, Type::Bytes), // 03/E-2200
+    ("VariableValue", "type_notes", 1220, Type::Bytes),    // 03/E-2200
+    ("RunWfRequest", "given_key", 1600, Type::String),     // 03/E-6308
+    ("RunWfRequest", "result_schema", 1601, Type::String), // 03/E-6307
     ("WfRun", "outcome", 1000, Type::Bytes),
     ("WfRun", "title", 1260, Type::Bytes),
 ];

@@ -147,6 +147,7 @@ fn run_wf(source: &mut Source<'_>) -> Kind {
         variables,
         id: Some(source.pick(&["r1", "r2", "r3"]).to_owned()),
         parent_wf_run_id: source.one_in(12).then(|| values::wf_run_id(source)),
+        ..Default::default()
     };
     Kind::RunWf(internal::RunWf { request: Some(request), id_is_generated: false, ..Default::default() })
 }

@@ -7,6 +7,7 @@ use lh_machine::{
     pb::{self, VariableValue},
     schema::entrances,
     spec::CompiledWfSpec,
+    state::Definitions,
     value::StructDefs,
 };
 use prost::Message;
@@ -61,7 +62,8 @@ impl SchemaChecks {
 
     #[pyo3(signature = (name, content, /))]
     fn event(&self, name: &str, content: &[u8]) -> PyResult<Option<String>> {
-        Ok(refusal(entrances::event(std::iter::once(&self.0), name, decode(content)?, None, VERSION)))
+        let delivery = entrances::EventDelivery { has_run: true, definitions: &Definitions::default(), tenant: "" };
+        Ok(refusal(entrances::event(std::iter::once(&self.0), name, decode(content)?, None, delivery, VERSION)))
     }
 
     #[pyo3(signature = (form, results, /))]

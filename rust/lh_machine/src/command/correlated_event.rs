@@ -74,8 +74,9 @@ impl CommandBehavior for internal::PutCorrelatedEvent {
                 "ExternalEventDef {name} has no CorrelatedEventConfig: it cannot be correlated."
             ))
         })?;
-        let content = self.content.clone().unwrap_or_default();
-        check_content(state, tenant, &definition, content.clone(), version)?;
+        let mut content = self.content.clone().unwrap_or_default();
+        let mut checked = check_content(state, tenant, &definition, content.clone(), version)?;
+        crate::schema::sender::copy_from(&mut checked, &mut content, version);
         let record_key = record_key(tenant, &id);
         let mut record = state.take_auxiliary(&record_key).unwrap_or_else(|| Box::new(empty(tenant, &id)));
         if let Some(correlation) = record.kind.correlation().filter(|correlation| correlation.event.is_some()) {

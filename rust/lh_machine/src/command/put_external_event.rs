@@ -129,7 +129,8 @@ pub(super) fn accept(
         let run = state.run(&run_key).filter(|run| run.wf_run.old_wf_spec_versions.is_empty());
         if let Some(run) = run.filter(|_| version.is_at_least(REPEATED_VALUE_CHECK)) {
             let content = request.content.clone().unwrap_or_default();
-            entrances::event(std::iter::once(&run.spec), name, content, None, version)?;
+            let delivery = entrances::EventDelivery { has_run: true, definitions: &state.definitions, tenant };
+            entrances::event(std::iter::once(&run.spec), name, content, None, delivery, version)?;
         }
         return Err(rejection);
     }
@@ -182,9 +183,12 @@ pub(super) fn content(
         None => event_types::for_any_run(state.definitions.event_receivers(tenant, name), name, shared, version),
     };
     let typed = declared.map(|declared| (declared, &definitions as &dyn value::StructDefs));
+    let delivery = entrances::EventDelivery { has_run: receiver.is_some(), definitions: &state.definitions, tenant };
     let content = match receiver {
-        Some(spec) => entrances::event(std::iter::once(spec), name, content, typed, version)?,
-        None => entrances::event(state.definitions.event_receivers(tenant, name), name, content, typed, version)?,
+        Some(spec) => entrances::event(std::iter::once(spec), name, content, typed, delivery, version)?,
+        None => {
+            entrances::event(state.definitions.event_receivers(tenant, name), name, content, typed, delivery, version)?
+        }
     };
     match declared {
         Some(declared) => value::ingress::accept(declared, content, &definitions)

@@ -282,6 +282,7 @@ fn record_result(
     // The worker does not know that the node masks the output, so its error message may quote the output.
     let hides_error = reported.status == TaskStatus::TaskOutputSerdeError && masking::is_marked(run, at.node_run);
     let spec = run.spec_of(at.node_run.thread).clone();
+    let job_schemas = entrances::job_schemas(run);
     let Some((task_run, task_state)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     let return_type = task_state.return_type.as_ref();
     let masked = task::is_masked(task_state);
@@ -294,13 +295,21 @@ fn record_result(
     {
         // A result that contradicts its annotation is retried like an exception (03/E-1245).
         let name = task::task_def_name(task_run);
-        let schemas = (spec.schemas(), context.definitions.task_schemas(&tenant, name));
+        let schemas = (job_schemas.as_deref().or(spec.schemas()), context.definitions.task_schemas(&tenant, name));
         let accepted =
             entrances::task_result(schemas, name, output, (return_type, &definitions), context.machine_version)
                 .map_err(|message| (TaskStatus::TaskFailed, message))
                 .and_then(|output| {
-                    value::ingress::task_output(return_type, output, &definitions)
-                        .map_err(|message| (TaskStatus::TaskOutputSerdeError, message))
+                    let exact = match schemas {
+                        (None, None) => entrances::exact_job_result(&spec, &output, context.machine_version),
+                        _ => None,
+                    };
+                    let mut stored = value::ingress::task_output(return_type, output, &definitions)
+                        .map_err(|message| (TaskStatus::TaskOutputSerdeError, message))?;
+                    if exact.is_some() {
+                        stored.value = exact;
+                    }
+                    Ok(stored)
                 });
         match accepted {
             Ok(output) => result = Some(task_attempt::Result::Output(output)),

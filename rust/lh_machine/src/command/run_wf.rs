@@ -6,6 +6,7 @@ mod start_wf_run;
 
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
+    check::name::NAME_BYTES_MAX,
     command::{AdmissionClass, AdvancedRun, CommandBehavior, CommandProperties, delete_wf_run, scheduled_wf_run},
     internal, key,
     limits::run_start,
@@ -74,6 +75,10 @@ impl CommandBehavior for internal::RunWf {
         run.history.scheduled.clone_from(&self.scheduled);
         run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
         run.history.key.clone_from(&self.key);
+        let request = self.request.as_ref();
+        if let Some(request) = request {
+            record_declarations(&mut run, request, context.machine_version);
+        }
         if context.machine_version.is_at_least(SIGNED_VALUES) {
             run.history.starter.clone_from(&self.starter);
             if self.follows_signed_form {
@@ -98,7 +103,15 @@ impl CommandBehavior for internal::RunWf {
             );
         }
         let run = run_start::advance_unless_undecided(run, &mut context);
-        let wf_run = Box::new(fit(public_wf_run(&run, context.machine_version)));
+        let mut wf_run = Box::new(fit(public_wf_run(&run, context.machine_version)));
+        if let Some(inputs) = request.map(|request| &request.variables) {
+            let unknown_fields =
+                entrances::unknown_inputs(&spec, inputs, context.definitions, tenant, context.machine_version);
+            if !unknown_fields.is_empty() {
+                let outcome = crate::admin::RunOutcome { unknown_fields, ..Default::default() };
+                wf_run.outcome.extend(prost::Message::encode_to_vec(&outcome));
+            }
+        }
         let reply = match run_start::may_be_refused_by(&run, &context) {
             Some(limit) => Reply::RequestedWfRun { wf_run, limit },
             None => Reply::WfRun(wf_run),
@@ -107,6 +120,28 @@ impl CommandBehavior for internal::RunWf {
         state.put_back(run, related_runs);
         Ok(reply)
     }
+}
+
+/// Stores what our clients add to a start: the key behind its id, and the result that a job's caller expects.
+fn record_declarations(run: &mut Run, request: &pb::RunWfRequest, version: MachineVersion) {
+    if !request.given_key.is_empty() && version.is_at_least(crate::version::GIVEN_KEYS) {
+        run.history.given_key.clone_from(&request.given_key);
+    }
+    if !request.result_schema.is_empty() && version.is_at_least(crate::version::JOB_RESULTS) {
+        run.history.result_schema.clone_from(&request.result_schema);
+    }
+}
+
+/// Refuses what [`record_declarations`] could not use.
+fn check_declarations(request: &pb::RunWfRequest, version: MachineVersion) -> Result<(), Rejection> {
+    if request.given_key.len() > NAME_BYTES_MAX && version.is_at_least(crate::version::GIVEN_KEYS) {
+        return Err(Rejection::invalid(format!("A stored key can have at most {NAME_BYTES_MAX} bytes.")));
+    }
+    if !request.result_schema.is_empty() && version.is_at_least(crate::version::JOB_RESULTS) {
+        crate::schema::Schemas::of_job("", &request.result_schema)
+            .map_err(|reason| Rejection::invalid(format!("The schema of the job's result cannot be read: {reason}")))?;
+    }
+    Ok(())
 }
 
 /// What a run is created from.
@@ -126,6 +161,7 @@ fn accept(
 ) -> Result<AcceptedStart, Rejection> {
     let request = command.request.as_ref().ok_or_else(|| Rejection::invalid("The request is empty."))?;
     let (spec, id) = check(state, tenant, request, version)?;
+    check_declarations(request, version)?;
     let inputs = match request.variables.clone() {
         inputs if command.is_from_node => inputs, // the node has checked them
         inputs => entrances::inputs(&spec, inputs, &state.definitions, tenant, version)?,

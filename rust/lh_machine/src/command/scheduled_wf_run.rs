@@ -75,6 +75,7 @@ fn essence_of(request: &pb::ScheduleWfRequest) -> pb::ScheduleWfRequest {
 /// Returns the public form of a schedule, without the values of masked variables (07/S-13).
 pub fn masked_schedule(schedule: &internal::Schedule) -> pb::ScheduledWfRun {
     let mut request = request_of(schedule).cloned().unwrap_or_default();
+    request.variables.values_mut().for_each(crate::schema::sender::hide_foreign);
     request.variables.values_mut().for_each(mask::mask_structs);
     for name in &schedule.masked {
         request.variables.insert(name.clone(), mask::mask_value());

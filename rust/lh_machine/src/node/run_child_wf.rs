@@ -110,10 +110,21 @@ pub(crate) fn command(
         revision: Some(inputs.spec.id.revision),
         variables: inputs.values,
         id: Some(id.id),
+        given_key: given_key(node, context.machine_version).unwrap_or_default(),
         ..Default::default()
     };
     let (request, masked_inputs) = (Some(request), inputs.masked);
     Ok(internal::RunWf { request, is_from_node: true, masked_inputs, ..Default::default() })
+}
+
+/// Returns the key from which a worker has derived the id in a node. It is the type note of that id (03/E-6308).
+fn given_key(node: &pb::RunChildWfNode, version: crate::MachineVersion) -> Option<String> {
+    let pb::variable_assignment::Source::LiteralValue(id) = node.child_id.as_ref()?.source.as_ref()? else {
+        return None;
+    };
+    let note: serde_json::Value = serde_json::from_slice(crate::value::type_notes::lines(id).next()?).ok()?;
+    let key = note["given_key"].as_str().filter(|key| key.len() <= crate::check::name::NAME_BYTES_MAX)?;
+    version.is_at_least(crate::version::GIVEN_KEYS).then(|| key.to_owned())
 }
 
 /// Evaluates all inputs, then starts the child, which is advanced within the same command.
@@ -173,6 +184,9 @@ pub(super) fn arrive(
     child.history.trace = trace::of_child(run, node_ref, context.now_ms);
     child.history.unsampled_trace.clone_from(&run.history.unsampled_trace);
     child.history.starter.clone_from(&run.history.starter);
+    if let Some(key) = given_key(node, context.machine_version) {
+        child.history.given_key = key;
+    }
     retention::inherit(&mut child, run, context.machine_version);
     child.adopt(below);
     if let Some(early_events) = EarlyEvents::take_for_child(context, &child.key) {

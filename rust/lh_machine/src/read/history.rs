@@ -134,6 +134,7 @@ fn public_history<'a>(
         scheduled: history.scheduled.as_deref().cloned(),
         taken_over_by: taken_over_by(history).cloned(),
         key: history.key.clone(),
+        given_key: history.given_key.clone(),
         starter: history.starter.as_deref().cloned(),
         forced_changes: history.signed_values.iter().flat_map(|signed| signed.forced_changes.clone()).collect(),
         deleted_signatures: history.signed_values.as_ref().and_then(|signed| signed.deleted_signatures.clone()),

@@ -83,7 +83,11 @@ pub fn excerpt(stored: &[u8], names: &[String]) -> Result<RunRecord, CorruptReco
         wf_run: Some(pb::WfRun { id, wf_spec_id, status, start_time, end_time, ..Default::default() }),
         variables: variables.map(public_variable).collect(),
         spec_uid: record.spec_uid,
-        history: record.history.map(|history| RunHistory { key: history.key, ..Default::default() }),
+        history: record.history.map(|history| RunHistory {
+            key: history.key,
+            given_key: history.given_key,
+            ..Default::default()
+        }),
         ..Default::default()
     })
 }

@@ -7,10 +7,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     Schemas,
-    data::{Data, quoted},
-    masked_fields,
+    data::{Content, Data, quoted},
+    files, masked_fields,
     reader::{Mismatch, MismatchStep, Strictness},
     rule::{Rule, RuleKind, Schema},
+    sender::Sender,
+    unknown_fields::IsDeclared,
     wire::{self, DeclaredType},
 };
 use crate::{
@@ -24,8 +26,8 @@ use crate::{
         types::{self, var_def_type},
     },
     version::{
-        JOB_DEFAULTS, REPAIR_OPTIONS, REQUIRED_INPUT_DEFAULTS, STRICT_SCHEMAS, STRUCT_RESULTS_AS_JSON,
-        UNIFORM_ENCODINGS,
+        BASE64_FILES, DEFAULTS_AT_CLAIM, JOB_DEFAULTS, JOB_RESULTS, REPAIR_OPTIONS, REQUIRED_INPUT_DEFAULTS,
+        STRICT_SCHEMAS, STRUCT_RESULTS_AS_JSON, UNIFORM_ENCODINGS,
     },
 };
 
@@ -70,6 +72,22 @@ fn read_named(
     stored.map(|it| it.unwrap_or(value)).map_err(|mismatch| refusal(mismatch.inside(name), shows_keys))
 }
 
+/// Returns a value in its stored encoding, by the rules of its schema and of its sender (03/E-6301).
+fn admit(
+    rule: (&Schema, &Rule),
+    mut value: VariableValue,
+    declared: DeclaredType<'_>,
+    is_declared: IsDeclared<'_>,
+    version: MachineVersion,
+) -> Result<VariableValue, Mismatch> {
+    if let Some(sender) = Sender::take(&mut value, version) {
+        sender.rename_without_loss(rule, &mut value)?;
+        sender.unknown_fields(rule, &value, is_declared)?;
+        sender.note_files(rule, &mut value, version);
+    }
+    Ok(wire::read(rule, &value, declared, Strictness::Strict, version)?.unwrap_or(value))
+}
+
 /// Returns the name of the task whose jobs are the runs of a workflow, if any.
 pub(crate) fn task_of_jobs(spec: &CompiledWfSpec) -> Option<&str> {
     spec.id.name.strip_prefix(JOB_PREFIX).filter(|_| spec.variable_types.contains_key(JOB_VARIABLE))
@@ -98,8 +116,12 @@ pub fn inputs(
     version: MachineVersion,
 ) -> Result<Values, Rejection> {
     let schemas = spec.schemas().or_else(|| definitions.task_schemas(tenant, task_of_jobs(spec)?));
-    let Some(schema) = schemas.and_then(|it| it.inputs.as_ref()) else { return Ok(values) };
+    let Some(schema) = schemas.and_then(|it| it.inputs.as_ref()) else { return Ok(without_senders(values, version)) };
     let defs = definitions.of(tenant);
+    let is_declared = |name: &str| {
+        let versions = definitions.versions_of(tenant, &spec.id.name);
+        versions.filter_map(|spec| spec.schemas()?.inputs.as_ref()).any(|inputs| inputs.declares(name))
+    };
     for field in schema.fields() {
         let Some(declared) = spec.variable_types.get(&field.name) else { continue };
         let mut aliases = field.aliases.iter().filter(|path| path.len() == 1).filter_map(|path| path[0].as_str());
@@ -108,14 +130,8 @@ pub fn inputs(
         };
         let mut value = match stands_for_default(&value, field.is_required) {
             true => value,
-            false => read_named(
-                (schema, &field.rule),
-                &field.name,
-                value,
-                Some((declared, &defs)),
-                !declared.masked,
-                version,
-            )?,
+            false => admit((schema, &field.rule), value, Some((declared, &defs)), &is_declared, version)
+                .map_err(|mismatch| refusal(mismatch.inside(&field.name), !declared.masked))?,
         };
         if let Some(schemas) = schemas.filter(|schemas| schemas.masked_fields.has(&field.name, version)) {
             schemas.masked_fields.apply(&field.name, &mut value, version);
@@ -123,7 +139,32 @@ pub fn inputs(
         }
         values.insert(field.name.clone(), widened(value, &field.rule, version));
     }
-    with_defaults(spec, values, definitions, tenant, version)
+    with_defaults(spec, without_senders(values, version), definitions, tenant, version)
+}
+
+fn without_senders(mut values: Values, version: MachineVersion) -> Values {
+    for value in values.values_mut() {
+        Sender::take(value, version);
+    }
+    values
+}
+
+/// Returns the fields of accepted inputs that the run ignores, for the response to their sender (03/E-6304).
+pub fn unknown_inputs(
+    spec: &CompiledWfSpec,
+    values: &Values,
+    definitions: &Definitions,
+    tenant: &str,
+    version: MachineVersion,
+) -> Vec<String> {
+    let of_input = |name: &str, value: &VariableValue| {
+        let schemas = spec.schemas().or_else(|| definitions.task_schemas(tenant, task_of_jobs(spec)?))?;
+        let rule = schemas.inputs.as_ref()?.rule_of(name)?;
+        let paths = Sender::of(value, version)?.unknown_fields(rule, value, &|_| true).ok()?;
+        Some(paths.iter().map(|path| format!("{name}{path}")).collect::<Vec<_>>())
+    };
+    let noted = values.iter().filter(|(_, value)| !value.type_notes.is_empty());
+    noted.filter_map(|(name, value)| of_input(name, value)).flatten().collect()
 }
 
 fn stands_for_default(value: &VariableValue, is_required: bool) -> bool {
@@ -274,10 +315,12 @@ pub fn variable(
             .and_then(|it| it.rule_of(name))
             .or_else(|| schemas.variables.get(name).map(|it| (it, &it.root)))
     });
-    match rule {
-        Some(rule) => read_named(rule, name, value, declared, false, version).map(|it| widened(it, rule.1, version)),
-        None => Ok(value),
-    }
+    let Some(rule) = rule else {
+        Sender::take(&mut value, version);
+        return Ok(value);
+    };
+    let stored = admit(rule, value, declared, &|_| false, version);
+    stored.map(|it| widened(it, rule.1, version)).map_err(|mismatch| refusal(mismatch.inside(name), false))
 }
 
 /// Returns the content of an event that a run of one of these versions will get. The content must fit at least one
@@ -288,11 +331,17 @@ pub fn variable(
 pub fn event<'a>(
     receivers: impl Iterator<Item = &'a Arc<CompiledWfSpec>>,
     name: &str,
-    content: VariableValue,
+    mut content: VariableValue,
     declared: DeclaredType<'_>,
+    delivery: EventDelivery<'_>,
     version: MachineVersion,
 ) -> Result<VariableValue, Rejection> {
     let receivers: Vec<_> = receivers.collect();
+    let sender = Sender::take(&mut content, version);
+    let unknown_fields = match &sender {
+        Some(sender) => adapt_event(sender, &receivers, name, &mut content, delivery)?,
+        None => Vec::new(),
+    };
     let stored = read_event(receivers.iter().copied(), name, content, declared, version)?;
     // A number may be sent as JSON text to keep its digits. If no schema has read it as a decimal, it becomes an
     // ordinary number (03/E-1381).
@@ -307,7 +356,61 @@ pub fn event<'a>(
     for schemas in receivers.iter().filter_map(|spec| spec.schemas()) {
         schemas.masked_fields.apply_to_event(name, &mut stored, version);
     }
+    if let Some(sender) = sender.filter(|_| receivers.iter().any(|spec| event_schema(spec, name).is_some())) {
+        let has_files = receivers.iter().filter_map(|spec| event_schema(spec, name)).any(|schema| schema.has_files);
+        sender.leave_in(&mut stored, &unknown_fields, has_files || !delivery.has_run);
+    }
     Ok(stored)
+}
+
+/// What is known about the delivery of an event when it arrives.
+#[derive(Clone, Copy)]
+pub struct EventDelivery<'a> {
+    /// Whether its run exists, so that the only receiver is that run's version.
+    pub has_run: bool,
+    /// The definitions, among which are all versions that take the event.
+    pub definitions: &'a Definitions,
+    /// The tenant of the event.
+    pub tenant: &'a str,
+}
+
+fn event_schema<'a>(spec: &'a CompiledWfSpec, name: &str) -> Option<&'a Schema> {
+    spec.schemas()?.events.get(name)
+}
+
+fn event_refusal(name: &str, mismatch: Mismatch) -> Rejection {
+    // A request has its content in a field named `content`, so the path already begins with that name.
+    let has_name = name.starts_with(REQUEST_PREFIX) && mismatch.is_inside("content");
+    refusal(if has_name { mismatch } else { mismatch.inside("content") }, false)
+}
+
+/// Applies the rules of its sender to an event that arrives, and returns the fields that no receiver knows.
+///
+/// Without a run, the version that will claim the event is unknown. So fields are renamed only if all receivers
+/// agree, and a field that they would drop is no error.
+fn adapt_event(
+    sender: &Sender,
+    receivers: &[&Arc<CompiledWfSpec>],
+    name: &str,
+    content: &mut VariableValue,
+    delivery: EventDelivery<'_>,
+) -> Result<Vec<String>, Rejection> {
+    let schemas: Option<Vec<&Schema>> = receivers.iter().map(|spec| event_schema(spec, name)).collect();
+    let Some(schemas) = schemas.filter(|schemas| !schemas.is_empty()) else { return Ok(Vec::new()) };
+    let newest = (schemas[0], &schemas[0].root);
+    if delivery.has_run {
+        sender.rename_without_loss(newest, content).map_err(|mismatch| event_refusal(name, mismatch))?;
+    } else if schemas.iter().all(|schema| schema.digest == newest.0.digest) {
+        sender.rename(newest, content);
+    }
+    let is_declared = |field: &str| {
+        let versions = delivery.definitions.event_receivers(delivery.tenant, name);
+        versions.filter_map(|spec| event_schema(spec, name)).any(|schema| schema.declares(field))
+    };
+    let paths = sender.unknown_fields(newest, content, &is_declared).map_err(|it| event_refusal(name, it))?;
+    let is_known =
+        |path: &String| schemas[1..].iter().any(|it| path.rsplit('.').next().is_some_and(|last| it.declares(last)));
+    Ok(paths.iter().filter(|path| !is_known(path)).map(|path| format!("content{path}")).collect())
 }
 
 fn read_event<'a>(
@@ -331,12 +434,12 @@ fn read_event<'a>(
             Err(refusal(Mismatch::long_number().inside("content"), false))
         }
         (Some(schema), None) => {
-            match wire::read((schema, &schema.root), &content, declared, Strictness::Strict, version) {
-                Ok(stored) => Ok(stored.unwrap_or(content)),
-                // A request has its content in a field named `content`, so the path already begins with that name.
-                Err(it) if name.starts_with(REQUEST_PREFIX) && it.is_inside("content") => Err(refusal(it, false)),
-                Err(it) => Err(refusal(it.inside("content"), false)),
-            }
+            let stored = if version.is_at_least(DEFAULTS_AT_CLAIM) {
+                wire::read_without_defaults((schema, &schema.root), &content, declared, version)
+            } else {
+                wire::read((schema, &schema.root), &content, declared, Strictness::Strict, version)
+            };
+            stored.map(|stored| stored.unwrap_or(content)).map_err(|mismatch| event_refusal(name, mismatch))
         }
         _ => Ok(content),
     }
@@ -347,14 +450,15 @@ fn read_event<'a>(
 pub fn claimed_event(
     spec: &CompiledWfSpec,
     name: &str,
-    content: VariableValue,
+    mut content: VariableValue,
     version: MachineVersion,
 ) -> VariableValue {
-    let Some(schema) = spec.schemas().and_then(|it| it.events.get(name)) else { return content };
-    match wire::read((schema, &schema.root), &content, None, Strictness::Strict, version) {
-        Ok(Some(stored)) => stored,
-        Ok(None) | Err(_) => content,
-    }
+    let sender = Sender::take(&mut content, version).unwrap_or_default();
+    let Some(schema) = event_schema(spec, name) else { return content };
+    let rule = (schema, &schema.root);
+    sender.rename(rule, &mut content);
+    sender.note_files(rule, &mut content, version);
+    wire::read(rule, &content, None, Strictness::Strict, version).ok().flatten().unwrap_or(content)
 }
 
 /// Returns whether [`answer`] checks the results of a form.
@@ -396,6 +500,70 @@ pub fn answer(
     stored.and_then(|it| it.map_or_else(|| wire::value_of(&text, None), Ok)).map(Some).map_err(|it| refusal(it, true))
 }
 
+/// Returns what the caller of a job has declared about the result of its external task, if anything (03/E-6307).
+pub fn job_schemas(run: &Run) -> Option<Box<Schemas>> {
+    let declared = Some(&run.history.result_schema).filter(|text| !text.is_empty())?;
+    Schemas::of_job(task_of_jobs(&run.spec)?, declared).ok().map(Box::new)
+}
+
+/// Returns the result of a job as it was written, if no schema reads it and its stored JSON would change the digits of
+/// a number. Only the caller knows whether that number is a decimal (03/E-6307).
+pub fn exact_job_result(spec: &CompiledWfSpec, output: &VariableValue, version: MachineVersion) -> Option<Value> {
+    fn has_inexact_number(data: &Data<'_>) -> bool {
+        match &data.content {
+            Content::Number => {
+                data.raw.parse::<serde_json::Number>().is_ok_and(|number| number.to_string() != data.raw)
+            }
+            Content::Items(items) => items.iter().any(has_inexact_number),
+            Content::Members(members) => members.iter().any(|(_, member)| has_inexact_number(member)),
+            _ => false,
+        }
+    }
+    let (Some(Value::JsonObj(text) | Value::JsonArr(text)), Some(_)) = (&output.value, task_of_jobs(spec)) else {
+        return None;
+    };
+    let is_inexact = version.is_at_least(JOB_RESULTS) && has_inexact_number(&Data::parse(text)?);
+    is_inexact.then(|| output.value.clone())?
+}
+
+/// Returns the result that a rescue supplies for a task in its stored encoding.
+///
+/// # Errors
+/// The reason why it does not fit.
+pub fn supplied_result(
+    run: &Run,
+    task_def: &str,
+    mut given: VariableValue,
+    declared: (Option<&pb::ReturnType>, &dyn StructDefs),
+    definitions: &Definitions,
+    version: MachineVersion,
+) -> Result<VariableValue, String> {
+    let of_job = job_schemas(run);
+    let schemas = (of_job.as_deref().or(run.spec.schemas()), definitions.task_schemas(&run.tenant, task_def));
+    let expected = schemas.0.and_then(|schemas| schemas.task_results.get(task_def)).map(|it| &it.schema);
+    // A job expects what its task returns, as a workflow of the same release would.
+    let is_job = version.is_at_least(JOB_RESULTS) && task_of_jobs(&run.spec).is_some();
+    let present = schemas.1.and_then(|schemas| schemas.result.as_ref());
+    let returned = present.filter(|schema| is_job && schema.has_rules_for_result(false));
+    let sender = Sender::take(&mut given, version).unwrap_or_default();
+    if let Some(schema) = expected.or(returned) {
+        let rule = (schema, &schema.root);
+        let message = |mismatch: Mismatch| refusal(mismatch.inside("result"), false).message;
+        let is_declared = |name: &str| present.is_some_and(|schema| schema.declares(name));
+        sender.unknown_fields(rule, &given, &is_declared).map_err(message)?;
+        // The notes of files would exempt the result of a Python task from its check, so that comes first.
+        if expected.is_none() && !type_notes::are_required(&given) {
+            wire::read(rule, &given, None, Strictness::Python, version).map_err(message)?;
+        } else if schema.has_files {
+            read_task_result(schemas, task_def, given.clone(), declared, ResultOrigin::Rescue, version)?;
+        }
+        sender.note_files(rule, &mut given, version);
+    }
+    let mut stored = read_task_result(schemas, task_def, given, declared, ResultOrigin::Rescue, version)?;
+    masked_fields::apply_to_task(schemas, (task_def, masked_fields::RESULT), &mut stored, version);
+    Ok(stored)
+}
+
 /// Returns the result of a task in its stored encoding. `schemas` are those of the run's version, and `present` those
 /// of the TaskDef, whose enums may have more members by now (03/E-2460).
 ///
@@ -408,16 +576,25 @@ pub fn task_result(
     declared: (Option<&pb::ReturnType>, &dyn StructDefs),
     version: MachineVersion,
 ) -> Result<VariableValue, String> {
-    let mut stored = read_task_result(schemas, task_def, output, declared, version)?;
+    let mut stored = read_task_result(schemas, task_def, output, declared, ResultOrigin::Worker, version)?;
     masked_fields::apply_to_task(schemas, (task_def, masked_fields::RESULT), &mut stored, version);
     Ok(stored)
+}
+
+/// Who has given the result of a task.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ResultOrigin {
+    Worker,
+    /// Its sender says how its files are written.
+    Rescue,
 }
 
 fn read_task_result(
     (schemas, present): (Option<&Schemas>, Option<&Schemas>),
     task_def: &str,
-    output: VariableValue,
+    mut output: VariableValue,
     (return_type, defs): (Option<&pb::ReturnType>, &dyn StructDefs),
+    origin: ResultOrigin,
     version: MachineVersion,
 ) -> Result<VariableValue, String> {
     let Some(expected) = schemas.and_then(|it| it.task_results.get(task_def)) else { return Ok(output) };
@@ -425,6 +602,11 @@ fn read_task_result(
     // which may say more than the annotation (03/E-2202).
     if !expected.is_external && type_notes::are_required(&output) {
         return Ok(output);
+    }
+    // Another application's Python task is external too, but its TaskDef has schemas.
+    if expected.is_external && present.is_none() && origin == ResultOrigin::Worker && version.is_at_least(BASE64_FILES)
+    {
+        files::note_base64((&expected.schema, &expected.schema.root), &mut output, version);
     }
     let declared = return_type.and_then(types::of_result).map(|it| (it, defs));
     let strictness = if expected.is_external { Strictness::Strict } else { Strictness::Python };
@@ -463,10 +645,18 @@ pub fn run_result(
             context.machine_version.is_at_least(STRUCT_RESULTS_AS_JSON) && run.id().parent_wf_run_id.is_none();
         wire::structs_as_json(&output, &spec.schemas().filter(|_| is_converted)?.attributes)
     };
-    match schema.map_or_else(of_task, |it| wire::result_of(&it.root, &output).or_else(of_structs)) {
+    let mut result = match schema.map_or_else(of_task, |it| wire::result_of(&it.root, &output).or_else(of_structs)) {
         Some(converted) => type_notes::attach(converted, output.type_notes),
         None => output,
+    };
+    let of_job = || context.definitions.task_schemas(&run.tenant, task_of_jobs(spec)?)?.result.as_ref();
+    if let Some(schema) = schema.or_else(of_job).filter(|schema| schema.has_files)
+        && context.machine_version.is_at_least(BASE64_FILES)
+        && run.id().parent_wf_run_id.is_none()
+    {
+        files::encode_texts((schema, &schema.root), &mut result);
     }
+    result
 }
 
 /// Returns the task whose output the first thread returns without giving it a type (03/E-1385).

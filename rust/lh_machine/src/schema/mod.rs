@@ -7,18 +7,23 @@
 //!
 //! A value can arrive in several encodings, such as a decimal as a number or as text. Its *stored encoding* is the form
 //! that a Python client would have sent. `entrances.rs` has one function for each place at which a value enters.
+//! `sender.rs` has the rules that depend on who has sent it, for which `place.rs` follows a value through its schema.
 
 mod data;
 mod decimal;
 pub mod entrances;
 pub mod event_types;
+mod files;
 mod formats;
 pub mod masked_fields;
 mod offsets;
 pub(crate) mod owner_options;
+mod place;
 mod reader;
 pub(crate) mod renaming;
 mod rule;
+pub mod sender;
+mod unknown_fields;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -112,6 +117,18 @@ impl Schemas {
                 .map(|(name, task)| (name.clone(), MaskedFields::parse(task)))
                 .collect(),
         })
+    }
+
+    /// Compiles what the caller of a job expects of the external task `task_def`: the schema of its result (03/E-6307).
+    ///
+    /// # Errors
+    /// As [`Self::parse`].
+    pub fn of_job(task_def: &str, result: &str) -> Result<Self, String> {
+        let result: Json = serde_json::from_str(result).map_err(|error| error.to_string())?;
+        let schema = Schema::compile(&result, &Json::Null)?;
+        let expected = schema.has_rules_for_result(true).then_some(TaskResult { schema, is_external: true });
+        let task_results = expected.map(|expected| (task_def.to_owned(), expected)).into_iter().collect();
+        Ok(Self { task_results, ..Self::default() })
     }
 
     /// Adds to the classes of a task's exception their new names, which an old worker does not know (04/E-5450).

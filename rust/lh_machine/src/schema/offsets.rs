@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use jiff::fmt::temporal::Pieces;
 use serde_json::{Map, Value as Json, json};
 
-use super::wire::text_of;
+use super::wire::key_text;
 use crate::{
     pb::{self, TypeDefinition, VariableType, VariableValue, variable_value::Value},
     value::{
@@ -127,8 +127,7 @@ fn note_of_map(map: &pb::Map, sent: &Map<String, Json>) -> Option<Json> {
     let mut parts = Map::new();
     for (entry, (sent_key, sent_item)) in map.entries.iter().zip(sent) {
         let key = entry.key.as_ref()?;
-        let key_json = text_of(key)?;
-        let name: String = serde_json::from_str(&key_json).unwrap_or_else(|_| key_json.to_string());
+        let name = key_text(key)?;
         if has_timestamp(key) && (is_naive(sent_key) || offset_seconds(sent_key).is_some()) {
             keys.insert(name.clone(), json!([sent_key, "datetime"]));
         }

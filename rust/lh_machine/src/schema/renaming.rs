@@ -1,6 +1,6 @@
-//! Gives the result of a child run the field names that its parent knows (03/E-5441).
+//! Gives the result of a child run, or a value with its sender's schema, the receiver's field names (03/E-5441, E-6305).
 //!
-//! The child (the *writer*) and the parent (the *reader*) may come from releases between which a field was renamed. If
+//! The *writer* and the *reader* of a value may come from releases between which a field was renamed. If
 //! either side has the other's name as an alias, the field gets the reader's name.
 //!
 //! Renaming follows records, lists and maps, which may be optional, but no tuples or other unions. Python's
@@ -11,6 +11,7 @@ use serde_json::Value as Json;
 use super::{
     data::{Content, Data, quoted},
     rule::{FieldRule, Rule, RuleKind, Schema},
+    wire,
 };
 use crate::{
     pb::{VariableValue, variable_value::Value},
@@ -31,6 +32,18 @@ pub(crate) fn apply(result: &mut VariableValue, child: &CompiledWfSpec, parent: 
     }
 }
 
+/// Renames the fields of a value that was written by the schema `writer`. Returns the first field that the reader does
+/// not know, and that differs from the writer's default.
+pub(super) fn apply_to_sent(value: &mut VariableValue, writer: &Schema, reader: RuleInSchema<'_>) -> Option<String> {
+    let rules = RulePair::new((writer, &writer.root), reader)?;
+    let dropped = wire::text_of(value).and_then(|text| rules.dropped_field(&Data::parse(&text)?));
+    if has_aliases(writer) || has_aliases(reader.0) {
+        rules.rename_value(value);
+        rules.rename_notes(&mut value.type_notes);
+    }
+    dropped
+}
+
 fn has_aliases(schema: &Schema) -> bool {
     schema.definitions.iter().chain([&schema.root]).any(|rule| match &rule.kind {
         RuleKind::Record(record) => record.fields.iter().any(|field| !field.aliases.is_empty()),
@@ -38,16 +51,11 @@ fn has_aliases(schema: &Schema) -> bool {
     })
 }
 
-fn names_of(field: &FieldRule) -> impl Iterator<Item = &str> {
-    let aliases = field.aliases.iter().filter(|path| path.len() == 1).filter_map(|path| path[0].as_str());
-    aliases.chain([field.name.as_str()])
-}
-
 /// Returns the reader's field for a field of the writer.
 fn counterpart<'a>(field: &FieldRule, written: &[FieldRule], read: &'a [FieldRule]) -> Option<&'a FieldRule> {
     read.iter().find(|other| other.name == field.name).or_else(|| {
         let mut unwritten = read.iter().filter(|other| written.iter().all(|own| own.name != other.name));
-        unwritten.find(|other| names_of(other).any(|name| names_of(field).any(|own| own == name)))
+        unwritten.find(|other| other.names().any(|name| field.names().any(|own| own == name)))
     })
 }
 
@@ -97,6 +105,31 @@ impl<'a> RulePair<'a> {
             return (other.name.clone(), self.inner(&field.rule, &other.rule));
         }
         (name.to_owned(), self.item())
+    }
+
+    fn dropped_field(self, data: &Data<'_>) -> Option<String> {
+        match &data.content {
+            Content::Items(items) => items.iter().find_map(|item| self.item()?.dropped_field(item)),
+            Content::Members(members) => members.iter().find_map(|(name, member)| {
+                let inner = || self.member(name).1?.dropped_field(member);
+                self.drops(name, member).then(|| name.to_string()).or_else(inner)
+            }),
+            _ => None,
+        }
+    }
+
+    /// Returns whether a member of an object is a field that only the writer has, and that is not at its default.
+    fn drops(self, name: &str, member: &Data<'_>) -> bool {
+        let (RuleKind::Record(written), RuleKind::Record(read)) = (&self.writer.1.kind, &self.reader.1.kind) else {
+            return false;
+        };
+        let Some(field) = written.fields.iter().find(|field| field.name == name) else { return false };
+        if read.keeps_unknown || self.reader.1.is_unchecked || read.reads(name) {
+            return false;
+        }
+        let parsed = |text: &str| serde_json::from_str::<Json>(text).ok();
+        let is_default = field.default.as_deref().is_some_and(|default| parsed(default) == parsed(member.raw));
+        !is_default && counterpart(field, &written.fields, &read.fields).is_none()
     }
 
     fn rename_value(self, value: &mut VariableValue) {

@@ -26,6 +26,10 @@ pub struct Schema {
     pub definitions: Vec<Rule>,
     /// Equal for equal schemas.
     pub digest: u128,
+    /// The names of the definitions, which are those of their classes.
+    pub class_names: Vec<String>,
+    /// Whether any of its rules `is_file`.
+    pub has_files: bool,
 }
 
 /// A part of a schema.
@@ -40,6 +44,8 @@ pub struct Rule {
     pub is_wrapped: bool,
     /// Whether the value is stored as it comes.
     pub is_as_sent: bool,
+    /// Whether the value is the `bytes` of a model, which are base64 outside Python.
+    pub is_file: bool,
 }
 
 #[derive(Debug, Default)]
@@ -125,6 +131,17 @@ pub struct RecordRule {
     pub fields: Vec<FieldRule>,
     /// Whether the schema forbids fields other than these.
     pub is_closed: bool,
+    /// Whether the class stores other fields too.
+    pub keeps_unknown: bool,
+}
+
+impl RecordRule {
+    /// Returns whether a key is the name of a field, or begins one of its aliases.
+    pub fn reads(&self, key: &str) -> bool {
+        let begins_alias =
+            |field: &FieldRule| field.aliases.iter().any(|path| path.first().is_some_and(|it| it == key));
+        self.fields.iter().any(|field| field.name == key || begins_alias(field))
+    }
 }
 
 #[derive(Debug)]
@@ -138,6 +155,14 @@ pub struct FieldRule {
     pub default: Option<String>,
 }
 
+impl FieldRule {
+    /// Returns its simple aliases and its name.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let aliases = self.aliases.iter().filter(|path| path.len() == 1).filter_map(|path| path[0].as_str());
+        aliases.chain([self.name.as_str()])
+    }
+}
+
 impl Schema {
     /// Compiles a schema. Each member of its `$defs` is a schema, or the index of one in `shared`.
     ///
@@ -149,8 +174,20 @@ impl Schema {
             named.map(|(name, it)| (name.as_str(), it.as_u64().map_or(it, |index| &shared[index as usize]))).unzip();
         let own = schema.as_object().into_iter().flatten().filter(|(keyword, _)| *keyword != "$defs");
         let text = serde_json::to_vec(&(own.collect::<Vec<_>>(), &names, &bodies)).map_err(|it| it.to_string())?;
-        let definitions = bodies.iter().map(|it| Rule::compile(it, &names)).collect::<Result<_, _>>()?;
-        Ok(Self { root: Rule::compile(schema, &names)?, definitions, digest: xxh3_128(&text) })
+        let definitions: Vec<Rule> = bodies.iter().map(|it| Rule::compile(it, &names)).collect::<Result<_, _>>()?;
+        Ok(Self {
+            root: Rule::compile(schema, &names)?,
+            digest: xxh3_128(&text),
+            class_names: names.iter().map(|name| (*name).to_owned()).collect(),
+            has_files: definitions.iter().any(Rule::has_files),
+            definitions,
+        })
+    }
+
+    /// Returns whether any of its classes has a field with this name or alias.
+    pub fn declares(&self, name: &str) -> bool {
+        let mut rules = self.definitions.iter().chain([&self.root]);
+        rules.any(|rule| matches!(&rule.kind, RuleKind::Record(record) if record.reads(name)))
     }
 
     /// Returns the definition that a rule refers to, or else the rule.
@@ -177,7 +214,19 @@ impl Rule {
             is_unchecked: schema["x-unchecked"] == true,
             is_wrapped: schema["x-wrapped"] == true,
             is_as_sent: schema["x-as-sent"] == true,
+            is_file: schema["contentEncoding"] == "base64",
         })
+    }
+
+    /// Returns whether the rule or a part of it `is_file`. References are not followed.
+    fn has_files(&self) -> bool {
+        match &self.kind {
+            RuleKind::Union(members) => members.iter().any(Self::has_files),
+            RuleKind::List(list) => list.other.has_files() || list.first.iter().any(Self::has_files),
+            RuleKind::Map(map) => map.item.has_files(),
+            RuleKind::Record(record) => record.fields.iter().any(|field| field.rule.has_files()),
+            _ => self.is_file,
+        }
     }
 
     /// Returns the members of a union; any other rule is its own only member.
@@ -290,6 +339,7 @@ fn record_of(schema: &Json, names: &[&str]) -> Result<RecordRule, String> {
     Ok(RecordRule {
         fields: fields.collect::<Result<_, String>>()?,
         is_closed: schema["additionalProperties"] == false,
+        keeps_unknown: schema["additionalProperties"].is_object(),
     })
 }
 

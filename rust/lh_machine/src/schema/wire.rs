@@ -9,7 +9,7 @@ use super::{
     data::{Content, Data, quoted},
     formats::{TextFormat, date_time_text},
     offsets,
-    reader::{self, Mismatch, Strictness},
+    reader::{self, Defaults, Mismatch, Strictness},
     rule::{Rule, RuleKind, Schema},
 };
 use crate::{
@@ -17,11 +17,11 @@ use crate::{
     node::instant,
     pb::{self, TypeDefinition, VariableType, VariableValue, variable_value::Value},
     value::{self, StructDefs, json, json_conversion, types},
-    version::{STRICT_SCHEMAS, TIMESTAMP_OFFSETS},
+    version::{SPECIAL_FLOATS, STRICT_SCHEMAS, TIMESTAMP_OFFSETS},
 };
 
 /// The only key of the object around a value of a union without a common type.
-const WRAPPER: &str = "value";
+pub const WRAPPER: &str = "value";
 
 /// The type that the contract declares for a value, if any, with the StructDefs that it may refer to.
 pub type DeclaredType<'a> = Option<(&'a TypeDefinition, &'a dyn StructDefs)>;
@@ -38,7 +38,20 @@ pub fn read(
     strictness: Strictness,
     version: MachineVersion,
 ) -> Result<Option<VariableValue>, Mismatch> {
-    read_with(value_of, rule, value, declared, strictness, version)
+    read_with(value_of, rule, value, declared, strictness, Defaults::Filled, version)
+}
+
+/// Works like a strict [`read`], but gives omitted fields no defaults. A time needs a zone only if its rule says so.
+///
+/// # Errors
+/// The first part that does not fit.
+pub fn read_without_defaults(
+    rule: (&Schema, &Rule),
+    value: &VariableValue,
+    declared: DeclaredType<'_>,
+    version: MachineVersion,
+) -> Result<Option<VariableValue>, Mismatch> {
+    read_with(value_with_naive_times, rule, value, declared, Strictness::Strict, Defaults::Omitted, version)
 }
 
 /// Returns a default that a schema has as JSON in its stored encoding. Its times need no zone, because it comes from
@@ -54,7 +67,7 @@ pub fn read_default(
 ) -> Result<VariableValue, Mismatch> {
     let convert: Conversion = if version.is_at_least(TIMESTAMP_OFFSETS) { value_with_naive_times } else { value_of };
     let value = value_of(text, None)?;
-    let stored = read_with(convert, rule, &value, declared, Strictness::Strict, version)?;
+    let stored = read_with(convert, rule, &value, declared, Strictness::Strict, Defaults::Filled, version)?;
     Ok(stored.unwrap_or(value))
 }
 
@@ -76,10 +89,14 @@ fn read_with(
     value: &VariableValue,
     declared: DeclaredType<'_>,
     strictness: Strictness,
+    defaults: Defaults,
     version: MachineVersion,
 ) -> Result<Option<VariableValue>, Mismatch> {
     let Some(text) = text_of(value) else { return Ok(None) };
     let Some(data) = Data::parse(&text).filter(has_distinct_keys) else { return Ok(None) };
+    if let Some(float) = data.text().and_then(|text| whole_special_float(text, rule, strictness, version)) {
+        return Ok(Some(value::of(Value::Double(float))));
+    }
     let wrapped = match &data.content {
         Content::Members(members) if rule.is_wrapped && members.len() == 1 => data.member(WRAPPER),
         _ => None,
@@ -89,10 +106,10 @@ fn read_with(
         .members()
         .iter()
         .filter(|_| rule.is_as_sent)
-        .find_map(|member| reader::read(schema, member, &data, strictness, version).ok())
+        .find_map(|member| reader::read(schema, member, &data, strictness, defaults, version).ok())
     {
         Some(reading) => reading,
-        None => reader::read(schema, rule, wrapped.unwrap_or(&data), strictness, version)?,
+        None => reader::read(schema, rule, wrapped.unwrap_or(&data), strictness, defaults, version)?,
     };
     // The value stays as it is if it was only to be checked, or if it has a Struct. JSON could not say which fields of
     // the Struct are masked.
@@ -126,10 +143,21 @@ fn read_with(
         _ => mismatch,
     })?;
     let mut stored = value::type_notes::attach(converted, notes);
+    if reading.has_special_float {
+        value::type_notes::require(&mut stored);
+    }
     if version.is_at_least(TIMESTAMP_OFFSETS) {
         offsets::keep(&mut stored, text);
     }
     Ok(Some(stored))
+}
+
+/// Returns the float that a text such as `NaN` stands for, if a whole value is declared as a float (03/E-6309).
+fn whole_special_float(text: &str, rule: &Rule, strictness: Strictness, version: MachineVersion) -> Option<f64> {
+    let mut members = rule.present_members();
+    let (RuleKind::Double(bounds), None) = (&members.next()?.kind, members.next()) else { return None };
+    let (float, _) = reader::special_float(text, bounds)?;
+    (strictness == Strictness::Strict && version.is_at_least(SPECIAL_FLOATS)).then_some(float)
 }
 
 /// Gives the fields of Structs in JSON the names that their StructDef has, and returns whether any field was renamed.
@@ -164,8 +192,8 @@ fn name_fields(json: &mut Json, declared: &TypeDefinition, defs: &dyn StructDefs
 /// Returns whether a value has a decimal that a double would round.
 pub fn has_long_number(schema: &Schema, value: &VariableValue, version: MachineVersion) -> bool {
     let Some(text) = text_of(value) else { return false };
-    let reading =
-        Data::parse(&text).and_then(|it| reader::read(schema, &schema.root, &it, Strictness::Strict, version).ok());
+    let reading = Data::parse(&text)
+        .and_then(|it| reader::read(schema, &schema.root, &it, Strictness::Strict, Defaults::Filled, version).ok());
     reading.is_some_and(|it| it.has_long_number)
 }
 
@@ -222,6 +250,12 @@ pub fn text_of(value: &VariableValue) -> Option<Cow<'_, str>> {
         }
         _ => json::from_value(value).ok()?.to_string(),
     }))
+}
+
+/// Returns the key of a Map as the key of a JSON object.
+pub fn key_text(key: &VariableValue) -> Option<String> {
+    let text = text_of(key)?;
+    Some(serde_json::from_str(&text).unwrap_or_else(|_| text.to_string()))
 }
 
 /// Converts JSON text to a value of the declared type, or else of the type that the JSON suggests.

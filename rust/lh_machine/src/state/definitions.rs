@@ -83,6 +83,12 @@ impl Definitions {
         receivers.into_iter().flat_map(|by_uid| by_uid.values().rev())
     }
 
+    /// Returns all versions of a WfSpec.
+    pub fn versions_of(&self, tenant: &str, name: &str) -> impl Iterator<Item = &Arc<CompiledWfSpec>> + use<'_> {
+        let prefix = key::meta(MetaKind::WfSpec, tenant, name, &[]);
+        self.specs.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, spec)| spec)
+    }
+
     /// Returns the ExternalEventDef with this name.
     pub fn external_event_def(&self, tenant: &str, name: &str) -> Option<Arc<pb::ExternalEventDef>> {
         self.external_event_defs.get(&key::meta(MetaKind::ExternalEventDef, tenant, name, &[])).cloned()

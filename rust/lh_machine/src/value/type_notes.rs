@@ -28,6 +28,7 @@ pub enum NotesKind {
 
 const UNSET_FIELDS: u8 = b'u';
 const OPTIONAL: u8 = b'o';
+const REQUIRED: u8 = b'r';
 const SECRET: u8 = b's';
 
 /// The whole notes of an argument that the call has omitted. Its value is NULL, or only shows the default (04/E-3301).
@@ -136,6 +137,40 @@ pub fn add_optional_line(value: &mut VariableValue, line: &Json) {
         notes[0] = OPTIONAL;
     }
     notes.extend(line.to_string().bytes());
+}
+
+/// Adds a line to the notes of a value, which are at least required from then on.
+pub fn add_required_line(value: &mut VariableValue, line: &Json) {
+    add_optional_line(value, line);
+    require(value);
+}
+
+/// Makes the notes of a value at least required.
+pub fn require(value: &mut VariableValue) {
+    if let Some(kind @ (&mut UNSET_FIELDS | &mut OPTIONAL)) = value.type_notes.first_mut() {
+        *kind = REQUIRED;
+    }
+}
+
+/// Adds a line that no worker depends on.
+pub fn add_informative_line(value: &mut VariableValue, line: &str) {
+    let notes = &mut value.type_notes;
+    notes.push(if notes.is_empty() { UNSET_FIELDS } else { b'\n' });
+    notes.extend(line.bytes());
+}
+
+/// Returns the lines of the notes of a value.
+pub fn lines(value: &VariableValue) -> impl Iterator<Item = &[u8]> {
+    value.type_notes.get(1..).into_iter().flat_map(|lines| lines.split(|byte| *byte == b'\n'))
+}
+
+/// Removes the lines that begin with `start`, and returns the last one.
+pub fn take_line(value: &mut VariableValue, start: &[u8]) -> Option<Vec<u8>> {
+    let taken = lines(value).filter(|line| line.starts_with(start)).last()?.to_vec();
+    let others: Vec<&[u8]> = lines(value).filter(|line| !line.starts_with(start)).collect();
+    value.type_notes =
+        if others.is_empty() { Vec::new() } else { [&value.type_notes[..1], &others.join(&b'\n')].concat() };
+    Some(taken)
 }
 
 /// Returns the secrets in the notes of a value.

@@ -155,6 +155,12 @@ fn token(headers: &HeaderMap) -> Option<&str> {
     (!token.is_empty() && !token.eq_ignore_ascii_case("bearer")).then_some(token)
 }
 
+/// Returns whether a user agent begins like that of the gRPC library for Java, Go, .NET or Node.js.
+fn is_foreign_agent(agent: &[u8]) -> bool {
+    let languages: [&[u8]; 5] = [b"java", b"go", b"dotnet", b"csharp", b"node"];
+    agent.strip_prefix(b"grpc-").is_some_and(|rest| languages.iter().any(|language| rest.starts_with(language)))
+}
+
 /// The authenticated origin of a call, as the pipeline has determined it (08 section 1).
 #[derive(Clone)]
 pub struct Caller {
@@ -176,6 +182,8 @@ pub struct Caller {
     /// Whether the sender of an event has addressed the run by a key that the user chose, and not by its id
     /// (03/E-1810).
     pub is_by_key: bool,
+    /// Whether the user agent is the gRPC library of another language than Python (03/E-6301).
+    pub is_foreign: bool,
     /// Trace context of a call that starts a run which is not traced.
     pub unsampled_trace: Option<Box<lh_machine::internal::TraceContext>>,
     /// Addresses of all servers; only for RPCs that return them.
@@ -308,6 +316,7 @@ impl Identities {
             group_principals,
             trace: None,
             is_by_key: headers.contains_key(&BY_KEY),
+            is_foreign: headers.get(http::header::USER_AGENT).is_some_and(|agent| is_foreign_agent(agent.as_bytes())),
             event_id: headers.get(&EVENT_ID).map(|value| value.as_bytes().into()),
             unsampled_trace: None,
             worker_hosts: Box::default(),

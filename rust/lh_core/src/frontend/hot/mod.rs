@@ -29,7 +29,7 @@ pub mod user_task_run;
 pub mod whoami;
 
 use bytes::Bytes;
-use lh_machine::nesting;
+use lh_machine::{nesting, pb, schema::sender, version::VALUE_SENDERS};
 use prost::Message;
 use tonic::Status;
 
@@ -95,6 +95,13 @@ pub async fn handle(
         HotRpc::WatchTaskAttempt => Box::pin(run_watches::watch_task_attempt(frontend, caller, request)).await,
         HotRpc::SettleClaims => Box::pin(session::reconcile_claims(frontend, caller, request)).await,
         HotRpc::Whoami => Ok(whoami::handle(caller)),
+    }
+}
+
+/// Names the sender of values from a client in another language, which cannot do that itself (03/E-6301).
+fn mark_sender<'a>(frontend: &Frontend, caller: &Caller, values: impl IntoIterator<Item = &'a mut pb::VariableValue>) {
+    if caller.is_foreign && frontend.parts.machine_version.get().is_at_least(VALUE_SENDERS) {
+        values.into_iter().for_each(sender::mark_foreign);
     }
 }
 

@@ -17,7 +17,8 @@ const EVENT_ID_BYTES_MAX: usize = 255;
 /// Handles the RPC; returns the event with the ids of the ExternalEvents that were created from it. Errors:
 /// `INVALID_ARGUMENT`, `ALREADY_EXISTS` (05/E-44..46, E-87), `RESOURCE_EXHAUSTED` (05/E-89).
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
-    let request: pb::PutCorrelatedEventRequest = decode("PutCorrelatedEvent", request)?;
+    let mut request: pb::PutCorrelatedEventRequest = decode("PutCorrelatedEvent", request)?;
+    super::mark_sender(frontend, caller, &mut request.content);
     let name = request.external_event_def_id.as_ref().map_or("", |id| &id.name);
     required_text(name, "external_event_def_id")?;
     let shard = frontend.shard_of_correlation(&caller.tenant, name, &request.key).clone();

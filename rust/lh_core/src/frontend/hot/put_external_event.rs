@@ -21,6 +21,7 @@ use crate::frontend::{
 /// (05/E-11..16).
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let mut request: pb::PutExternalEventRequest = decode("PutExternalEvent", request)?;
+    super::mark_sender(frontend, caller, &mut request.content);
     let root = placement::root_id(required_wf_run_id(request.wf_run_id.as_ref(), "wf_run_id")?);
     let name = request.external_event_def_id.as_ref().map_or("", |id| &id.name);
     required_text(name, "external_event_def_id")?;

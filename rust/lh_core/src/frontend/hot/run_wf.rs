@@ -41,6 +41,7 @@ const REQUEST_ID_BYTES_MAX: usize = 255;
 /// Handles `RunWf`; returns the new WfRun. Errors: rows 1 and 2 of 03 section 2.2 here, the others in the machine.
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let mut request: pb::RunWfRequest = decode("RunWf", request)?;
+    super::mark_sender(frontend, caller, request.variables.values_mut());
     let id_is_generated = validate_and_assign_id(frontend, &mut request)?;
     start(frontend, caller, request, id_is_generated).await
 }

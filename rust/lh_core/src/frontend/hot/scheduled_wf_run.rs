@@ -31,6 +31,7 @@ use crate::frontend::{
 /// Stores a schedule and returns it. Errors: `INVALID_ARGUMENT` (07/SC-2, SC-3), `ALREADY_EXISTS` (07/SC-10).
 pub async fn put(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let mut request: pb::ScheduleWfRequest = decode("ScheduleWf", request)?;
+    super::mark_sender(frontend, caller, request.variables.values_mut());
     let generate = || generate_wf_run_id(frontend.parts.clock.as_ref(), frontend.parts.entropy.as_ref());
     let id = request.id.get_or_insert_with(generate);
     require_id_length(id, "id")?;

@@ -122,6 +122,7 @@ pub(crate) fn on_rerun(state: &mut State, origin_key: &[u8], rerun: &mut Run) {
         return;
     }
     rerun.history.key = first.id;
+    rerun.history.given_key.clone_from(&origin.history.given_key);
     let start = KeyRequest { wf_run_id: id.id, is_start: true, is_rerun: true, ..Default::default() };
     for request in inherited_requests(state, &record_key, &holder_key, rerun).into_iter().chain([start]) {
         add(state, &record_key, request);

@@ -285,6 +285,8 @@ impl<'a, 'b> Scheduler<'a, 'b> {
                 major_version: request.major_version,
                 revision: request.revision,
                 variables: request.variables.clone(),
+                given_key: String::new(),
+                result_schema: String::new(),
                 parent_wf_run_id: request.parent_wf_run_id.clone(),
                 id: Some(id.id.clone()),
             }),

@@ -234,6 +234,7 @@ fn inherit_start(run: &mut Run, old: &Run, version: MachineVersion) {
     run.history.inherited_retention_seconds = old.history.inherited_retention_seconds;
     run.history.inherited_failed_retention_seconds = old.history.inherited_failed_retention_seconds;
     run.history.scheduled.clone_from(&old.history.scheduled);
+    run.history.result_schema.clone_from(&old.history.result_schema);
     run.history.starter.clone_from(&old.history.starter);
     run.history.early_changes.clone_from(&old.history.early_changes);
     if version.is_at_least(UNFINISHED_EVENTS) {

@@ -69,8 +69,7 @@ pub fn accept(
     value::check_named("The result", &given).map_err(Rejection::invalid)?;
     let return_type = task_def.return_type.as_ref();
     let struct_defs = definitions.of(&run.tenant);
-    let schemas = (run.spec.schemas(), definitions.task_schemas(&run.tenant, name));
-    let accepted = entrances::task_result(schemas, name, given, (return_type, &struct_defs), version)
+    let accepted = entrances::supplied_result(run, name, given, (return_type, &struct_defs), definitions, version)
         .and_then(|checked| value::ingress::task_output(return_type, checked, &struct_defs))
         .map_err(|reason| Rejection::invalid(format!("The result does not fit the task {name}: {reason}")))?;
     Ok(SuppliedResult { value: Some(accepted), ..failed })

@@ -86,6 +86,7 @@ pub fn preview(
         return None;
     }
     request.key.clone_from(&run.history.key);
+    request.given_key.clone_from(&run.history.given_key);
     request.accepts_small_joins = MachineVersion::from_stamp(stamp).is_at_least(EARLY_JOINS);
     request.accepts_long_texts = MachineVersion::from_stamp(stamp).is_at_least(LONG_TEXTS);
     let header = pb::VarNameAndVal { value: Some(header.clone()), ..Default::default() };

@@ -99,6 +99,7 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     run.history.early_changes = std::mem::take(&mut old.history.early_changes);
     run.history.is_watched_by_schedule = old.history.is_watched_by_schedule;
     run.history.key = std::mem::take(&mut old.history.key);
+    run.history.given_key = std::mem::take(&mut old.history.given_key);
     run.adopt(std::mem::take(&mut old.children));
     pass_events(&old, renewal.unread, &mut run, context);
     if context.machine_version.is_at_least(UNFINISHED_EVENTS) {

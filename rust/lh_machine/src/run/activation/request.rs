@@ -48,6 +48,7 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
     add_changes(&mut request, run, activations.state.as_ref());
     record_delivery(run, node_ref, &request);
     request.key.clone_from(&run.history.key);
+    request.given_key.clone_from(&run.history.given_key);
     task.variables.push(to_input(&request));
 }
 

@@ -16,12 +16,16 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value as Json, json};
 
+pub(super) use self::{records::has_alias, scalars::special_float};
 use super::{
     data::{Content, Data, quoted},
     decimal::ExactNumber,
     rule::{LengthBounds, ListRule, MapRule, Rule, RuleKind, Schema},
 };
-use crate::{MachineVersion, version::STRICT_SCHEMAS};
+use crate::{
+    MachineVersion,
+    version::{SPECIAL_FLOATS, STRICT_SCHEMAS},
+};
 
 /// The budget of steps for any value, and the further steps for each of its bytes. A step is the visit of a part or a
 /// field. Only nested unions whose members look the same can exceed the budget.
@@ -101,6 +105,14 @@ pub enum Strictness {
     Bounds,
 }
 
+/// What becomes of the fields that a value omits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Defaults {
+    Filled,
+    /// They stay omitted, because another version may read the value (03/E-6306).
+    Omitted,
+}
+
 /// The stored encoding of a value.
 #[derive(Default)]
 pub struct StoredEncoding {
@@ -109,6 +121,8 @@ pub struct StoredEncoding {
     pub is_changed: bool,
     /// Whether a decimal came as a number with more digits than a double has.
     pub has_long_number: bool,
+    /// Whether NaN or an infinity has become null, so that the value depends on its note in `unset_fields`.
+    pub has_special_float: bool,
     /// The type note that names the omitted fields of models whose defaults were filled in (03/E-2204). While a value
     /// is being read, it is the note of the latest part.
     pub unset_fields: Option<Json>,
@@ -128,6 +142,9 @@ struct Reader<'a> {
     is_probing: bool,
     /// Whether rules with `is_unchecked`, whose values a validator of the user judges, are applied too.
     follows_hints: bool,
+    defaults: Defaults,
+    /// Whether a float may be a text such as `NaN`. A whole value cannot, because null has no type notes.
+    accepts_special_floats: bool,
     version: MachineVersion,
 }
 
@@ -140,6 +157,7 @@ pub fn read(
     rule: &Rule,
     data: &Data<'_>,
     strictness: Strictness,
+    defaults: Defaults,
     version: MachineVersion,
 ) -> Result<StoredEncoding, Mismatch> {
     let mut reader = Reader {
@@ -150,6 +168,10 @@ pub fn read(
         depth: 0,
         is_probing: false,
         follows_hints: false,
+        defaults,
+        accepts_special_floats: version.is_at_least(SPECIAL_FLOATS)
+            && strictness == Strictness::Strict
+            && data.text().is_none(),
         version,
     };
     let outcome = reader.read(rule, data, strictness);
@@ -345,6 +367,7 @@ impl Reader<'_> {
         self.write(&encoding.text);
         self.reading.is_changed |= encoding.is_changed;
         self.reading.has_long_number |= encoding.has_long_number;
+        self.reading.has_special_float |= encoding.has_special_float;
         self.reading.unset_fields.clone_from(&encoding.unset_fields);
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::Value as Json;
 
-use super::{Mismatch, MismatchStep, Reader, Strictness};
+use super::{Defaults, Mismatch, MismatchStep, Reader, Strictness};
 use crate::{
     schema::{
         data::{Content, Data, quoted},
@@ -153,6 +153,9 @@ impl Reader<'_> {
     /// Writes the value of an omitted field, and returns whether there is one. A required field that allows null gets
     /// null, because many programs omit nulls.
     fn fill(&mut self, field: &FieldRule, strictness: Strictness) -> Result<bool, Mismatch> {
+        if self.defaults == Defaults::Omitted {
+            return Ok(false);
+        }
         let null = (field.is_required && field.rule.is_optional()).then_some("null");
         let Some(text) = field.default.as_deref().or(null) else { return Ok(false) };
         self.spend(text.len() / 8)?;
@@ -163,7 +166,7 @@ impl Reader<'_> {
 }
 
 /// Returns whether `name` is a simple alias of a field, as opposed to a step of a longer alias path.
-fn has_alias(field: &FieldRule, name: &str) -> bool {
+pub(in crate::schema) fn has_alias(field: &FieldRule, name: &str) -> bool {
     field.aliases.iter().any(|path| matches!(path.as_slice(), [only] if only == name))
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use super::{Mismatch, Reader, Strictness, check_length};
+use super::{Defaults, Mismatch, Reader, Strictness, check_length};
 use crate::schema::{
     data::{Content, Data, quoted},
     decimal::ExactNumber,
@@ -39,6 +39,17 @@ impl Reader<'_> {
                 let integer = number.to_integer().ok_or_else(|| must_be(what))?;
                 check_bounds(&number, bounds, false)?;
                 integer.to_string()
+            }
+            (RuleKind::Double(bounds), Content::Text(text))
+                if self.accepts_special_floats && special_float(text, bounds).is_some() =>
+            {
+                // Pydantic reads the text itself, and an event keeps it until it is claimed.
+                if is_lax || self.defaults == Defaults::Omitted {
+                    return self.copy(data);
+                }
+                self.reading.unset_fields = special_float(text, bounds).map(|(_, note)| note.into());
+                self.reading.has_special_float = true;
+                "null".to_owned()
             }
             (RuleKind::Double(bounds), _) => {
                 let double = number_in(data, is_lax).map(|it| it.to_double()).and_then(serde_json::Number::from_f64);
@@ -103,6 +114,18 @@ impl Reader<'_> {
             Err(Mismatch::out_of_bounds(format!("must match {}", pattern.regex)))
         }
     }
+}
+
+/// Returns the float that JSON lacks and that a text stands for, with its type note, if the bounds allow it.
+pub(in crate::schema) fn special_float(text: &str, bounds: &NumberBounds) -> Option<(f64, &'static str)> {
+    let (float, note) = match text {
+        "NaN" => (f64::NAN, "nan"),
+        "Infinity" => (f64::INFINITY, "inf"),
+        "-Infinity" => (f64::NEG_INFINITY, "-inf"),
+        _ => return None,
+    };
+    let is_allowed = bounds.limits.iter().all(|limit| float.partial_cmp(&0.0).is_some_and(limit.allows));
+    (is_allowed && bounds.step.is_none()).then_some((float, note))
 }
 
 fn number_in(data: &Data<'_>, is_lax: bool) -> Option<ExactNumber> {

@@ -93,6 +93,7 @@ impl Scenario<'_> {
             variables: variables.map(|(name, value)| (name.to_owned(), value)).into(),
             id: Some(id.id.clone()),
             parent_wf_run_id: None,
+            ..Default::default()
         }
     }
 

@@ -67,6 +67,7 @@ impl ScriptScenario {
             variables: [(INPUT.to_owned(), to_value(Value::Int(input)))].into(),
             id: Some(id.id.clone()),
             parent_wf_run_id: None,
+            ..Default::default()
         };
         let start = Kind::RunWf(internal::RunWf { request: Some(request), ..Default::default() });
         self.command("start", &id, start).unwrap();
