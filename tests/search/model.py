@@ -8,6 +8,7 @@ from random import Random
 from typing import Any
 
 from littlehorse.client import Range, RunFilters, Status
+from tests.search import fourth_version, third_version
 from tests.search.first_version import Invoice
 
 NOON = datetime(2026, 12, 20, 12, tzinfo=UTC)
@@ -28,8 +29,13 @@ VALUES: dict[str, list[Any]] = {
     "invoice.sent": TIMES,
     "invoice.weights": [0.1, 2.0, 2, 1e21],
     "region": ["eu", "us"],
+    "invoice.balance": [*AMOUNTS, None],
+    "invoice.currency": ["EUR", "USD"],
+    "invoice.reviewer": ["kim", "null", None],
 }
-TEXTS = ("customer", "tags", "region")
+TEXTS = ("customer", "tags", "region", "invoice.currency", "invoice.reviewer")
+ADDED_IN = {"region": 2, "invoice.balance": 3, "invoice.currency": 3, "invoice.reviewer": 3}
+"""The first version with each name that the first one lacks."""
 STATUSES: list[Status] = ["RUNNING", "COMPLETED", "EXCEPTION", "HALTED"]
 BOUNDS = ("gt", "ge", "lt", "le")
 
@@ -44,9 +50,41 @@ class Inputs:
     turn: int
     region: str | None
     """None in the first version."""
+    currency: str | None = None
+    """None before the third version."""
+    reviewer: str | None = None
+    has_weights: bool = True
+    """False from the fourth version on."""
+
+    @property
+    def version(self) -> int:
+        return 4 if not self.has_weights else 3 if self.currency else 2 if self.region else 1
+
+    def upgrade(self, version: int) -> None:
+        """Gives a run the defaults of a later version."""
+        self.region = self.region or ("eu" if version >= 2 else None)
+        self.currency = self.currency or ("EUR" if version >= 3 else None)
+        self.has_weights = version < 4
 
     def value_of(self, name: str) -> Any:
-        return operator.attrgetter(name)(self)
+        """Returns a value as the latest version that has its name reads it."""
+        later = {
+            "region": self.region or "eu",
+            "invoice.balance": self.invoice.total,
+            "invoice.currency": self.currency or "EUR",
+            "invoice.reviewer": self.reviewer,
+            "invoice.weights": self.invoice.weights if self.has_weights else [],
+        }
+        return later[name] if name in later else operator.attrgetter(name)(self)
+
+    def argument(self, name: str) -> Any:
+        """Returns an input with the classes of its version."""
+        if name != "invoice" or self.currency is None:
+            return getattr(self, name)
+        kept = self.invoice.total, self.invoice.day, self.invoice.sent
+        if self.has_weights:
+            return third_version.Invoice(*kept, self.invoice.weights, self.currency, self.reviewer)
+        return fourth_version.Invoice(*kept, self.currency, self.reviewer)
 
 
 @dataclass
@@ -58,16 +96,21 @@ class ModelRun:
     is_migrated: bool = False
 
 
-def random_inputs(random: Random, has_region: bool) -> Inputs:
+def random_inputs(random: Random, version: int) -> Inputs:
     drawn = {name: random.choice(values) for name, values in VALUES.items()}
     tags, weights = (random.sample(VALUES[name], random.randrange(3)) for name in ("tags", "invoice.weights"))
     invoice = Invoice(drawn["invoice.total"], drawn["invoice.day"], drawn["invoice.sent"], weights)
-    region = drawn["region"] if has_region else None
-    return Inputs(drawn["customer"], drawn["amount"], drawn["due"], tags, invoice, drawn["turn"], region)
+    region = drawn["region"] if version >= 2 else None
+    inputs = Inputs(drawn["customer"], drawn["amount"], drawn["due"], tags, invoice, drawn["turn"], region)
+    if version >= 3:
+        inputs.currency, inputs.reviewer = drawn["invoice.currency"], drawn["invoice.reviewer"]
+    inputs.has_weights = version < 4
+    return inputs
 
 
 def random_filters(random: Random, runs: list[ModelRun]) -> RunFilters:
-    names = [name for name in VALUES if name != "region" or any(run.inputs.region for run in runs)]
+    version = max(run.inputs.version for run in runs)
+    names = [name for name in VALUES if ADDED_IN.get(name, 1) <= version]
     chosen = random.sample(names, random.choice([0, 1, 1, 1, 2, 2, 3]))
     filters = RunFilters(variables={name: _random_filter(random, name) for name in chosen})
     if random.random() < 0.5:

@@ -23,12 +23,19 @@ from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.model import DeleteWfSpecRequest, SearchWfSpecRequest
 from littlehorse.worker import Workers
 from tests.released import copies
-from tests.search import first_version, second_version
+from tests.search import first_version, fourth_version, second_version, third_version
 from tests.search.model import VALUES, Inputs, ModelRun, random_filters, random_inputs, scan
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 from tests.web.api.conftest import config_of
 
 WORKFLOW = "purchase"
+VERSIONS = [first_version.purchase, second_version.purchase, third_version.purchase, fourth_version.purchase]
+SEARCHABLE = [
+    first_version.SEARCHABLE,
+    [*first_version.SEARCHABLE, "region"],
+    third_version.SEARCHABLE,
+    fourth_version.SEARCHABLE,
+]
 STORED_RUNS = TypeAdapter(list[ModelRun])
 
 
@@ -40,7 +47,9 @@ class Shop:
         self.config = stack.enter_context(config_of(server, LHC_CODE_KEY="the-key-of-the-search-tests"))
         self.client = Client(self.config)
         self.runs: list[ModelRun] = []
-        self.has_region = False
+        self.version = 1
+        """The number of the latest version."""
+        self.is_pruned = False
         self._stack = stack
         self._portal = stack.enter_context(start_blocking_portal())
 
@@ -50,7 +59,7 @@ class Shop:
 
     def serve(self, workflow: WorkflowDefinition[..., None]) -> None:
         self._stack.enter_context(self._portal.wrap_async_context_manager(Workers([workflow], config=self.config)))
-        self.has_region = workflow is second_version.purchase
+        self.version = VERSIONS.index(workflow) + 1
 
     def split(self) -> None:
         rpc_on(self.config.channel(), "SplitShard")(SplitShardRequest(shard="0"))
@@ -59,9 +68,10 @@ class Shop:
         stub = self.config.stub()
         for id in stub.SearchWfSpec(SearchWfSpecRequest(name=WORKFLOW)).results:
             stub.DeleteWfSpec(DeleteWfSpecRequest(id=id))
+        self.is_pruned = True
 
     def fill(self, random: Random, operations: int) -> None:
-        """Operates on both versions."""
+        """Operates on the first two versions."""
         for version in (first_version, second_version):
             self.release(version.purchase)
             self.operate(random, operations // 2)
@@ -91,16 +101,20 @@ class Shop:
                 page = self.client.list_runs(WORKFLOW, newest_first=newest_first, limit=limit, cursor=cursor, **filters)
                 for row, run in zip(page.rows, expected[begin : begin + limit], strict=True):
                     assert (row.id, row.status, row.started) == (run.id, run.status, run.started), filters
-                    names = [*first_version.SEARCHABLE, "region"]
-                    assert list(map(row.variables.get, names)) == list(map(run.inputs.value_of, names)), row
+                    names = {
+                        *SEARCHABLE[run.inputs.version - 1],
+                        *([] if self.is_pruned else SEARCHABLE[self.version - 1]),
+                    }
+                    assert row.variables == {name: run.inputs.value_of(name) for name in names}, row
                 cursor = page.next_cursor
             assert cursor is None, filters
             found += len(expected)
         return found
 
     def start(self, random: Random) -> None:
-        inputs = random_inputs(random, self.has_region)
-        given = {name: value for name, value in vars(inputs).items() if value is not None}
+        inputs = random_inputs(random, self.version)
+        names = ["customer", "amount", "due", "tags", "invoice", "turn", *(["region"] if inputs.region else [])]
+        given = {name: inputs.argument(name) for name in names}
         self._add(self.client.start(WORKFLOW, key=f"order-{len(self.runs)}", inputs=given), inputs)
 
     def end(self, random: Random, run: ModelRun) -> None:
@@ -111,35 +125,42 @@ class Shop:
     def _rerun(self, random: Random, run: ModelRun) -> None:
         if run.is_migrated:  # the step belongs to its earlier version
             return
-        drawn = random_inputs(random, False)
-        changed = {name: drawn.value_of(name) for name in ("customer", "amount", "invoice")}
-        self._add(self.client.run_by_id(run.id).rerun("confirm", variables=changed), replace(run.inputs, **changed))
+        drawn = random_inputs(random, run.inputs.version)
+        given = {name: drawn.argument(name) for name in ("customer", "amount", "invoice")}
+        changed = {name: getattr(drawn, name) for name in (*given, "currency", "reviewer")}
+        self._add(self.client.run_by_id(run.id).rerun("confirm", variables=given), replace(run.inputs, **changed))
 
     def _renew(self, random: Random, run: ModelRun) -> None:
         handle = self.client.run_by_id(run.id)
         run.inputs.customer = random.choice(VALUES["customer"])
         run.inputs.turn += 1
-        run.inputs.region = run.inputs.region or ("eu" if self.has_region else None)
+        run.inputs.upgrade(self.version)
         run.is_migrated = False
         handle.send_event("command", run.inputs.customer)
         eventually(lambda: handle.variable("turn") == run.inputs.turn, "the run continues as new")
         eventually(lambda: handle.waits_for("command"), "the run waits")
 
     def _migrate(self, random: Random, _run: ModelRun) -> None:
-        outdated = [run for run in self.runs if run.status == "RUNNING" and run.inputs.region is None]
-        if self.has_region and outdated:
+        outdated = [run for run in self.runs if run.status == "RUNNING" and self._can_migrate(run)]
+        if outdated:
             run = random.choice(outdated)
             handle = self.client.run_by_id(run.id)
+            before = self.config.stub().GetWfRun(handle.wf_run_id).wf_spec_id
             handle.migrate()
-            eventually(lambda: self.config.stub().GetWfRun(handle.wf_run_id).old_wf_spec_versions, "the run migrates")
-            run.inputs.region = "eu"
+            eventually(lambda: self.config.stub().GetWfRun(handle.wf_run_id).wf_spec_id != before, "the run migrates")
+            run.inputs.upgrade(self.version)
             run.is_migrated = True
+
+    def _can_migrate(self, run: ModelRun) -> bool:
+        # A class that loses one field and gains another looks like a renaming without an alias, which is refused.
+        return (3 if self.version == 4 else 1) <= run.inputs.version < self.version
 
     def _correct(self, random: Random, run: ModelRun) -> None:
         name = random.choice(["customer", "amount", "invoice"])
-        value = random_inputs(random, False).value_of(name)
-        self.client.run_by_id(run.id).set_variable(name, value)
-        setattr(run.inputs, name, value)
+        drawn = random_inputs(random, run.inputs.version)
+        self.client.run_by_id(run.id).set_variable(name, drawn.argument(name))
+        for changed in ("invoice", "currency", "reviewer") if name == "invoice" else (name,):
+            setattr(run.inputs, changed, getattr(drawn, changed))
 
     def _add(self, handle: Run[None], inputs: Inputs) -> None:
         started = self.config.stub().GetWfRun(handle.wf_run_id).start_time.ToDatetime(UTC)

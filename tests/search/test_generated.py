@@ -13,9 +13,9 @@ import pytest
 from tests.cluster.servers import Cluster
 from tests.released import copies
 from tests.released.test_data import doctor
-from tests.search import first_version, second_version
+from tests.search import first_version, second_version, third_version
 from tests.search.model import VALUES
-from tests.search.shop import STORED_RUNS, WORKFLOW, Shop, open_shop
+from tests.search.shop import STORED_RUNS, VERSIONS, WORKFLOW, Shop, open_shop
 
 SEEDS_PER_SERVER = 20
 FIRST_SEED, END_SEED = map(int, os.environ.get("LH_SEARCH_SEEDS", "0:20").split(":"))
@@ -23,16 +23,18 @@ FIRST_SEED, END_SEED = map(int, os.environ.get("LH_SEARCH_SEEDS", "0:20").split(
 
 @pytest.mark.parametrize("first_seed", range(FIRST_SEED, END_SEED, SEEDS_PER_SERVER))
 def test_searches_equal_a_scan(tmp_path: Path, first_seed: int) -> None:
-    """07/E-5200, E-5202, E-5203, E-5210, E-5211, E-5212."""
+    """07/E-5200, E-5202, E-5203, E-5210, E-5211, E-5212, E-6321."""
     seeds = range(first_seed, first_seed + SEEDS_PER_SERVER)
-    second_release, split = Random(first_seed).sample(seeds[3:-5], 2)
+    *releases, split = Random(first_seed).sample(seeds[3:-3], 4)
+    later_versions = dict(zip(sorted(releases), VERSIONS[1:], strict=True))
     found = 0
     with open_shop(tmp_path / "data") as shop:
         shop.release(first_version.purchase)
         for seed in seeds:
             random = Random(seed)
-            if seed == second_release:
-                shop.release(second_version.purchase)
+            if seed in later_versions:
+                shop.release(later_versions[seed])
+                shop.start(random)
             if seed == split:
                 shop.split()
             shop.operate(random, 3)
@@ -42,17 +44,22 @@ def test_searches_equal_a_scan(tmp_path: Path, first_seed: int) -> None:
     assert found > len(seeds)
 
 
-def test_runs_of_an_earlier_release_are_found(tmp_path: Path) -> None:
-    """07/E-5201: 0.3.0 has stored these runs. Further operations move some of them to the new index."""
-    folder = copies.unpack(Path(__file__).with_name("runs-a517ba87.tar.xz"), tmp_path)
-    random = Random(1)
+@pytest.mark.parametrize("commit", [pytest.param("a517ba87", id="0.3.0"), pytest.param("163dba0a", id="0.4.0")])
+def test_runs_of_an_earlier_release_are_found(tmp_path: Path, commit: str) -> None:
+    """07/E-5201, E-6321. Further operations move some runs of 0.3.0 to the new index."""
+    folder = copies.unpack(Path(__file__).with_name(f"runs-{commit}.tar.xz"), tmp_path)
+    random = Random(FIRST_SEED + 1)
     with open_shop(folder / "server") as shop:
         shop.runs = STORED_RUNS.validate_json((folder / "runs.json").read_bytes())
+        shop.version = 2
         assert shop.check(random, 50)
         shop.serve(first_version.purchase)
         shop.serve(second_version.purchase)
         shop.split()
-        shop.operate(random, 25)
+        shop.operate(random, 15)
+        shop.release(third_version.purchase)
+        shop.start(random)
+        shop.operate(random, 15)
         assert shop.check(random, 50)
     assert "shard 1 " in doctor(folder / "server")
 
@@ -70,7 +77,7 @@ def test_the_servers_of_a_cluster_agree(tmp_path: Path, servers: int) -> None:
         shops = [Shop(server, stack) for server in cluster.servers]
         shops[0].fill(Random(2), 50)
         for seed, shop in enumerate(shops):
-            shop.runs = shops[0].runs
+            shop.runs, shop.version = shops[0].runs, shops[0].version
             assert shop.check(Random(seed), 15)
 
 

@@ -11,7 +11,8 @@ from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import ThreadVarDef, VariableType, WfSpec
 from littlehorse.runs.search.kinds import KINDS_BY_NAME, NUMBERS, Kind
-from littlehorse.values.converter.json_schema import UNCHECKED, WRAPPED, Schema
+from littlehorse.values.converter.json_schema import FORMAT_BOUNDS, UNCHECKED, WRAPPED, Schema
+from littlehorse.values.schemas.comparison import members_of
 from littlehorse.values.schemas.fields import field_schemas, without_lists
 
 _KINDS_OF_TYPES: dict[int | None, Kind] = {
@@ -65,6 +66,33 @@ class DeclaredValue:
         return not self.keys and (is_native or primitive_type_of(self.definition) == VariableType.JSON_ARR)
 
     @property
+    def is_in_list(self) -> bool:
+        """Whether it is a field that is a list, or is inside one, so that a row shows a list for it."""
+        containers = [self.schema]
+        for key in self.keys:
+            members = [member for container in containers for member in members_of(container, self.schema)]
+            if any(member.get("type") == "array" for member in members):
+                return True
+            containers = [member["properties"][key] for member in members if key in member.get("properties", ())]
+        return any(it.get("type") == "array" for container in containers for it in members_of(container, self.schema))
+
+    @property
+    def allows_null(self) -> bool:
+        """Whether a Python workflow declares it, or a record around it, as optional, or without a type."""
+        members = list(without_lists(self.schema, self.schema))
+        for key in self.keys:
+            if {"const": None} in members:
+                return True
+            members = field_schemas(members, key, self.schema)
+        return self.is_python and any(it == {"const": None} or not it.keys() & {"type", "const"} for it in members)
+
+    @property
+    def allows_naive_times(self) -> bool:
+        """Whether it is a time of a Python workflow whose annotation demands no zone."""
+        bounds = [member.get(FORMAT_BOUNDS, {}) for member in members_at(self.schema, self.keys)]
+        return self.is_python and self.kind is Kind.TIME and not all(bound.get("hasZone") for bound in bounds)
+
+    @property
     def is_wrapped(self) -> bool:
         """Whether the variable is a union that is stored as `{"value": ...}`."""
         return bool(self.schema.get(WRAPPED))
@@ -96,7 +124,7 @@ def primitive_type_of(variable: ThreadVarDef) -> int | None:
 
 def kind_at(root: Schema, keys: Sequence[str]) -> Kind:
     """Returns the kind of the values at a path in a schema. A list stands for its items."""
-    kinds = set(map(_kind_of, _members_at(root, keys)))
+    kinds = set(map(_kind_of, members_at(root, keys)))
     if kinds == set(NUMBERS):
         return Kind.NUMBER
     return kinds.pop() if len(kinds) == 1 else Kind.UNKNOWN
@@ -104,7 +132,7 @@ def kind_at(root: Schema, keys: Sequence[str]) -> Kind:
 
 def choices_at(root: Schema, keys: Sequence[str]) -> set[str] | None:
     """Returns the texts of the enum or `Literal` at a path in a schema; None if other values may be stored there."""
-    members = _members_at(root, keys)
+    members = members_at(root, keys)
     if not all(isinstance(member.get("const"), str) for member in members):
         return None
     if f'"{UNCHECKED}": true' in json.dumps(root):  # a validator or `_missing_` at any level may accept more
@@ -112,7 +140,7 @@ def choices_at(root: Schema, keys: Sequence[str]) -> set[str] | None:
     return {member["const"] for member in members}
 
 
-def _members_at(root: Schema, keys: Sequence[str]) -> list[Schema]:
+def members_at(root: Schema, keys: Sequence[str]) -> list[Schema]:
     """Returns the alternatives at a path in a schema, except null."""
     members = list(without_lists(root, root))
     for key in keys:

@@ -79,7 +79,9 @@ def evident_kind(content: object) -> Kind:
 
 
 def compare(stored: Comparable, comparison: Comparison, searched: Comparable) -> bool:
-    """Compares two values of one kind. A stored time without a zone is read in the zone of the searched time."""
+    """Compares two values of one kind. A time without a zone is read in the zone of the other time."""
+    if isinstance(stored, datetime) and isinstance(searched, datetime) and searched.tzinfo is None:
+        return comparison(stored.replace(tzinfo=None), searched)
     if isinstance(stored, datetime | time) and isinstance(searched, datetime | time):
         zone = searched.tzinfo or UTC
         return comparison(stored.replace(tzinfo=stored.tzinfo or zone), searched.replace(tzinfo=zone))

@@ -18,6 +18,8 @@ from littlehorse.runs.search.kinds import Comparison
 
 EQUALS = "="
 ANY_OF = "in"
+IS = "is"
+"""Precedes `null` in a typed filter. The request has a filter without an operator and without a value."""
 BOUNDS: dict[str, Comparison] = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 BOUNDS_BY_WORD = {"gt": ">", "ge": ">=", "lt": "<", "le": "<="}
 
@@ -36,6 +38,11 @@ def any_of_filter(name: str, values: Sequence[VariableValue]) -> VariableMatch:
     if len(values) == 1:
         return VariableMatch(var_name=name, value=values[0])
     return VariableMatch(var_name=f"{name} {ANY_OF}", value=VariableValue(array={"items": values}))
+
+
+def null_filter(name: str) -> VariableMatch:
+    """Returns the filter for runs in which a value is null or missing."""
+    return VariableMatch(var_name=name, value=VariableValue())
 
 
 def name_and_operator(match: VariableMatch) -> tuple[str, str]:

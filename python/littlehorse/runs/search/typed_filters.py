@@ -12,14 +12,14 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from littlehorse.model import VariableMatch, VariableType, VariableValue
 from littlehorse.runs.search.declared import DeclaredValue, primitive_type_of
 from littlehorse.runs.search.kinds import NUMBERS, Kind
-from littlehorse.runs.search.query import ANY_OF, BOUNDS, EQUALS, any_of_filter, bound_filter
+from littlehorse.runs.search.query import ANY_OF, BOUNDS, EQUALS, IS, any_of_filter, bound_filter, null_filter
 from littlehorse.text.typed_text import plain, trimmed
 from littlehorse.values.readers.composites import StructDefs
 from littlehorse.values.readers.numbers import read_decimal
-from littlehorse.values.readers.timestamps import parse_date, parse_span, to_local
+from littlehorse.values.readers.timestamps import local_zone, parse_date, parse_datetime, parse_span, to_local
 from littlehorse.values.readers.variables import read_value
 
-_OPERATOR = re.compile(r"[<>!]=|[<>=]|\sin\s")
+_OPERATOR = re.compile(r"[<>!]=|[<>=]|\si[ns]\s")
 _HOUR_NS = 3600 * 10**9
 
 
@@ -36,8 +36,10 @@ class TypedFilter(NamedTuple):
         text.encode()  # raises a ValueError if the shell has passed on bytes that are not UTF-8
         found = _OPERATOR.search(text)
         if found is None or found[0] == "!=":
-            raise ValueError("write NAME=VALUE, 'NAME in A,B', or a bound in quotes such as 'NAME>=5'")
+            raise ValueError("write NAME=VALUE, 'NAME in A,B', 'NAME is null', or a bound in quotes such as 'NAME>=5'")
         name, comparison, rest = trimmed(text[: found.start()]), found[0].strip(), text[found.end() :]
+        if comparison == IS and trimmed(rest) != "null":
+            raise ValueError("only null can follow 'is'; for other values, write NAME=VALUE")
         if comparison != ANY_OF:
             return cls(name, comparison, [rest if comparison == EQUALS else trimmed(rest)])
         if not trimmed(rest) or trimmed(rest)[0] in "[(":
@@ -50,6 +52,8 @@ class TypedFilter(NamedTuple):
 
     def to_match(self, declared: DeclaredValue | None, struct_defs: StructDefs | None = None) -> VariableMatch:
         """Converts the texts by their declared type; without one, the server reads them. Raises ValueError."""
+        if self.comparison == IS:
+            return null_filter(self.name)
         values = [self._value(text, declared, struct_defs) for text in self.texts]
         if self.comparison in BOUNDS:
             return bound_filter(self.name, self.comparison, values[0])
@@ -76,7 +80,14 @@ class TypedFilter(NamedTuple):
 
     def _time(self, text: str, declared: DeclaredValue) -> VariableValue:
         """Converts a typed time. A bound that is only a date includes or excludes the whole day."""
-        span = parse_span(text)
+        try:
+            span = parse_span(text)
+        except ValueError:
+            if self.comparison in BOUNDS or not declared.allows_naive_times:
+                raise
+            # The local clocks may skip or repeat a time that a run has stored without a zone.
+            with local_zone(UTC):
+                return VariableValue(str=parse_datetime(text).as_written.isoformat())
         is_end_of_day = self.comparison in ("<=", ">") and span.last_ns - span.first_ns > _HOUR_NS
         moment = Timestamp()
         moment.FromNanoseconds(span.last_ns if is_end_of_day else span.first_ns)

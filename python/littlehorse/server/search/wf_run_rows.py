@@ -95,7 +95,8 @@ def search_runs(services: DataServices, call: Call, request: SearchWfRunRequest)
                 break
             ids.append(id)
     response = WfRunIdList(results=ids, bookmark=page.bookmark)
-    return with_result(response, RunQueryResult()) if selection.has_query else response
+    result = RunQueryResult(lenient_filters=search.lenient_filters if ids else ())
+    return with_result(response, result) if selection.has_query else response
 
 
 def list_runs(
@@ -120,6 +121,8 @@ def list_runs(
             if search.values.has_masks and not page.is_exhausted():
                 # The real number of examined runs would reveal whether the index has a masked value.
                 response.looked_at = len(response.rows)
+        if response.rows or result.summaries:
+            result.lenient_filters.extend(search.lenient_filters)
     return with_result(response, result) if selection.has_query else response
 
 
@@ -152,7 +155,8 @@ def _count(
         page = _Page(search, request, False, SCANNED_MAX if request.variable_filters else COUNTED_MAX)
         count = sum(1 for _ in page.matches())
         bookmark = page.bookmark
-    return with_result(WfRunIdList(bookmark=bookmark), RunQueryResult(count=count))
+    result = RunQueryResult(count=count, lenient_filters=search.lenient_filters if count else ())
+    return with_result(WfRunIdList(bookmark=bookmark), result)
 
 
 def _total_from_counters(services: DataServices, call: Call, index: RunIndex, selection: RunSelection) -> int | None:

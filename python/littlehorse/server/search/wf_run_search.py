@@ -17,7 +17,7 @@ from __future__ import annotations
 import heapq
 import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import NamedTuple
 
@@ -26,7 +26,7 @@ from google.protobuf.message import DecodeError
 from littlehorse.connection.admin.definition_owners_pb2 import Ownership
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX, companions
 from littlehorse.connection.admin.run_query_pb2 import RunQuery
-from littlehorse.model import LHStatus, SearchWfRunRequest, VariableId, WfRunId, WfSpec
+from littlehorse.model import LHStatus, SearchWfRunRequest, VariableId, VariableMatch, VariableValue, WfRunId, WfSpec
 from littlehorse.runs.search.query import extension_of
 from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.definitions import Kind
@@ -55,6 +55,8 @@ RANGE_RUNS_MAX = 1_000_000
 # A list changes to the keys once rejected records have cost this share of them, and at least this many were rejected.
 REJECTED_SHARE = 1 / 8
 REJECTED_MIN = 64
+# Number of runs in which a search looks for the exact spellings of its texts. It matters only without an index.
+SPELLING_EXAMINED_MAX = 2000
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,8 +159,12 @@ class WfRunSearch:
         index: RunIndex,
         selection: RunSelection,
         has_masks: bool | None = None,
+        versions: WorkflowVersions | None = None,
     ) -> None:
-        """Raises RpcError. With `has_masks`, masked values never match; by default the caller's rights decide."""
+        """Raises RpcError. With `has_masks`, masked values never match; by default the caller's rights decide.
+
+        `versions` are given for a *probe*, by which another search finds out how runs spell a text.
+        """
         request = selection.request
         self._keys = services.keys
         self._rejected = 0
@@ -168,15 +174,59 @@ class WfRunSearch:
         self._parent = request.parent_wf_run_id if request.HasField("parent_wf_run_id") else None
         self._slice_end = time.monotonic() + TIME_SLICE_SECONDS
         self._prefixes: dict[int, list[bytes]] = {}
-        wf_spec = _require_legal(services, call, index, selection) if selection.needs_definition else None
-        self._versions = WorkflowVersions(services.keys, index, selection.workflow, wf_spec)
+        is_probe = versions is not None
+        if versions is None:
+            wf_spec = _require_legal(services, call, index, selection) if selection.needs_definition else None
+            versions = WorkflowVersions(services.keys, index, selection.workflow, wf_spec)
+        self._versions = versions
         self._conditions = conditions_of(
             request.variable_filters, self._versions, selection.query, is_strict=selection.has_query
         )
         if has_masks is None:
-            compared = {condition.declared.variable for condition in self._conditions}
+            compared = {name for it in self._conditions for name in self._versions.variable_names(it.declared)}
             has_masks = bool(require_unmasked_access(services, call, index, selection.workflow, compared))
         self.values = RunValues(services, index, has_masks=has_masks)
+        self.lenient_filters = [] if is_probe else self._prefer_exact_spellings(services, call)
+        """The variables and fields whose filters match a text in another case."""
+
+    def _prefer_exact_spellings(self, services: DataServices, call: Call) -> list[str]:
+        """Makes the filter for each text exact if any run has it as written. Returns the others (07/E-6323).
+
+        The other filters do not count, or else a customer without open orders would get those of another one.
+        """
+        budget = iter(range(SPELLING_EXAMINED_MAX))
+
+        def has_run(name: str, value: VariableValue, *, ignores_case: bool) -> bool | None:
+            """Returns None if the budget does not suffice to tell."""
+            match = VariableMatch(var_name=name, value=value)
+            request = SearchWfRunRequest(wf_spec_name=self._versions.name, variable_filters=[match])
+            selection = replace(self._selection, request=request, query=RunQuery(ignores_case=ignores_case))
+            probe = WfRunSearch(services, call, self._index, selection, self.values.has_masks, self._versions)
+            for candidate in probe.candidates(None, newest_first=True):
+                if next(budget, None) is None:
+                    return None
+                if probe.match(candidate):
+                    return True
+            return False
+
+        lenient: dict[str, None] = {}
+        for condition in self._conditions:
+            name = condition.declared.name
+            for searched in (searched for searched in condition.values if searched.name):
+                # These three texts also stand for values of other types.
+                is_exact = searched.value.str in ("null", "true", "false")
+                if choices := self._versions.choices(condition.declared):
+                    is_exact = is_exact or searched.value.str in choices
+                else:
+                    is_exact = is_exact or bool(has_run(name, searched.value, ignores_case=False))
+                # Among several values, a text that no run has in any case must not count as lenient.
+                if not is_exact and len(condition.values) > 1:
+                    is_exact = has_run(name, searched.value, ignores_case=True) is False
+                if is_exact:
+                    searched.name = ""
+                else:
+                    lenient[name] = None
+        return list(lenient)
 
     def candidates(self, start: Position | None, *, newest_first: bool = False) -> Iterator[Candidate]:
         """Yields the candidates in order from `start` on; with `newest_first` backwards from `start`."""
@@ -267,7 +317,9 @@ class WfRunSearch:
             self._slice_end = time.monotonic() + TIME_SLICE_SECONDS
         # The index has the unmasked values, so with masks every condition is tested again on the record.
         untested = self._conditions if self.values.has_masks else candidate.untested
-        is_match = candidate.id is not None and self.values.satisfy(candidate.shard, candidate.id, untested)
+        is_match = candidate.id is not None and self.values.satisfy(
+            candidate.shard, candidate.id, untested, self._versions
+        )
         self._rejected += not is_match
         return candidate.id if is_match else None
 

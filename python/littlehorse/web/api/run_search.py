@@ -11,11 +11,19 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from starlette.responses import Response
 
 from littlehorse.client.asynchronous.run_search import AsyncRunSearch
-from littlehorse.client.catalog.descriptions import listed_run
+from littlehorse.client.catalog.descriptions import leniency, listed_run
 from littlehorse.client.errors import InvalidRequest, NotFound
 from littlehorse.connection.admin.run_query_pb2 import RunQuery
 from littlehorse.model import SearchWfRunRequest, VariableMatch, VariableValue
-from littlehorse.runs.search.query import BOUNDS_BY_WORD, any_of_filter, bound_filter, with_query, with_statuses
+from littlehorse.runs.search.query import (
+    BOUNDS_BY_WORD,
+    IS,
+    any_of_filter,
+    bound_filter,
+    null_filter,
+    with_query,
+    with_statuses,
+)
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.interfaces import WorkflowInterface
@@ -30,7 +38,25 @@ _FILTERS = {
     "earliest": schemas.described(schemas.TIME, "Only runs that started at or after this time"),
     "latest": schemas.described(schemas.TIME, "Only runs that started at or before this time"),
 }
-_PAGE = "A page of runs, without results and reasons", schemas.page_of("runs", schemas.reference("Run"))
+_VALUE_FILTERS = {
+    **_FILTERS,
+    "exact": {"type": "boolean", "default": False, "description": "Whether texts must match in their exact case"},
+}
+_NULL = {"type": "string", "enum": ["null"]}
+_LENIENCY = {
+    "matched_ignoring_case": {
+        "type": "array",
+        "items": {"type": "string"},
+        "description": "The filters that have matched in another case, because no run has their exact spelling",
+    }
+}
+
+
+def _with_leniency(response: Schema) -> Schema:
+    return response | {"properties": response["properties"] | _LENIENCY}
+
+
+_PAGE = "A page of runs, without results and reasons", _with_leniency(schemas.page_of("runs", schemas.reference("Run")))
 
 
 async def _search(call: Call) -> Response:
@@ -42,14 +68,22 @@ async def _list(call: Call) -> Response:
 
 
 async def _count(call: Call) -> Response:
-    return json_response({"count": await _read(call, call.path["workflow"], AsyncRunSearch.count)})
+    async def count(search: AsyncRunSearch) -> Response:
+        return json_response({"count": await search.count(), **leniency(search.lenient_filters)})
+
+    return await _read(call, call.path["workflow"], count)
 
 
 async def _page(call: Call, workflow: str, order: str) -> Response:
     limit = call.query.get("limit", schemas.PAGE_SIZE)
     start = schemas.bookmark_in(call.query) or b""
-    runs, bookmark = await _read(call, workflow, lambda search: search.summaries(order == "newest", limit, start))
-    return json_response({"runs": list(map(listed_run, runs)), **schemas.next_page(bookmark)})
+
+    async def page(search: AsyncRunSearch) -> Response:
+        runs, bookmark = await search.summaries(order == "newest", limit, start)
+        rows = list(map(listed_run, runs))
+        return json_response({"runs": rows, **leniency(search.lenient_filters), **schemas.next_page(bookmark)})
+
+    return await _read(call, workflow, page)
 
 
 async def _read(call: Call, name: str, read: Callable[[AsyncRunSearch], Awaitable[T]]) -> T:
@@ -63,7 +97,8 @@ async def _read(call: Call, name: str, read: Callable[[AsyncRunSearch], Awaitabl
             variable_filters=_variable_filters(call, workflow),
         )
         request = with_statuses(request, call.query.get("status", ()))
-        return await read(AsyncRunSearch(call.connection, with_query(request, RunQuery(ignores_case=True))))
+        query = RunQuery(ignores_case=not call.query.get("exact"))
+        return await read(AsyncRunSearch(call.connection, with_query(request, query)))
 
     if not name:
         return await search(None)
@@ -95,19 +130,25 @@ def _variable_filters(call: Call, workflow: WorkflowInterface | None) -> Iterato
         bounded, _, word = name.rpartition(":")
         if bounded and word in BOUNDS_BY_WORD:
             yield from (bound_filter(bounded, BOUNDS_BY_WORD[word], VariableValue(str=text)) for text in texts)
+        elif bounded and word == IS:
+            for text in texts:
+                read_parameter(parameter, text, _NULL)
+            yield null_filter(bounded)
         else:
             yield any_of_filter(name, [_value(workflow, name, text) for text in texts])
 
 
 def _value(workflow: WorkflowInterface | None, name: str, text: str) -> VariableValue:
     """Checks a text against its schema in the document. The server reads all other texts by their declared type."""
-    if workflow is None or name not in workflow.filters or name in workflow.fields or text == "null":
+    if workflow is None or name not in workflow.filters or name in workflow.read_by_server or text == "null":
         return VariableValue(str=text)
     return workflow.value_of(name, read_parameter(_VARIABLE + name, text, workflow.filters[name]))
 
 
 def _with_variables(operation: Operation, workflow: WorkflowInterface) -> Operation:
     filters = {_VARIABLE + name: schema for name, schema in workflow.filters.items()}
+    for name in workflow.optional_filters:
+        filters[f"{_VARIABLE}{name}:{IS}"] = schemas.described(_NULL, f"Only runs without a value for {name}")
     for name, schema in workflow.ranges.items():
         for word, comparison in BOUNDS_BY_WORD.items():
             filters[f"{_VARIABLE}{name}:{word}"] = schemas.described(schema, f"Only runs with {name} {comparison} this")
@@ -126,7 +167,7 @@ OPERATIONS = [
         "Search for runs, by default the oldest first",
         _search,
         {200: _PAGE},
-        query={**_FILTERS, **schemas.PAGE, "order": _order("oldest")},
+        query={**_VALUE_FILTERS, **schemas.PAGE, "order": _order("oldest")},
         query_prefix=_VARIABLE,
         repeatable=("status",),
         typed=_with_variables,
@@ -137,8 +178,8 @@ OPERATIONS = [
         "count",
         "Count the runs that a search would find",
         _count,
-        {200: ("The number of runs", schemas.object_of({"count": {"type": "integer"}}))},
-        query=_FILTERS,
+        {200: ("The number of runs", _with_leniency(schemas.object_of({"count": {"type": "integer"}})))},
+        query=_VALUE_FILTERS,
         query_prefix=_VARIABLE,
         repeatable=("status",),
         typed=_with_variables,

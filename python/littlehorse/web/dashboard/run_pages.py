@@ -63,6 +63,8 @@ class RunPage:
     examined: int
     until: int
     summaries: Sequence[RunSummary] = ()
+    lenient_filters: Sequence[str] = ()
+    """The filters that have matched in another case, because no run has their exact spelling."""
 
     @property
     def rows(self) -> list[dict[str, Any]]:
@@ -121,7 +123,8 @@ def fetch_page(
         rows = [row for row in rows if has_title(title_of(row.wf_run, row.variables, client.wf_spec), title)]
     runs = [ListedRun(client, row, with_limits) for row in rows]
     place = base64.urlsafe_b64encode(found.bookmark).decode()
-    return RunPage(runs, place, found.looked_at, found.until_ms, extension_of(found).result.summaries)
+    result = extension_of(found).result
+    return RunPage(runs, place, found.looked_at, found.until_ms, result.summaries, result.lenient_filters)
 
 
 def fetch_pages(client: ServerClient, search: SearchWfRunRequest, size: int, bookmark: str = "") -> Iterator[RunPage]:

@@ -51,7 +51,9 @@ def add_filters(parser: argparse.ArgumentParser, *, has_several_statuses: bool =
 
 def add_variable_filter(parser: argparse.ArgumentParser) -> None:
     """Declares `--var`."""
-    text = "value of a variable or a field; also 'NAME in A,B', and bounds such as 'NAME>=5'; repeatable"
+    text = (
+        "value of a variable or a field; also 'NAME in A,B', 'NAME is null', and bounds such as 'NAME>=5'; repeatable"
+    )
     parser.add_argument("--var", action="append", default=[], metavar="NAME=VALUE", help=text)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import math
+import sys
 from typing import Any
 
 import grpc
@@ -33,6 +34,7 @@ _APPLICATION_EXCLUDES = "--application excludes a WORKFLOW and --failed-handlers
 def add_count_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh runs count`."""
     add_filters(parser, has_several_statuses=True)
+    parser.add_argument("--exact", action="store_true", help="with --var: never match a text in another case")
     add_span(parser)
     add_application_filter(parser)
 
@@ -70,7 +72,7 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     if arguments.failed_handlers:
         return _failed_handlers(connection, search, arguments)
     search = with_title(search, arguments.title) if arguments.title else search
-    search = with_query(search, RunQuery(ignores_case=True, with_summaries=True))
+    search = with_query(search, RunQuery(ignores_case=not arguments.exact, with_summaries=True))
     rows, place = _fetch(connection, search, arguments.limit, arguments.before, not arguments.oldest_first)
     table = Table(["RUN", "STATUS", "STARTED", "WORKFLOW", "TITLE", "ERROR OR WAIT"], complete=["RUN"])
     content: list[dict[str, Any]] = []
@@ -92,12 +94,15 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
 
 def count_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls SearchWfRun, and adds up the counts of its pages."""
-    search = with_query(_search(connection, arguments), RunQuery(ignores_case=True, counts=True))
+    search = with_query(_search(connection, arguments), RunQuery(ignores_case=not arguments.exact, counts=True))
     total = 0
+    lenient: set[str] = set()
     while True:
         page = _search_page(connection, search)
         total += extension_of(page).result.count
+        lenient.update(extension_of(page).result.lenient_filters)
         if not page.bookmark:
+            _warn_of_leniency(lenient)
             return CommandResult(struct_of({"count": total}), [Sentences([str(total)])])
         search.bookmark = page.bookmark
 
@@ -117,6 +122,14 @@ def _search_page(connection: Connection, search: SearchWfRunRequest) -> WfRunIdL
     if is_misunderstood(search, page):
         raise CliError(EARLIER_SERVER)
     return page
+
+
+def _warn_of_leniency(filters: set[str]) -> None:
+    if filters:
+        text = (
+            f"No run has exactly this {', '.join(sorted(filters))}, so other cases were matched. --exact prevents that."
+        )
+        print(text, file=sys.stderr)
 
 
 def _next_page(place: str, arguments: argparse.Namespace) -> str:
@@ -178,6 +191,7 @@ def _fetch(
     secret = credentials(settings) if settings.is_tls else None
     client = ServerClient(ServerTarget(settings.address, credentials=secret, tenant=settings.tenant or ""))
     rows: list[Any] = []
+    lenient: set[str] = set()
     try:
         while True:
             size = min(most - len(rows), _PAGE_RUNS)
@@ -185,7 +199,9 @@ def _fetch(
             searchable = {run_name(found.wf_run.id): key_and_values(found) for found in page.summaries}
             rows += [row | {"searchable": searchable.get(row["id"], {})} for row in page.rows]
             place = page.bookmark
+            lenient.update(page.lenient_filters)
             if not place or len(rows) >= most:
+                _warn_of_leniency(lenient)
                 return rows, place
     except RequestError as error:
         raise CliError(str(error).replace("before is", "--before is")) from error

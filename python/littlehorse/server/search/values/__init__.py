@@ -3,6 +3,7 @@
 | Module | Purpose |
 |---|---|
 | `workflow_versions` | finds the type of a variable among the versions of a workflow, and whether it is indexed |
+| `_locations` | finds where each version has a value that was renamed or added |
 | `contents` | takes the compared parts out of a variable |
 | `conditions` | checks the filters of a request, and tests values |
 | `value_index` | finds the runs that satisfy a condition in the indexes |

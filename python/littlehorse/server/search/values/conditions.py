@@ -13,6 +13,7 @@ from littlehorse.runs.search.declared import DeclaredValue, choices_at, kind_at,
 from littlehorse.runs.search.kinds import (
     DESCRIPTIONS,
     MASK,
+    NUMBERS,
     ORDERED,
     Comparable,
     Comparison,
@@ -25,7 +26,9 @@ from littlehorse.runs.search.query import ANY_OF, BOUNDS, EQUALS, name_and_opera
 from littlehorse.server.errors import invalid
 from littlehorse.server.search.equal_scalars import equal_scalars
 from littlehorse.server.search.equivalent_texts import folded_name
+from littlehorse.server.search.values._locations import Location
 from littlehorse.server.search.values.contents import content_of, items_of, part_of, scalar_in
+from littlehorse.server.search.values.offsets import times_with_offsets
 from littlehorse.server.search.values.workflow_versions import WorkflowVersions
 from littlehorse.text.folding import folded
 from littlehorse.values.converter.json_schema import Schema
@@ -45,13 +48,16 @@ class SearchedValue:
         self.kind = kind
         self._content = content_of(value)
         self.scalars = equal_scalars(self.value)
-        self.meaning = comparable(scalar_in(value), kind)
-        self.name = folded_name(value.str) if ignores_case and self.meaning is None else ""
+        self.meaning = comparable(scalar_in(times_with_offsets(value) or value), kind)
+        self.is_nan = kind in NUMBERS and _is_nan(value)
+        self.name = folded_name(value.str) if ignores_case and self.meaning is None and not self.is_nan else ""
 
     def equals(self, stored: VariableValue, schema: Schema) -> bool:
         """Returns whether a stored value is equal. `schema` has the types of its parts, if it is a record or a list."""
         if self.meaning is not None and (meaning := comparable(scalar_in(stored), self.kind)) is not None:
             return compare(meaning, operator.eq, self.meaning)
+        if self.is_nan:  # it finds the rows that show it
+            return _is_nan(stored)
         if stored in self.scalars or (self.name and folded(stored.str) == self.name):
             return True
         if not isinstance(self._content, list | dict):
@@ -83,12 +89,15 @@ class Condition:
     """Whether a list also matches by any of its items."""
     values: list[SearchedValue] = field(default_factory=list)
     bounds: list[Bound] = field(default_factory=list)
+    matches_missing: bool = False
+    """Whether a missing value counts as null, as a row shows it. In the contract, it matches nothing."""
 
-    def holds_for(self, variable: VariableValue, *, has_masks: bool) -> bool:
-        """Tests the value of the whole variable. With `has_masks`, a mask in it matches nothing."""
-        part = part_of(_without_notes(variable), self.declared)
+    def holds_for(self, variable: VariableValue | None, location: Location, *, has_masks: bool) -> bool:
+        """Tests the whole variable, which is None if the run lacks it. With `has_masks`, a mask matches nothing."""
+        part = part_of(variable, location)
         if part is None:
-            return False
+            return self.matches_missing and self._accepts(VariableValue())
+        part = _without_notes(times_with_offsets(part) or part)
         items = items_of(part) if self.matches_items else None
         return any(self._accepts(value) for value in (part, *(items or ())) if not (has_masks and value.str == MASK))
 
@@ -123,10 +132,14 @@ def conditions_of(
         if values_left < 0:
             raise invalid(f"The filters of a search can have at most {VALUES_MAX} values.")
         condition = Condition(declared, matches_items=is_checked or declared.is_python or bool(declared.keys))
+        condition.matches_missing = is_checked
         if comparison in BOUNDS:
             # In a list, the same item must be within both bounds.
             ranges.setdefault(name, condition).bounds.append(_bound(declared, comparison, match.value))
             continue
+        # People cannot type None, so their `null` finds it as well as that text (07/E-6322).
+        if query.ignores_case and declared.allows_null and any(given.str == "null" for given in values):
+            values = [*values, VariableValue()]
         if is_checked and (choices := versions.choices(declared)):
             values = [_checked_choice(declared, given, choices, query) for given in values]
         for given in values:
@@ -144,7 +157,7 @@ def _alternatives(declared: DeclaredValue, comparison: str, value: VariableValue
         if items is None:
             raise invalid(f"The filter '{declared.name} {ANY_OF}' needs a list of values.")
         return items
-    if items is None or declared.is_list:
+    if items is None or declared.is_list or (not items and declared.is_in_list):
         return [value]
     may_be_list = not declared.keys and declared.kind is Kind.UNKNOWN and not _is_declared_as_text(declared)
     return [value, *items] if may_be_list else items
@@ -182,9 +195,11 @@ def _is_applicable(declared: DeclaredValue, value: VariableValue) -> bool:
     """Returns whether the declared type allows a run to have this value."""
     if value.WhichOneof("value") is None or not declared.is_kind_certain:
         return True
-    if (declared.is_list or declared.is_wrapped) and items_of(value) is not None:
+    if (declared.is_list or declared.is_wrapped or declared.is_in_list) and items_of(value) is not None:
         return True
     scalar = scalar_in(value)
+    if declared.kind in NUMBERS and _is_nan(value):
+        return True
     match declared.kind:
         case Kind.UNKNOWN:
             return scalar is not None or not declared.keys
@@ -194,7 +209,8 @@ def _is_applicable(declared: DeclaredValue, value: VariableValue) -> bool:
             return isinstance(scalar, str | int | float)
         case Kind.BOOLEAN:
             return isinstance(scalar, bool) or scalar in ("true", "false")
-    return _unambiguous(scalar, declared.kind) is not None
+    parse = comparable if declared.allows_naive_times else _unambiguous
+    return parse(scalar, declared.kind) is not None
 
 
 def _kind_by_filter(declared: DeclaredValue, value: VariableValue, query: RunQuery) -> Kind:
@@ -213,7 +229,7 @@ def _kind_by_filter(declared: DeclaredValue, value: VariableValue, query: RunQue
 
 
 def _bound(declared: DeclaredValue, comparison: str, value: VariableValue) -> Bound:
-    scalar = scalar_in(value)
+    scalar = scalar_in(times_with_offsets(value) or value)
     kind = declared.kind or evident_kind(scalar)
     if kind not in ORDERED:
         cause = f"'{declared.name}' is {DESCRIPTIONS[kind]}" if kind else f"a bound of '{declared.name}' is neither"
@@ -252,6 +268,10 @@ def _is_equal_set(stored: object, searched: object, schema: Schema) -> bool:
         return False
     is_set = any(member.get("uniqueItems") for member in members_of(schema, schema))
     return is_set and _is_equal_json(sorted(stored, key=str), sorted(searched, key=str), schema, ())
+
+
+def _is_nan(value: VariableValue) -> bool:
+    return str(scalar_in(value)).lower() == "nan"
 
 
 def _without_notes(value: VariableValue) -> VariableValue:

@@ -7,7 +7,8 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC
 
 from littlehorse.model import VariableValue
-from littlehorse.runs.search.declared import DeclaredValue
+from littlehorse.runs.search.kinds import MASK
+from littlehorse.server.search.values._locations import ABSENT, Location, Step
 from littlehorse.values.readers.numbers import INT_MAX
 from littlehorse.values.readers.schema_values import unwrapped
 from littlehorse.values.readers.variables import value_text
@@ -58,33 +59,42 @@ def items_of(value: VariableValue) -> list[VariableValue] | None:
     return list(map(_to_value, content)) if isinstance(content, list) else None
 
 
-def part_of(variable: VariableValue, declared: DeclaredValue) -> VariableValue | None:
-    """Returns the declared variable or field; None if it is missing. A field inside a list has a list of values."""
-    if not declared.keys and not declared.is_wrapped:
+def part_of(variable: VariableValue | None, location: Location) -> VariableValue | None:
+    """Returns a variable or its field; None if it is missing. A field inside a list has a list of values."""
+    if variable is None:
+        content = location.variable.default
+    elif variable.str == MASK or not (location.fields or location.is_wrapped):
         return variable
-    content = json_in(variable)
-    if content is None:
-        return None if declared.keys else variable
-    if declared.is_wrapped:
-        content = unwrapped(content)
-    keys = declared.keys
-    while keys and isinstance(content, dict) and keys[0] in content:
-        content = content[keys[0]]
-        keys = keys[1:]
-    if isinstance(content, list) and declared.keys:
-        return _to_value(list(_leaves(content, keys)))
-    return None if keys else _to_value(content)
+    else:
+        content = json_in(variable)
+        if content is None:
+            return None if location.fields else variable
+        content = unwrapped(content) if location.is_wrapped else content
+    steps = location.fields
+    while steps and isinstance(content, dict):
+        content = _field_of(content, steps[0])
+        steps = steps[1:]
+    if isinstance(content, list) and location.fields:
+        return _to_value(list(_leaves(content, steps)))
+    return None if content is ABSENT or (steps and content != MASK) else _to_value(content)
 
 
-def _leaves(content: object, keys: Sequence[str]) -> Iterator[object]:
+def _field_of(record: dict[str, object], step: Step) -> object:
+    for name in step.names:
+        if name in record:
+            return record[name]
+    return step.default
+
+
+def _leaves(content: object, steps: Sequence[Step]) -> Iterator[object]:
     """Yields the values at a path as the index has them: a list stands for each of its items (07/V-5)."""
     if isinstance(content, list):
         for item in content:
-            yield from _leaves(item, keys)
-    elif not keys:
-        yield content
-    elif isinstance(content, dict) and keys[0] in content:
-        yield from _leaves(content[keys[0]], keys[1:])
+            yield from _leaves(item, steps)
+    elif not steps:
+        yield from () if content is ABSENT else (content,)
+    elif isinstance(content, dict):
+        yield from _leaves(_field_of(content, steps[0]), steps[1:])
 
 
 def _to_value(content: object) -> VariableValue:

@@ -7,11 +7,12 @@ from collections.abc import Sequence
 from littlehorse.connection.admin.run_query_pb2 import RunSummary
 from littlehorse.model import INHERITED_VAR, VariableValue, WfRunId
 from littlehorse.runs.search.declared import DeclaredValue
-from littlehorse.runs.search.kinds import MASK, Kind
+from littlehorse.runs.search.kinds import Kind
 from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.internal.record_pb2 import RunRecord
 from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.run_index import RunIndex
+from littlehorse.server.search.values._locations import Location
 from littlehorse.server.search.values.conditions import Condition
 from littlehorse.server.search.values.contents import part_of
 from littlehorse.server.search.values.offsets import times_with_offsets
@@ -30,19 +31,27 @@ class RunValues:
         self.read_bytes = 0
         """The size of the records that have been tested."""
 
-    def satisfy(self, shard: int, id: WfRunId, conditions: Sequence[Condition]) -> bool:
+    def satisfy(self, shard: int, id: WfRunId, conditions: Sequence[Condition], versions: WorkflowVersions) -> bool:
         """Returns whether the variables of a run satisfy all conditions."""
         record = self._index.run_record(shard, id) if conditions else None
         self.read_bytes += len(record or b"")
         for condition in conditions:
-            variable = self.variable(shard, id, record, condition.declared)
-            if variable is None or not condition.holds_for(variable, has_masks=self.has_masks):
+            if record is None:
+                return False
+            location = versions.common_location(shard, condition.declared)
+            if location is None:
+                uid = RunRecord.FromString(self._keys.run_excerpt(record, [])).spec_uid
+                location = versions.location(shard, uid, condition.declared)
+            variable = self.variable(shard, id, record, condition.declared, location)
+            if not condition.holds_for(variable, location, has_masks=self.has_masks):
                 return False
         return True
 
-    def variable(self, shard: int, id: WfRunId, record: bytes | None, declared: DeclaredValue) -> VariableValue | None:
+    def variable(
+        self, shard: int, id: WfRunId, record: bytes | None, declared: DeclaredValue, location: Location
+    ) -> VariableValue | None:
         """Returns a variable of a run, or of the nearest ancestor if it is inherited; None if there is none."""
-        value = self._value_in(record, declared.variable)
+        value = self._value_in(record, location.variable.names[0])
         while value is None and declared.definition.access_level == INHERITED_VAR and id.HasField("parent_wf_run_id"):
             id = id.parent_wf_run_id
             value = self._value_in(self._index.run_record(shard, id), declared.variable)
@@ -79,15 +88,18 @@ class RunSummaries:
             return None
         run = RunRecord.FromString(self._services.keys.run_excerpt(record, []))
         key = "" if id.HasField("parent_wf_run_id") else run.history.key or id.id
-        summary = RunSummary(wf_run=run.wf_run, key=key)
-        searchable = self._versions_of(run.wf_run.wf_spec_id.name).searchable(shard, run.spec_uid)
-        excerpt = self._services.keys.run_excerpt(record, [declared.variable for declared in searchable])
+        summary = RunSummary(wf_run=run.wf_run, key=key, given_key=run.history.given_key if key else "")
+        versions = self._versions_of(run.wf_run.wf_spec_id.name)
+        searchable = versions.searchable(shard, run.spec_uid)
+        locations = [versions.location(shard, run.spec_uid, declared) for declared in searchable]
+        excerpt = self._services.keys.run_excerpt(record, [location.variable.names[0] for location in locations])
         own = {variable.id.name: variable.value for variable in RunRecord.FromString(excerpt).variables}
-        for declared in searchable:
-            variable = own.get(declared.variable) or self._values.variable(shard, id, None, declared)
-            value = variable if variable is None or variable.str == MASK else part_of(variable, declared)
+        for declared, location in zip(searchable, locations, strict=True):
+            variable = own.get(location.variable.names[0]) or self._values.variable(shard, id, None, declared, location)
+            value = part_of(variable, location)
+            kind = versions.own_declaration(shard, run.spec_uid, declared).kind
             times = None if value is None else times_with_offsets(value)
-            summary.values.add(name=declared.name, value=times or value, kind=Kind.TIME if times else declared.kind)
+            summary.values.add(name=declared.name, value=times or value, kind=Kind.TIME if times else kind)
         summary.DiscardUnknownFields()  # type notes name classes that the reader may lack
         return summary
 

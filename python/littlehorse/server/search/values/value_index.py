@@ -50,6 +50,10 @@ class ValueIndex:
 
     def has_all_runs(self, condition: Condition) -> bool:
         """Returns whether each run that can satisfy a condition has an entry for its value."""
+        # The runs from before a variable was added have no entries, although they are read with its default.
+        absent = self._versions.absent_locations(self._shard, condition.declared)
+        if any(condition.holds_for(None, location, has_masks=False) for location in absent):
+            return False
         return self._versions.is_indexed(self._shard, condition.declared, with_items=condition.matches_items)
 
     def prefixes(self, condition: Condition, kind: Index = Index.RUN_VALUE) -> list[bytes]:
@@ -100,7 +104,7 @@ class ValueIndex:
 
 
 def _has_index_text(value: SearchedValue) -> bool:
-    return value.kind not in _UNINDEXED_KINDS and value.value.WhichOneof("value") in SCALAR_CASES
+    return value.kind not in _UNINDEXED_KINDS and not value.is_nan and value.value.WhichOneof("value") in SCALAR_CASES
 
 
 def _equal_scalars(value: SearchedValue) -> Iterator[VariableValue]:
