@@ -129,7 +129,9 @@ class Trial:
         if self.operation.method == "send_early_event" and not is_sent_early:
             self._send_early(late_fields, stage.release)
         late = self._start("late", late_fields)
-        if self.interface.checks_mistakes and self.scene.has_class:
+        # No schema describes the arguments of another language's task (03/E-6307).
+        is_unchecked = self.scene.is_external and self.scene.target.is_job and self.operation.method in _STARTS
+        if self.interface.checks_mistakes and self.scene.has_class and not is_unchecked:
             self._make_mistakes()
         for case in (early, late):
             self._operate(case)

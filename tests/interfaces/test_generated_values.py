@@ -124,13 +124,6 @@ class Interfaces:
             name, value = sample.name, self.program.VALUES[sample.name]
             runs["client"].send_event(name, value)
             self.client.send_event(name, 0, value)
-            if sample.is_naive_time:  # as the whole content, its text needs a zone (03/E-1358)
-                refusal = self.api.post(f"/runs/{runs['http'].id}/events/{name}", json={"content": sample.value.json})
-                assert "zone" in refusal.json()["detail"]
-                for key, way in enumerate(("lh", "http"), 1):
-                    runs[way].send_event(name, value)
-                    self.client.send_event(name, key, value)
-                continue
             self.lh("events send --", runs["lh"].id, name, sample.text)
             self.lh("correlated-events send -- 1", name, sample.text)
             self.http(f"/runs/{runs['http'].id}/events/{name}", {"content": sample.value.json})

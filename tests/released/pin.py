@@ -8,6 +8,7 @@ from tests.released.authenticated import make as authenticated
 from tests.released.compiled import make as compiled
 from tests.released.compiled.pins import forms_file
 from tests.released.configured import make as configured
+from tests.released.documents import make as documents
 from tests.released.journals import make as journals
 from tests.released.orders import make as orders
 from tests.released.owned import make as owned
@@ -26,7 +27,13 @@ def main() -> None:
     if forms_file(commit).exists():
         sys.exit(f"{version} is already pinned, and the files of a release are never replaced.")
     names.RELEASED.write_text(names.written(names.names()))
-    for archives in (authenticated.ARCHIVES, orders.ARCHIVES, journals.ARCHIVES, signatures.ARCHIVES):
+    for archives in (
+        authenticated.ARCHIVES,
+        orders.ARCHIVES,
+        journals.ARCHIVES,
+        signatures.ARCHIVES,
+        documents.ARCHIVES,
+    ):
         archives.save(commit)
     # The digests come last, because their file marks the release as pinned.
     for save in (timers.save, configured.save, owned.save, resumable.save, compiled.save):

@@ -12,16 +12,17 @@ convert each argument with `_input`. In this module, a *parameter* belongs to th
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from inspect import Parameter
+from inspect import Parameter, Signature
 from typing import Any, NamedTuple, Protocol
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.other_versions import records_schema, records_schema_of_values
-from littlehorse.client.values import to_request_value
+from littlehorse.client.values import by_annotation, to_request_value
 from littlehorse.client.workflow_call import checked_input, inputs_with_binding, require_valid
 from littlehorse.definitions.calls import BINDING_INPUT, PLAIN_CALLS, USUAL_BINDING, Arguments, CallRules, as_omitted
 from littlehorse.durable.analysis.objects import is_mock
@@ -31,16 +32,20 @@ from littlehorse.durable.discovery import task_below
 from littlehorse.durable.options import whole_seconds
 from littlehorse.durable.replacements import task_behind, task_behind_fake
 from littlehorse.exceptions import SerdeException
+from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
 from littlehorse.text.definition_names import definition_name
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.converter.type_hints import has_type, value_writer
+from littlehorse.values.notes._files import contains_bytes
 from littlehorse.values.notes.annotations import accepts_anything, has_aliases, is_passable
 from littlehorse.values.notes.format import Kind, notes_of, with_notes
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.passage import is_checked
 from littlehorse.values.passing.sending import send_to_other_program
 from littlehorse.values.readers.schema_values import unambiguous_input
+from littlehorse.values.schemas import function_schemas
+from littlehorse.values.schemas._own_classes import annotation_of_records, sent_by_python
 from littlehorse.worker.task_arguments import in_order_of, misplaced_parameters
 from littlehorse.worker.task_definition import (
     default_name,
@@ -99,6 +104,12 @@ def _signature_of(function: Callable[..., Any], task_def_name: str) -> _Signatur
         parameters = [parameter for parameter, _ in task_inputs(function)]
         known = _signatures[task_def_name] = _Signature(function, parameters, records_schema(parameters))
     return known
+
+
+@by_annotation
+def _result_schema_of(signature: Signature) -> str:
+    schema = function_schemas(signature)["result"]
+    return json.dumps(schema, separators=(",", ":")) if schema else ""
 
 
 def _declared_task(task: Task) -> Task:
@@ -171,6 +182,11 @@ class JobCall:
         if (function := self.function) is not None:
             return _signature_of(function, self.name).records_schema
         return records_schema_of_values({**dict(zip(self.input_names, self.positional, strict=False)), **self.named})
+
+    def result_schema(self) -> str:
+        """Returns the schema that this program declares for the result of an external task; otherwise nothing."""
+        definition = self._definition()
+        return _result_schema_of(definition.signature) if definition is not None and definition.is_external else ""
 
     def exceeds(self, task_def: TaskDef) -> bool:
         """Returns whether the call has a value for a parameter that the function has, but the TaskDef does not."""
@@ -291,7 +307,8 @@ class JobCall:
 
         The more this program knows about the task, the more is checked. The cases are, in this order:
 
-        1. Without an annotation, the schema that the server has stored helps to convert the value.
+        1. Without an annotation, the schema that the server has stored helps to convert the value. A task without a
+           schema may be written in any language, so it gets aliases and base64.
         2. A ready VariableValue, the argument of an external task, and a value whose annotation accepts anything are
            only converted to the declared type.
         3. A function without `@task` gets only JSON, so a value that needs type notes is refused.
@@ -301,7 +318,10 @@ class JobCall:
         definition = self._definition()
         is_external = definition is not None and definition.is_external
         if annotation is Any and not isinstance(value, VariableValue):
-            return unambiguous_input(_to_value(value, annotation, declared), declared.name, self.input_schema)
+            if not self.is_deployed and (records := _records_for_other_language(value)):
+                return _to_value(value, records, declared, is_external=True)
+            written = unambiguous_input(_to_value(value, annotation, declared), declared.name, self.input_schema)
+            return sent_by_python(written, value, has_schema=False) if self.is_deployed else written
         if parameter is None or is_external or isinstance(value, VariableValue) or accepts_anything(annotation):
             return _to_value(value, annotation, declared, is_external)
         if definition is None:
@@ -342,6 +362,14 @@ class JobCall:
                     f"client.task(task, {keyword}=...)(...) for the option"
                 )
         return named, options
+
+
+def _records_for_other_language(value: object) -> Any:
+    """Returns the annotation of a value whose aliases or files a task in another language needs; otherwise None."""
+    records = annotation_of_records(value)
+    if records is None or not is_passable(records) or is_lh_struct(type(value)):
+        return None
+    return records if has_aliases(records) or (not is_checked(records) and contains_bytes(value)) else None
 
 
 def _parameter_for(variable: VariableDef) -> Parameter:

@@ -16,6 +16,7 @@ import grpc
 
 from littlehorse.client.job_call import JobCall
 from littlehorse.connection import redirection
+from littlehorse.connection._start_fields import with_result_schema
 from littlehorse.connection.reads import ABSENT_CODES, find
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.deploying.job_workflow import OPTIONS, Job, JobWorkflow, job_call_rules, register_job_workflow
@@ -66,9 +67,9 @@ class JobRegistry:
         except TypeError:
             return None
         request = workflow.request(job)
-        if request is None or _follow_latest(request, job):
-            return request
-        return request if time.monotonic() - cached.read_at < PINNED_SECONDS else None
+        if request is None or not (_follow_latest(request, job) or time.monotonic() - cached.read_at < PINNED_SECONDS):
+            return None
+        return with_result_schema(request, job_call.result_schema())
 
     def prepare(self, job_call: JobCall, call: Call) -> RunWfRequest:
         """Returns the request, after registering what it needs. Raises grpc.RpcError, and as `JobCall.to_job`."""
@@ -87,7 +88,7 @@ class JobRegistry:
             self._workflows[job_call.name] = _Cached(
                 workflow, job_call.is_deployed, job_call.input_schema, job_call.input_names, time.monotonic()
             )
-            return request
+            return with_result_schema(request, job_call.result_schema())
 
     def forget(self, task: str) -> None:
         """Removes the definitions of a task from the cache."""

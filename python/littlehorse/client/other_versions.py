@@ -13,7 +13,6 @@ import copy
 import dataclasses
 import functools
 import json
-import operator
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from inspect import Parameter
 from types import GenericAlias
@@ -52,6 +51,7 @@ from littlehorse.runs.story.event_schema import fetch_input_schema, fetch_result
 from littlehorse.values.converter.json_schema import WRAPPED, Schema
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.schemas import any_schema, parameters_schema, schema_of
+from littlehorse.values.schemas._own_classes import annotation_of_records
 from littlehorse.values.schemas.builder import SchemaBuilder
 from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.values.schemas.renaming import Renaming
@@ -81,19 +81,8 @@ def records_schema(parameters: Iterable[Parameter]) -> str:
 
 def records_schema_of_values(values: Mapping[str, object]) -> str:
     """Like `records_schema`, for inputs whose annotations are unknown. The classes of the values take their place."""
-    annotations = tuple((name, found) for name, value in values.items() if (found := _annotation_of(value)))
+    annotations = tuple((name, found) for name, value in values.items() if (found := annotation_of_records(value)))
     return _schema_of_annotations(annotations) if annotations else ""
-
-
-def _annotation_of(value: object) -> Any:
-    """Like `record_type`, but also for tuples, the values of dicts, and such containers inside each other."""
-    if not isinstance(value, (list, tuple, dict)):
-        return record_type(value)
-    items = value.values() if isinstance(value, dict) else value
-    if not (found := dict.fromkeys(filter(None, map(_annotation_of, items)))):
-        return None
-    item = functools.reduce(operator.or_, found)
-    return GenericAlias(dict, (str, item)) if isinstance(value, dict) else GenericAlias(list, item)
 
 
 @functools.lru_cache(256)

@@ -24,7 +24,7 @@ from littlehorse._operations.rescue.execution import staying_runs as staying_run
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.other_versions import adapt_result
-from littlehorse.client.values import to_request_value
+from littlehorse.client.values import to_sent_value
 from littlehorse.connection.admin.admin_pb2 import (
     CancelWfRunRequest,
     RerunWfRunRequest,
@@ -101,7 +101,7 @@ def rescue_run(
     writer = None
     if result is not ...:
         writer = result_writer(
-            call, lambda _, declared: to_request_value(result, "The result", declared), result, migrate
+            call, lambda _, declared: to_sent_value(result, "The result", declared, has_schema=False), result, migrate
         )
     options = planning.Options(
         skip=skip_named(skip), result=writer, force=force, migrate=migrate, override_signatures=override_signatures

@@ -62,7 +62,7 @@ class RunRow:
     id: str
     """The id for `client.run_by_id`."""
     key: str | None
-    """The key for `client.run`; None for a child run. A key such as `2026/001` is only stored as an id with a hash."""
+    """The key for `client.run`; None for a child run."""
     workflow: str
     """The name of its workflow."""
     status: Status
@@ -117,7 +117,7 @@ def row_of(summary: RunSummary) -> RunRow:
     run = summary.wf_run
     return RunRow(
         id=run_name(run.id),
-        key=summary.key or None,
+        key=summary.given_key or summary.key or None,
         workflow=run.wf_spec_id.name,
         status=cast(Status, LHStatus.Name(run.status)),
         started=moment(run.start_time),
@@ -156,7 +156,9 @@ def _searched_value(name: str, value: object) -> VariableValue:
         if any(isinstance(item, Range) for item in value):
             raise InvalidRequest(f"The filter of {name} can have several values, but only one Range")
         value = list(map(_with_local_zone, value))
-    return to_request_value(_with_local_zone(value), name, has_notes=False)
+    # The notes of a time have its offset, in which stored times without a zone are read.
+    has_offset = isinstance(value, datetime) and bool(value.utcoffset())
+    return to_request_value(_with_local_zone(value), name, has_notes=has_offset)
 
 
 def _with_local_zone(value: object) -> object:

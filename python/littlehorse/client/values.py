@@ -22,6 +22,7 @@ from littlehorse.values.notes.format import notes_of, with_notes
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.sending import has_timestamps, send_content
 from littlehorse.values.passing.unions import has_validators
+from littlehorse.values.schemas._own_classes import sent_by_python
 
 T = TypeVar("T")
 
@@ -58,6 +59,13 @@ def to_request_value(
         raise InvalidRequest(f"{name} cannot be sent: {error}") from error
     require_valid_model(value, name)
     return written
+
+
+def to_sent_value(
+    value: Any, name: str, definition: TypeDefinition = _ANY_TYPE, *, has_schema: bool = True
+) -> VariableValue:
+    """Like `to_request_value`, for a value that enters a run. See `sent_by_python`."""
+    return sent_by_python(to_request_value(value, name, definition), value, has_schema)
 
 
 def _as_native_container(written: VariableValue, name: str, definition: TypeDefinition) -> VariableValue:
@@ -117,7 +125,7 @@ def inputs_as_declared(inputs: Mapping[str, Any], wf_spec: WfSpec) -> dict[str, 
     if BINDING_INPUT in given.keys() - inputs.keys():  # the outbox has converted each keyword by itself
         further = checked_binding(given[BINDING_INPUT])["kwargs"]
         further |= {name: read(value) for name, value in further.items() if isinstance(value, VariableValue)}
-    return {name: to_request_value(value, name, declared.get(name, _ANY_TYPE)) for name, value in given.items()}
+    return {name: to_sent_value(value, name, declared.get(name, _ANY_TYPE)) for name, value in given.items()}
 
 
 def read(value: VariableValue, annotation: Any = Any) -> Any:

@@ -21,6 +21,8 @@ from littlehorse.values.notes.annotations import has_aliases
 from littlehorse.values.passing.arguments import received
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.conditions import has_own_code, require_conditions
+from littlehorse.values.schemas import schema_of
+from littlehorse.values.schemas._own_classes import sent_by_python
 from littlehorse.worker.task_definition import input_name
 
 AnyWorkflow = str | WorkflowDefinition[..., Any]
@@ -161,7 +163,18 @@ def checked_input(value: Any, annotation: Any, name: str) -> VariableValue:
 @by_annotation
 def _writer_of(annotation: Any) -> Callable[[Any], VariableValue]:
     write = converter_for(annotation).argument_writer("the argument")
-    return partial(written_with_numbers, lambda value: VariableValue.FromString(write(value)), annotation=annotation)
+    write_value = partial(
+        written_with_numbers, lambda value: VariableValue.FromString(write(value)), annotation=annotation
+    )
+    if "$defs" not in schema_of(annotation, has_defaults=False):
+        return write_value
+
+    def write_records(value: object) -> VariableValue:
+        # A dict in place of a record may have a typo, which the server finds.
+        is_data = type(value) is dict or (type(value) is list and dict in map(type, value))
+        return sent_by_python(write_value(value), value, has_schema=False) if is_data else write_value(value)
+
+    return write_records
 
 
 def require_clear_options(workflow: WorkflowDefinition[..., Any], positional: Sequence[Any], has_inputs: bool) -> None:

@@ -363,6 +363,9 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
     In a deployed workflow, awaiting a call starts a child run. Any other call runs the function as plain Python.
     """
 
+    _given_key: Key | None = None
+    """The key of `with_options`, whose id is in `overrides`."""
+
     def __init__(self, function: Callable[..., Any], options: WorkflowArguments) -> None:
         masked = name_set(options.get("masked", ()))
         super().__init__(function, options.get("name"), "workflow", masked)
@@ -422,7 +425,10 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
 
         The key of a child is local to its parent, in which a repeated key waits for the first child.
         """
-        return self._with(workflow_overrides(key=key))
+        variant = self._with(workflow_overrides(key=key))
+        if key is not None:
+            variant._given_key = key
+        return variant
 
     async def start(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
         """In a workflow, starts an independent run, and returns its id without waiting for its end.

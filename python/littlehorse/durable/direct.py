@@ -147,7 +147,7 @@ class RunIdentity:
     scheduled_for: datetime | None = field(default=None, compare=False)
     """The time for which that has planned it, however late it has started, with the offset of the schedule's zone."""
     _key: str = field(default="", init=False, repr=False, compare=False)
-    """Set if the run has followed an earlier one with its key, so that its id is not the key."""
+    """Set if its id is not the key: it has a hash, or the run has followed an earlier one with its key."""
 
     def __post_init__(self) -> None:
         # Frozen code passes only the id, so that it also works on workers of earlier releases.
@@ -161,7 +161,7 @@ class RunIdentity:
 
     @property
     def key(self) -> str:
-        """The key that it was started with, as in the id of the key's first run. It works wherever the key does."""
+        """The key that it was started with."""
         return self._key or self.id.rpartition("_")[2]
 
     @property

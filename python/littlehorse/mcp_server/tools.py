@@ -24,7 +24,7 @@ from littlehorse.client.answering import merged_results, require_accepted, submi
 from littlehorse.client.asynchronous.run_search import AsyncRunSearch
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.catalog import Catalog
-from littlehorse.client.catalog.descriptions import describe_user_task, fetch_user_task, listed_run
+from littlehorse.client.catalog.descriptions import describe_user_task, fetch_user_task, leniency, listed_run
 from littlehorse.client.catalog.files import check_files
 from littlehorse.client.catalog.schemas import invalid_value
 from littlehorse.client.catalog.workflow import Workflow
@@ -146,7 +146,7 @@ class Tools:
         )
         search = AsyncRunSearch(self._connection, with_query(request, RunQuery(ignores_case=True)))
         runs, rest = await search.summaries(newest_first, limit, _bookmark(bookmark or ""))
-        state: State = {"runs": list(map(listed_run, runs))}
+        state: State = {"runs": list(map(listed_run, runs)), **leniency(search.lenient_filters)}
         return {**state, "next_bookmark": base64.b64encode(rest).decode()} if rest else state
 
     async def search_user_tasks(

@@ -28,6 +28,7 @@ from littlehorse.client.synchronous.run_of_key import latest_of_key
 from littlehorse.client.synchronous.sending import follow_event, post_to_run, send_to_key, warn_if_lost
 from littlehorse.client.values import read, to_request_value
 from littlehorse.config import LHConfig
+from littlehorse.connection._start_fields import with_key
 from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.deploying.job_workflow import Job
 from littlehorse.durable.options import Backoff
@@ -174,6 +175,7 @@ class _StoredStart(PreparedStart[Any]):
     def _request(self) -> RunWfRequest:
         message = self._message
         request = RunWfRequest(wf_spec_name=message.name, id=id_of_key(message.key), variables=message.values)
+        with_key(request, message.key)
         if message.schema:
             self._latest_inputs().adapt(request.variables)
         return request

@@ -114,7 +114,7 @@ class OutboxWriter:
         """
         name = workflow_name(workflow)
         if key is None and not isinstance(workflow, str):
-            key = workflow.overrides.get("key")
+            key = workflow._given_key
 
         def build(args: tuple[Any, ...], named: dict[str, Any]) -> Message:
             message = _start_message("workflow", name, key, delay, of_key)

@@ -132,7 +132,7 @@ def deletion(stored: StoredDefinition) -> MetadataChange[Empty]:
 
 
 def check_name(name: str, noun: str) -> None:
-    """Raises INVALID_ARGUMENT unless the name can be that of a limit, a webhook or a notification channel."""
+    """Raises INVALID_ARGUMENT unless the name can be that of a webhook or a notification channel."""
     if not _SIMPLE_NAME.fullmatch(name):
         raise invalid(
             f"{name[:100]!r} is not a valid name of a {noun}: use lower-case letters, digits and hyphens, at most 63."

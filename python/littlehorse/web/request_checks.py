@@ -20,6 +20,9 @@ _NAMES = ("localhost", "127.0.0.1", "[::1]")
 # The parts of a path that some proxy resolves, merges, takes for the end of the path, or decodes a second time. No id
 # or name contains them.
 _NOT_NORMAL = re.compile(r"//|/\.\.?(?:/|\Z)|[\\;?#%\x00-\x1f\x7f]")
+_KEY_SEGMENT = re.compile(r"\A/v1/runs/key(?::|%3[Aa])[^/]*")
+_ENCODED_DELIMITER = re.compile("%23|%3[Ff]")
+"""`#` and `?`, which are checked like a slash, because a proxy may end a segment there."""
 _ENCODED_SLASH = re.compile("%2[Ff]")
 # Headers that decide who may do what. If one is repeated, a proxy may use the last value, and routes the first.
 _SINGLE_HEADERS = frozenset(
@@ -51,7 +54,10 @@ def normal_path(sent: str) -> str:
     """Returns the path for routes, undecoded. Rejects one that a proxy could take for another path."""
     # The id of a user task is RUN/TASK, and a client may encode it as a whole.
     path = _ENCODED_SLASH.sub("/", sent, count=1) if sent.startswith("/v1/user-tasks/") else sent
-    if not path.startswith("/") or _ENCODED_SLASH.search(path) or _NOT_NORMAL.search(unquote(path)):
+    # A key may have the encoded characters / # and ?, as 2026/001#a does.
+    outside_key = _KEY_SEGMENT.sub("", path)
+    checked = _KEY_SEGMENT.sub(lambda key: _ENCODED_DELIMITER.sub("/", key[0]), path)
+    if not path.startswith("/") or _ENCODED_SLASH.search(outside_key) or _NOT_NORMAL.search(unquote(checked)):
         raise RequestError(
             400,
             "bad path",

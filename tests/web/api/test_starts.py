@@ -121,7 +121,7 @@ def test_a_workflow_of_the_builder_gets_the_declared_types(api: httpx.Client) ->
     [
         ({"order": {**ORDER, "day": "24.12.2026"}}, "/order/day", "a date such as"),
         ({"order": {**ORDER, "day": "2026-02-30"}}, "/order/day", "a date such as"),
-        ({"order": {**ORDER, "lines": [{"item": "tea", "price": "NaN"}]}}, "/order/lines/0/price", "decimal"),
+        ({"order": {**ORDER, "lines": [{"item": "tea", "price": "nan"}]}}, "/order/lines/0/price", "decimal"),
         ({"order": {**ORDER, "lines": [{"item": "tea"}]}}, "/order/lines/0/price", "must be given"),
         ({"order": {**ORDER, "notes": ""}}, "/order", "has no field 'notes'; it has: number, day, lines, note, tags"),
         ({"order": {**ORDER, "note": 1}}, "/order/note", "must be text, or null"),

@@ -22,7 +22,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListLimitUseRequest,
     ListLimitUseResponse,
 )
-from littlehorse.definitions.limit_numbers import WhenFull, has_numbers, rate_text, subjects_of, when_full
+from littlehorse.definitions.limit_numbers import WhenFull, has_numbers, is_pause, rate_text, subjects_of, when_full
 from littlehorse.durable.limit import Limit as LimitDefinition
 from littlehorse.runs.display.spelling import is_current
 from littlehorse.text.definition_names import definition_name
@@ -138,7 +138,7 @@ def put(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
 def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetLimit or ListLimits."""
     if arguments.name is not None:
-        limit: Limit = connection.call_admin("GetLimit", GetLimitRequest(name=arguments.name))
+        limit: Limit = connection.call_admin("GetLimit", GetLimitRequest(name=_stored_name(arguments.name)))
         return CommandResult(limit, [_table([limit])], _counting([limit]))
     found: ListLimitsResponse = connection.call_admin("ListLimits", ListLimitsRequest())
     return CommandResult(found, [_table(found.limits)], _counting(found.limits))
@@ -146,10 +146,10 @@ def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
 
 def list_use(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls ListLimitUse. A limit that nothing uses now has zeros."""
-    request = ListLimitUseRequest(limit=arguments.name, count=arguments.count)
+    request = ListLimitUseRequest(limit=_stored_name(arguments.name), count=arguments.count)
     found: ListLimitUseResponse = connection.call_admin("ListLimitUse", request)
     if arguments.name:
-        limit: Limit = connection.call_admin("GetLimit", GetLimitRequest(name=arguments.name))
+        limit: Limit = connection.call_admin("GetLimit", GetLimitRequest(name=_stored_name(arguments.name)))
         rows = [[use.value, str(use.running), str(use.starts), str(use.waiting)] for use in found.uses]
         table = Table([limit.by.upper() or "VALUE", "RUNNING", "STARTED", "WAITING"], rows)
         return CommandResult(found, [table], _counting([limit]))
@@ -164,7 +164,7 @@ def list_use(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 
 def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls DeleteLimit."""
-    reply = connection.call_admin("DeleteLimit", DeleteLimitRequest(name=arguments.name))
+    reply = connection.call_admin("DeleteLimit", DeleteLimitRequest(name=_stored_name(arguments.name)))
     return CommandResult(reply, [], f"Deleted limit {arguments.name}. Work that was waiting for it continues.")
 
 
@@ -192,3 +192,8 @@ def _table(limits: Iterable[Limit]) -> Table:
         for limit in limits
     ]
     return Table(["NAME", "LIMITS", "BY", "RUNNING", "STARTS", "WHEN FULL", "PRIORITY", "FAIR BY"], rows)
+
+
+def _stored_name(name: str) -> str:
+    """Returns the name that the server has for a limit. A pause, and a limit put through gRPC, have it already."""
+    return name if is_pause(name) or name.endswith("-") else definition_name(name)

@@ -211,7 +211,8 @@ def _parsed(
             expected = VariableType.Name(declared.primitive_type)
             raise CliError(f"Event {arguments.event} declares {expected}, not {arguments.type}.")
         declared = TypeDefinition(primitive_type=arguments.type)
-    schema = _TIME_SCHEMA if declared.primitive_type == VariableType.TIMESTAMP else None
+    # The receiver's own schema says whether a time needs a zone.
+    schema = (schema or _TIME_SCHEMA) if declared.primitive_type == VariableType.TIMESTAMP else None
     return parse_annotated(arguments.value, schema, declared, arguments.event, "event", connection.struct_def)
 
 
@@ -223,6 +224,8 @@ def _by_schema(
 
     if arguments.event.startswith(REQUEST_PREFIX) and "content" in schema.get("properties", ()):
         schema = schema | {"additionalProperties": {}}  # the schema of a request lacks its id
+    if schema.get("format") == "date-time":  # a time that demands a zone is then read as local time, as in a start
+        declared = TypeDefinition(primitive_type=VariableType.TIMESTAMP)
     try:
         return parse_annotated(arguments.value, schema, declared, arguments.event, "event", connection.struct_def)
     except CliError as error:

@@ -28,6 +28,7 @@ from littlehorse.cli.input.start_options import add_key_arguments, read_options
 from littlehorse.cli.input.values import find_variable, json_value, parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, whole_number
+from littlehorse.connection._start_fields import with_key
 from littlehorse.definitions.calls import BINDING_INPUT, omitted_inputs
 from littlehorse.model import (
     COMPLETED,
@@ -179,6 +180,7 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         parent_wf_run_id=None if arguments.parent is None else parse_wf_run_id(arguments.parent),
         variables=omitted_inputs(wf_spec) | read_inputs(connection, arguments, wf_spec),
     )
+    with_key(request, arguments.id or None)
     try:
         if options or arguments.event is not None:
             wf_run, is_new = _start_with_options(connection, arguments, request, options)

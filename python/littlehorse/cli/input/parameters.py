@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.values import parse_annotated, refusing
+from littlehorse.cli.input.values import noting_naive_times, parse_annotated, refusing
 from littlehorse.definitions.calls import BINDING_INPUT, ArgumentBinding, rules_by_name
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
@@ -78,7 +78,7 @@ class Parameters:
         expected = ExpectedValue(self._schema_of(name), self._type(name), self._connection.struct_def)
         with refusing(name, f"{source} has a wrong value for variable {name!r}"):
             value = expected.read_typed(self._workflow().unwrapped(name, content))
-        return self._checked(name, value)
+        return self._checked(name, noting_naive_times(name, value, expected.schema))
 
     def _schema_of(self, name: str) -> dict[str, Any]:
         own = self.schema["properties"][name] if self.is_described(name) else {}

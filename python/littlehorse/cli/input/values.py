@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import re
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
@@ -24,6 +26,7 @@ __all__ = [
     "id_number",
     "id_parts",
     "json_value",
+    "noting_naive_times",
     "parse_annotated",
     "parse_result",
     "parse_time",
@@ -39,6 +42,8 @@ __all__ = [
 _JSON_TYPES = (VariableType.JSON_OBJ, VariableType.JSON_ARR)
 # The types whose values are strings in JSON.
 _QUOTED_TYPES = (VariableType.STR, VariableType.TIMESTAMP, VariableType.BYTES)
+_NOT_FINITE = ("NaN", "Infinity", "-Infinity")
+_NAIVE_TIME = re.compile(r'"([0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]{5,18})"')
 
 
 def find_variable(wf_spec: WfSpec, name: str) -> ThreadVarDef:
@@ -72,6 +77,8 @@ def parse_annotated(
 ) -> VariableValue:
     """Like `parse_value`, for a receiver in Python, whose annotation has this schema. Other receivers have None."""
     is_scalar = declared.HasField("primitive_type") and declared.primitive_type not in _JSON_TYPES
+    if schema and text in _NOT_FINITE and declared.primitive_type == VariableType.DOUBLE:
+        return VariableValue(str=text)  # the server reads it by the schema
     is_time = declared.primitive_type == VariableType.TIMESTAMP
     if schema is None or (is_scalar and not is_time and "type" in schema):
         return parse_value(text, declared, name, role, struct_defs)
@@ -83,9 +90,21 @@ def parse_annotated(
     expected = ExpectedValue(schema, declared, struct_defs)
     if is_scalar and not has_several_types(schema):
         value = parse_value(text, declared, name, role, struct_defs)
-        return expected.read_typed(text) if is_time else value
+        return noting_naive_times(name, expected.read_typed(text), schema) if is_time else value
     with refusing(name, f"{quoted(text)} is not a value for {role} {name!r}"):
-        return expected.read_typed(without_wrapper(typed_content(text, schema, schema), schema, schema))
+        value = expected.read_typed(without_wrapper(typed_content(text, schema, schema), schema, schema))
+    return noting_naive_times(name, value, schema)
+
+
+def noting_naive_times(name: str, value: VariableValue, schema: Schema) -> VariableValue:
+    """Tells the user if a value has a time without a zone, which its receiver gets without one. Returns the value."""
+    from littlehorse.client.catalog.schemas import to_json  # slow to import
+
+    may_have_times = value.HasField("utc_timestamp") or "date-time" in json.dumps(schema)
+    if may_have_times and (found := _NAIVE_TIME.search(json.dumps(to_json(value)))):
+        advice = "To give it one, write e.g. 2026-12-20T14:30+01:00, or annotate it as AwareDatetime."
+        print(f"The time {found[1]} in {name} arrives without a zone. {advice}", file=sys.stderr)
+    return value
 
 
 @contextmanager

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Generic, TypeVar
 
+from littlehorse.client._unknown_fields import log_unknown_inputs
 from littlehorse.client.asynchronous.named_inputs import unambiguous
 from littlehorse.client.asynchronous.run import AsyncRun, R
 from littlehorse.client.asynchronous.run_end import start_and_read_at_end
@@ -25,9 +26,10 @@ from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, new_id, new_run_id
 from littlehorse.client.other_versions import Receiver, drop_needless_binding, has_records, record_type
 from littlehorse.client.start_options import StartOptions, run_with_key, with_options
-from littlehorse.client.values import inputs_as_declared, to_request_value, to_request_values
+from littlehorse.client.values import inputs_as_declared, to_sent_value
 from littlehorse.client.waiting import ENDS, deadline
 from littlehorse.client.workflow_call import inputs_of_call, inputs_with_aliases
+from littlehorse.connection._start_fields import with_key
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.definitions import WorkflowDefinition
@@ -115,7 +117,7 @@ class AsyncPreparedStart(ABC, Generic[R]):
             wait: Maximum time to wait until the event is taken or lost, in seconds.
         """
         name = event_name(name)
-        connection, value = self._connection, to_request_value(content, name)
+        connection, value = self._connection, to_sent_value(content, name, has_schema=False)
         guid = new_id(self._options.get("request_id") if event_id is None else event_id)
         definition = ExternalEventDefId(name=name)
 
@@ -170,6 +172,7 @@ class AsyncPreparedStart(ABC, Generic[R]):
     async def _send_with_options(self, request: StartWfRunRequest) -> StartWfRunResponse:
         rpcs: Any = self._connection.rpcs
         response: StartWfRunResponse = await self._connection.call(rpcs.StartWfRun, request)
+        log_unknown_inputs(request.run, response.wf_run)
         return response
 
     def _run_of(self, response: StartWfRunResponse) -> AsyncRun[R]:
@@ -207,6 +210,7 @@ class AsyncPreparedStart(ABC, Generic[R]):
         return self._existing_run(request, refused, existing)
 
     def _new_run(self, request: RunWfRequest, started: WfRun) -> AsyncRun[R]:
+        log_unknown_inputs(request, started)
         # Not the id of the response, which would keep the whole response in memory.
         return AsyncRun(self._connection, WfRunId(id=request.id), True, self._result_type)._existing(started)
 
@@ -249,7 +253,7 @@ class AsyncFunctionStart(AsyncPreparedStart[R]):
         request.id = new_run_id(self.key)
         for name, value in variables.items():
             request.variables[name].CopyFrom(value)
-        return request
+        return with_key(request, self.key)
 
     async def _latest_inputs(self) -> Receiver:
         connection = self._connection
@@ -282,8 +286,9 @@ class AsyncNamedStart(AsyncPreparedStart[Any]):
 
     async def _request(self) -> RunWfRequest:
         self._inputs = await unambiguous(self._connection, self._workflow, self._inputs)
-        return RunWfRequest(
-            wf_spec_name=self._workflow, id=new_run_id(self.key), variables=to_request_values(self._inputs)
+        variables = {name: to_sent_value(value, name) for name, value in self._inputs.items()}
+        return with_key(
+            RunWfRequest(wf_spec_name=self._workflow, id=new_run_id(self.key), variables=variables), self.key
         )
 
     async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
@@ -296,7 +301,7 @@ class AsyncNamedStart(AsyncPreparedStart[Any]):
         if declared == dict(request.variables):
             raise rejection
         _require_unchanged(request, await self._request())
-        return RunWfRequest(wf_spec_name=self._workflow, id=request.id, variables=declared)
+        return with_key(RunWfRequest(wf_spec_name=self._workflow, id=request.id, variables=declared), self.key)
 
 
 class AsyncJobStart(AsyncPreparedStart[Any]):
@@ -314,7 +319,7 @@ class AsyncJobStart(AsyncPreparedStart[Any]):
         if own := self._call.records_schema():
             (await self._deployed_inputs(own)).adapt(request.variables)
         request.id = new_run_id(self.key)
-        return request
+        return with_key(request, self.key)
 
     async def _deployed_inputs(self, own: str) -> Receiver:
         connection, kind = self._connection, (self._call.name, own, self._call.input_names)

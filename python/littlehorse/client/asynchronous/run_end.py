@@ -13,6 +13,7 @@ import time
 from contextlib import suppress
 from typing import Any
 
+from littlehorse.client._foreign_results import may_be_foreign, read_foreign
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.errors import ClientError, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.other_versions import may_have_other_names, rename_result, task_of_job
@@ -23,6 +24,7 @@ from littlehorse.connection.admin.run_start_pb2 import RunAndAwaitWfRequest
 from littlehorse.connection.reads import UNIMPLEMENTED
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import RunWfRequest, TaskDefId, VariableValue, WfRun, WfRunId
+from littlehorse.runs.fallback.names import named_task
 
 RESPONSE_SECONDS_MIN = 1.0
 """Time for a response when little or nothing of the caller's timeout is left."""
@@ -84,7 +86,9 @@ async def _task_schemas(connection: AsyncConnection, task: TaskDefId) -> dict[st
 async def read_result(connection: AsyncConnection, run: WfRun, output: VariableValue, given: Any, declared: Any) -> Any:
     """Converts the output of a run by the `given` annotation, or for Any by the `declared` one of its function."""
     annotation = declared if given is Any else given
-    if may_have_other_names(output, annotation):
+    is_job_by_name = declared is Any and bool(named_task(run.wf_spec_id.name))
+    has_other_names = may_have_other_names(output, annotation)
+    if has_other_names or (is_job_by_name and may_be_foreign(output, annotation)):
         output = copy.deepcopy(output)
         with suppress(NotAllowed, NotFound):  # the result is then read as it is
             if (schemas := connection.recent.get(key := run.wf_spec_id.SerializeToString())) is None:
@@ -93,5 +97,8 @@ async def read_result(connection: AsyncConnection, run: WfRun, output: VariableV
                 if not (schemas := schemas_of(version)) and (task := task_of_job(version)):
                     schemas = await _task_schemas(connection, task)
                 connection.recent.put(key, schemas)
-            rename_result(output, annotation, schemas, is_declared=given is Any)
+            if is_job_by_name and not schemas and may_be_foreign(output, annotation):
+                return read_foreign(output, annotation)
+            if has_other_names:
+                rename_result(output, annotation, schemas, is_declared=given is Any)
     return read(output, annotation)

@@ -20,6 +20,8 @@ class AsyncRunSearch:
     def __init__(self, connection: AsyncConnection, request: SearchWfRunRequest) -> None:
         self._connection = connection
         self._request = request
+        self.lenient_filters: set[str] = set()
+        """The variables and fields that have matched in another case, as far as the results have been read."""
 
     async def ids(self, newest_first: bool, limit: int | None) -> AsyncIterator[WfRunId]:
         """Yields the ids of the runs, and fetches further ids when they are needed."""
@@ -51,6 +53,7 @@ class AsyncRunSearch:
             if result is None:
                 raise ClientError(EARLIER_SERVER)
             total += result.count
+            self.lenient_filters.update(result.lenient_filters)
             if not page.bookmark:
                 return total
             request.bookmark = page.bookmark
@@ -76,6 +79,7 @@ class AsyncRunSearch:
             if result is None and (needs_values or is_misunderstood(request, page)):
                 raise ClientError(EARLIER_SERVER)
             summaries += [RunSummary(wf_run=row.wf_run) for row in page.rows] if result is None else result.summaries
+            self.lenient_filters.update(result.lenient_filters if result else ())
             bookmark = page.bookmark
             if not bookmark or len(summaries) >= limit:
                 return summaries, bookmark

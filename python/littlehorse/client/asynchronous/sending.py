@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from littlehorse.client._outgoing_events import MISSING_RUN, OutgoingEvent, Recipient, warn_of_ambiguous_key
+from littlehorse.client._unknown_fields import log_unknown_content
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.events import SentEvent, repeated_event
@@ -42,6 +43,7 @@ from littlehorse.runs.story.event_schema import event_waits
 from littlehorse.runs.story.run_data import without_rescue
 from littlehorse.text.definition_names import event_name
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.schemas._own_classes import sent_by_python
 
 _INSPECTED_THREADS_MAX = 32
 """Number of open threads up to which a waiting request looks for its handler. Each thread costs a call."""
@@ -76,6 +78,8 @@ async def post_to_run(
     rpcs, definition, value = connection.rpcs, ExternalEventDefId(name=name), to_request_value(content, name)
     if record and (receiver := await _receiver(connection, id, name, record)):
         receiver.adapt({name: value})
+    else:
+        sent_by_python(value, content)
     guid = None if key is None else id_of_key(key)
     request = PutExternalEventRequest(wf_run_id=id, external_event_def_id=definition, guid=guid, content=value)
     addressed, metadata = request, BY_KEY if by_key and guid else ()
@@ -83,9 +87,11 @@ async def post_to_run(
         addressed, metadata = with_correlation_key(request, key_text(correlation_key), metadata)
     put = partial(rpcs.PutExternalEvent, metadata=metadata) if metadata else rpcs.PutExternalEvent
     try:
-        return await connection.call(put, addressed), True
+        stored = await connection.call(put, addressed)
     except Conflict as conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
         return await connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict)), False
+    log_unknown_content(name, stored.content)
+    return stored, True
 
 
 async def _look_up(connection: AsyncConnection, id: WfRunId) -> WfRun | None:
@@ -251,11 +257,14 @@ async def send_to_key(
     id = CorrelatedEventId(key=request.key, external_event_def_id=definition)
     if record:
         await adapt_to_waiters(connection, id, request.content, record)
+    sent_by_python(request.content, content)  # further runs may wait later
     put = partial(rpcs.PutCorrelatedEvent, metadata=event_metadata(id_of_event(event_id)))
     try:
-        return SentEvent.to_key(await connection.call(put, request), is_new=True)
+        stored = await connection.call(put, request)
     except Conflict as conflict:  # PutCorrelatedEvent returns this status for a duplicate only (05/E-46, E-87)
         return SentEvent.after_conflict(conflict, await connection.read(rpcs.GetCorrelatedEvent, id))
+    log_unknown_content(definition.name, stored.content)
+    return SentEvent.to_key(stored, is_new=True)
 
 
 async def adapt_to_waiters(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import lru_cache, partial
 from typing import Any
 
@@ -50,10 +51,15 @@ def listed_run(found: RunSummary) -> dict[str, object]:
     return summary(found.wf_run) | key_and_values(found)
 
 
+def leniency(filters: Collection[str]) -> dict[str, list[str]]:
+    """Returns the part of a list or a count that names the filters which have matched in another case, if any."""
+    return {"matched_ignoring_case": sorted(filters)} if filters else {}
+
+
 def key_and_values(found: RunSummary) -> dict[str, object]:
     """Returns the searchable values of a run, and its key unless it is a child."""
     values = {value.name: to_json(value.value) for value in found.values}
-    return {"key": found.key, "variables": values} if found.key else {"variables": values}
+    return {"key": found.given_key or found.key, "variables": values} if found.key else {"variables": values}
 
 
 async def fetch_user_task(connection: AsyncConnection, id: UserTaskRunId) -> InboxTask:

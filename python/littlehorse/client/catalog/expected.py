@@ -15,6 +15,7 @@ from littlehorse.client.catalog.schemas import converted_with, time_in
 from littlehorse.client.catalog.time_notes import TimeDescriber, may_have_times, with_time_note
 from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.values.converter.json_schema import UNCHECKED, Schema
+from littlehorse.values.notes._senders import SenderKind, with_sender
 from littlehorse.values.readers.composites import StructDefs
 from littlehorse.values.readers.schema_values import has_several_types, screened, sent_value, with_decimal_texts
 from littlehorse.values.readers.timestamps import WrittenTime, local_zone, parse_time
@@ -34,6 +35,9 @@ class ExpectedValue:
 
     def read(self, content: object, drops_unknown: bool = False) -> VariableValue:
         """Converts JSON that a program has written. Raises ValueMismatch, for example for an unknown field."""
+        return with_sender(self._read(content, drops_unknown), _sender_kind(drops_unknown))
+
+    def _read(self, content: object, drops_unknown: bool) -> VariableValue:
         content = screened(content, [self.schema], self.schema, drops_unknown)
         if may_have_times(self.declared):
             times = TimeDescriber(_iso_time, self.schema, self.struct_defs)
@@ -47,7 +51,7 @@ class ExpectedValue:
 
         The receiver may be written in any language, so a time needs a zone. Raises ValueError.
         """
-        return self._converted(reader_of(self.schema, drops_unknown)(content))
+        return with_sender(self._converted(reader_of(self.schema, drops_unknown)(content)), _sender_kind(drops_unknown))
 
     def read_typed(self, content: object) -> VariableValue:
         """Converts JSON that a person or an assistant has written. Raises ValueError that contains only the reason.
@@ -60,7 +64,7 @@ class ExpectedValue:
             return self.read(content)
         content = screened(content, [self.schema], self.schema)
         try:
-            return self._converted(content)
+            return with_sender(self._converted(content), SenderKind.JSON)
         except ValueError:
             # If the schema constrains nothing, the server would not find the mistake either.
             if self.schema.get(UNCHECKED) or not self.schema.keys() - {"$defs", "default"}:
@@ -73,6 +77,10 @@ class ExpectedValue:
             return value
         _, note = TimeDescriber(time_in, self.schema, self.struct_defs).describe(content, self.declared, self.schema)
         return with_time_note(value, note)
+
+
+def _sender_kind(drops_unknown: bool) -> SenderKind:
+    return SenderKind.FOREIGN if drops_unknown else SenderKind.JSON
 
 
 def aware_time_json(text: str) -> str:

@@ -16,7 +16,7 @@ from littlehorse.client.other_versions import (
     records_schema,
     records_schema_of_values,
 )
-from littlehorse.client.values import to_request_value
+from littlehorse.client.values import to_request_value, to_sent_value
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.model import GetLatestWfSpecRequest, VariableDef, VariableValue, WfRunId, WfSpec
 from littlehorse.runs.story.declared_variables import declared_variables
@@ -33,7 +33,7 @@ def corrections(
     declared = connection.fetch_with(lambda call: declared_variables(call, run))
     protected = unambiguous(connection, run, values)
     written = {
-        name: copy.deepcopy(to_request_value(value, name, declared.get(name, VariableDef()).type_def))
+        name: copy.deepcopy(to_sent_value(value, name, declared.get(name, VariableDef()).type_def, has_schema=False))
         for name, value in protected.items()
     }  # a VariableValue of the caller must stay as it is
     connection.fetch_with(lambda call: adapt_corrections(call, run, written, values, migrates))

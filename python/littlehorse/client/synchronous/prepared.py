@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Generic, TypeVar
 
+from littlehorse.client._unknown_fields import log_unknown_inputs
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, Unreachable
 from littlehorse.client.events import SentEvent
@@ -28,9 +29,10 @@ from littlehorse.client.synchronous.run import R, Run
 from littlehorse.client.synchronous.run_end import start_and_read_at_end
 from littlehorse.client.synchronous.run_of_key import find_after_outage, latest_of_key
 from littlehorse.client.synchronous.sending import follow_event, receiver_in, warn_if_lost
-from littlehorse.client.values import inputs_as_declared, to_request_value, to_request_values
+from littlehorse.client.values import inputs_as_declared, to_sent_value
 from littlehorse.client.waiting import ENDS, deadline
 from littlehorse.client.workflow_call import inputs_of_call, inputs_with_aliases
+from littlehorse.connection._start_fields import with_key
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.definitions import WorkflowDefinition
@@ -118,7 +120,7 @@ class PreparedStart(ABC, Generic[R]):
             wait: Maximum time to wait until the event is taken or lost, in seconds.
         """
         name = event_name(name)
-        connection, value = self._connection, to_request_value(content, name)
+        connection, value = self._connection, to_sent_value(content, name, has_schema=False)
         guid = new_id(self._options.get("request_id") if event_id is None else event_id)
         definition = ExternalEventDefId(name=name)
 
@@ -173,6 +175,7 @@ class PreparedStart(ABC, Generic[R]):
     def _send_with_options(self, request: StartWfRunRequest) -> StartWfRunResponse:
         rpcs: Any = self._connection.rpcs
         response: StartWfRunResponse = self._connection.call(rpcs.StartWfRun, request)
+        log_unknown_inputs(request.run, response.wf_run)
         return response
 
     def _run_of(self, response: StartWfRunResponse) -> Run[R]:
@@ -210,6 +213,7 @@ class PreparedStart(ABC, Generic[R]):
         return self._existing_run(request, refused, existing)
 
     def _new_run(self, request: RunWfRequest, started: WfRun) -> Run[R]:
+        log_unknown_inputs(request, started)
         # Not the id of the response, which would keep the whole response in memory.
         return Run(self._connection, WfRunId(id=request.id), True, self._result_type)._existing(started)
 
@@ -252,7 +256,7 @@ class FunctionStart(PreparedStart[R]):
         request.id = new_run_id(self.key)
         for name, value in variables.items():
             request.variables[name].CopyFrom(value)
-        return request
+        return with_key(request, self.key)
 
     def _latest_inputs(self) -> Receiver:
         connection = self._connection
@@ -285,8 +289,9 @@ class NamedStart(PreparedStart[Any]):
 
     def _request(self) -> RunWfRequest:
         self._inputs = unambiguous(self._connection, self._workflow, self._inputs)
-        return RunWfRequest(
-            wf_spec_name=self._workflow, id=new_run_id(self.key), variables=to_request_values(self._inputs)
+        variables = {name: to_sent_value(value, name) for name, value in self._inputs.items()}
+        return with_key(
+            RunWfRequest(wf_spec_name=self._workflow, id=new_run_id(self.key), variables=variables), self.key
         )
 
     def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
@@ -299,7 +304,7 @@ class NamedStart(PreparedStart[Any]):
         if declared == dict(request.variables):
             raise rejection
         _require_unchanged(request, self._request())
-        return RunWfRequest(wf_spec_name=self._workflow, id=request.id, variables=declared)
+        return with_key(RunWfRequest(wf_spec_name=self._workflow, id=request.id, variables=declared), self.key)
 
 
 class JobStart(PreparedStart[Any]):
@@ -317,7 +322,7 @@ class JobStart(PreparedStart[Any]):
         if own := self._call.records_schema():
             (self._deployed_inputs(own)).adapt(request.variables)
         request.id = new_run_id(self.key)
-        return request
+        return with_key(request, self.key)
 
     def _deployed_inputs(self, own: str) -> Receiver:
         connection, kind = self._connection, (self._call.name, own, self._call.input_names)

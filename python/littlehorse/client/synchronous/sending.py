@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any
 
 from littlehorse.client._outgoing_events import MISSING_RUN, OutgoingEvent, Recipient, warn_of_ambiguous_key
+from littlehorse.client._unknown_fields import log_unknown_content
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.events import SentEvent, repeated_event
@@ -45,6 +46,7 @@ from littlehorse.runs.story.event_schema import event_waits
 from littlehorse.runs.story.run_data import without_rescue
 from littlehorse.text.definition_names import event_name
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.schemas._own_classes import sent_by_python
 
 _INSPECTED_THREADS_MAX = 32
 """Number of open threads up to which a waiting request looks for its handler. Each thread costs a call."""
@@ -79,6 +81,8 @@ def post_to_run(
     rpcs, definition, value = connection.rpcs, ExternalEventDefId(name=name), to_request_value(content, name)
     if record and (receiver := _receiver(connection, id, name, record)):
         receiver.adapt({name: value})
+    else:
+        sent_by_python(value, content)
     guid = None if key is None else id_of_key(key)
     request = PutExternalEventRequest(wf_run_id=id, external_event_def_id=definition, guid=guid, content=value)
     addressed, metadata = request, BY_KEY if by_key and guid else ()
@@ -86,9 +90,11 @@ def post_to_run(
         addressed, metadata = with_correlation_key(request, key_text(correlation_key), metadata)
     put = partial(rpcs.PutExternalEvent, metadata=metadata) if metadata else rpcs.PutExternalEvent
     try:
-        return connection.call(put, addressed), True
+        stored = connection.call(put, addressed)
     except Conflict as conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
         return connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict)), False
+    log_unknown_content(name, stored.content)
+    return stored, True
 
 
 def _look_up(connection: Connection, id: WfRunId) -> WfRun | None:
@@ -252,11 +258,14 @@ def send_to_key(
     id = CorrelatedEventId(key=request.key, external_event_def_id=definition)
     if record:
         adapt_to_waiters(connection, id, request.content, record)
+    sent_by_python(request.content, content)  # further runs may wait later
     put = partial(rpcs.PutCorrelatedEvent, metadata=event_metadata(id_of_event(event_id)))
     try:
-        return SentEvent.to_key(connection.call(put, request), is_new=True)
+        stored = connection.call(put, request)
     except Conflict as conflict:  # PutCorrelatedEvent returns this status for a duplicate only (05/E-46, E-87)
         return SentEvent.after_conflict(conflict, connection.read(rpcs.GetCorrelatedEvent, id))
+    log_unknown_content(definition.name, stored.content)
+    return SentEvent.to_key(stored, is_new=True)
 
 
 def adapt_to_waiters(connection: Connection, key: CorrelatedEventId, value: VariableValue, record: Any) -> None:

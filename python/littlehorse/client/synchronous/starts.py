@@ -42,7 +42,7 @@ class WorkflowStarter(Generic[P, R]):
     ) -> None:
         self._connection = connection
         self._workflow = workflow
-        self._key = workflow.overrides.get("key") if key is None and not isinstance(workflow, str) else key
+        self._key = workflow._given_key if key is None and not isinstance(workflow, str) else key
         self._options = check_options(options or {}, self._key)
 
     def __call__(self, /, *inputs: P.args, **named: P.kwargs) -> Run[R]:

@@ -69,7 +69,7 @@ class RunHost:
     @property
     def key(self) -> str:
         """See `Host`."""
-        return self._request.key
+        return self._request.given_key or self._request.key
 
     @property
     def scheduled(self) -> ScheduledTime | None:

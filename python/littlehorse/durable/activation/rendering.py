@@ -144,7 +144,7 @@ def _model_data(model: Any) -> Any:
             return model.root
         if cls.__pydantic_decorators__.model_serializers:  # its fields may have what the serializer hides
             raise
-    data = {}
+    data: dict[str, object] = {}
     for name, value in fields_of(model).items():
         try:
             data |= model.model_dump(mode="json", round_trip=True, include={name})

@@ -33,10 +33,12 @@ from littlehorse.text.keys import id_of_key, key_text
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.values.compiled.wire import VARINTS, tag
 from littlehorse.values.converter.type_hints import json_value
+from littlehorse.values.notes.format import Kind, encode_notes, with_notes
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.contents import form_name, recipient
 from littlehorse.values.passing.saved_rows import SentChanges, SentRows, write_for_other_run
 from littlehorse.values.passing.sending import send_from_workflow
+from littlehorse.values.schemas._own_classes import sent_by_python
 from littlehorse.worker.calling.masked_texts import MASK
 
 _LAST_MILLISECOND = 253_402_300_799_000
@@ -83,9 +85,18 @@ def _run(call: Call, context: RequestContext) -> Request:
         name: argument(VariableValue.FromString(value), is_masked)
         for name, value, is_masked in write_for_other_run(touch, _inputs, call, plan, context.masks)
     }
-    key = dict(call.target.options).get("key")
-    node = Node(run_child_wf={"inputs": inputs, "child_id": key and literal(VariableValue(str=key))})
-    return plan.node, node.SerializeToString()
+    options = dict(call.target.options)
+    child_id = literal(_id_with_key(options, context.masks)) if "key" in options else None
+    return plan.node, Node(run_child_wf={"inputs": inputs, "child_id": child_id}).SerializeToString()
+
+
+def _id_with_key(options: dict[str, str], masks: Masks) -> VariableValue:
+    """Returns the id of a run, with a note that has its key (03/E-6308). A key that may be secret stays a hash."""
+    id = VariableValue(str=options["key"])
+    given = options.get("given_key")
+    if given is None or masks.is_active or id_of_key(given) != id.str:  # later options may have replaced the key
+        return id
+    return with_notes(id, encode_notes(Kind.UNSET_FIELDS, {"given_key": given}))
 
 
 def _inputs(call: Call, plan: CallPlan, masks: Masks) -> list[tuple[str, bytes, bool]]:
@@ -167,7 +178,7 @@ def _send(call: Call, context: RequestContext) -> Request:
     content, run_id, run_key, key = _given(call)
     is_masked = context.masks.hides_argument(name, "content", content)
     with converting(f"the event {call.target} cannot be stored", is_masked):
-        value = written_with_numbers(send_from_workflow, content)
+        value = sent_by_python(written_with_numbers(send_from_workflow, content), content)
     id, text = recipient(run_id, run_key, key)
     address = VariableValue(str=text, wf_run_id=None if id is None else run_id_of(id))
     return name, _addressed("to" if run_id is None else "to-id", address, value)

@@ -22,6 +22,7 @@ from littlehorse.durable.machine.scope import UNFINISHED_HANDLER, Fault, Request
 from littlehorse.durable.machine.starts import note_start
 from littlehorse.durable.machine.tracking import T, Tracked, mark_changed, touch
 from littlehorse.durable.options import task_overrides, workflow_overrides
+from littlehorse.text.keys import key_text
 
 TASK, CHILD, SLEEP, DEADLINE = "task", "child", "sleep", "deadline"
 RECEIVE, HANDLE, ASK, EMIT = "receive", "handle", "ask", "emit"
@@ -88,6 +89,8 @@ class Definition(Tracked):
         names, signature = (self.name, self.__name__), (self.parameters, self.result)
         variant = Definition(self.kind, names, signature, self.is_interruptible)
         given = (task_overrides if self.kind == TASK else workflow_overrides)(**options)
+        if "key" in given and (text := key_text(options["key"])) != given["key"]:
+            given["given_key"] = text
         variant.options = tuple((dict(self.options) | given).items())
         return variant
 

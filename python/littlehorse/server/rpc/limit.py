@@ -13,6 +13,7 @@ that work (`jobs/limit_counter.py`). PutLimit counts for a short time itself, an
 from __future__ import annotations
 
 import logging
+import re
 import time
 from collections.abc import Iterable
 from copy import copy
@@ -43,7 +44,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, check_name, required
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, required
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.jobs.limit_counter import CountState, LimitCount
 from littlehorse.server.permissions import may_deploy_application
@@ -54,6 +55,10 @@ from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.services import Services
 
 logger = logging.getLogger(__name__)
+
+_NAME_LENGTH_MAX = 4_096
+"""That of a workflow's name."""
+_NAME = re.compile(f"[A-Za-z0-9][A-Za-z0-9-]{{0,{_NAME_LENGTH_MAX - 1}}}")
 
 COUNT_SECONDS = 2.0
 """How long PutLimit counts earlier work before it leaves the rest to the job."""
@@ -77,7 +82,7 @@ def put(services: Services, call: Call, request: Limit) -> Limit:
         limit = Limit()
         change = MetadataChange(limit)
         _expect_right(services, call, request, change)
-        check_name(request.name, "limit")
+        _check_limit_name(request.name)
         if request.weight_by:
             require_upgraded_members(services, WEIGHTS_SINCE, f"The limit {request.name} cannot have a weight")
         for single in _per_subject(services, request):
@@ -232,6 +237,13 @@ def resume_task(services: Services, call: Call, request: ResumeTaskRequest) -> E
         return change
 
     return deploy(services, evaluate)
+
+
+def _check_limit_name(name: str) -> None:
+    """Raises INVALID_ARGUMENT unless a workflow could have the name. Earlier limits may also end with a hyphen."""
+    if not _NAME.fullmatch(name):
+        advice = f"use letters, digits and hyphens, at most {_NAME_LENGTH_MAX}"
+        raise invalid(f"{name[:100]!r} is not a valid name of a limit: {advice}.")
 
 
 def require_task(services: Services, call: Call, name: str) -> None:

@@ -32,6 +32,8 @@ ALIASES = "x-aliases"
 
 AS_SENT = "x-as-sent"
 """Marks a schema whose values the server does not normalise, because several different annotations may read them."""
+BASE64: Schema = {"contentEncoding": "base64"}
+"""Marks the `bytes` of a model, which Python writes as UTF-8 where it can, and all others as base64 (03/E-6302)."""
 BOUNDS = "x-bounds"
 """The keyword for the bounds of a decimal: those of numbers, as texts, and `maxDigits` and `decimalPlaces`."""
 FIELDS = "x-fields"

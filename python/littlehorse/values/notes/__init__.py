@@ -15,6 +15,8 @@ by reading the JSON in the same way, and comparing the result with the original.
 | `describing.py` | finds the notes of a value |
 | `restoring.py` | applies the notes |
 | `parts.py` | the steps from a value to its parts, which the sender and the receiver must take alike |
+| `_senders.py` | tells the server who has written a value |
+| `_files.py` | the `bytes` of Pydantic models, which are base64 outside Python |
 | `records.py` | the fields of dataclasses, models, attrs classes and plain objects |
 | `derived.py` | the encodings of classes that are not registered |
 | `constants.py` | the instances in the variables of modules, which arrive as themselves instead of as copies |

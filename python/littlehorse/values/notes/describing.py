@@ -37,6 +37,7 @@ from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.text.class_names import class_name
 from littlehorse.values.classes import (
     attributes_of,
+    declared_fields,
     is_row_class,
     origin_of,
 )
@@ -45,6 +46,7 @@ from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import is_named_tuple
 from littlehorse.values.notes import records, stand_ins
+from littlehorse.values.notes._files import contains_bytes
 from littlehorse.values.notes.annotations import EncodingCodec, full_codec_for
 from littlehorse.values.notes.classes import name_of_class
 from littlehorse.values.notes.constants import names_of_constant
@@ -529,9 +531,12 @@ class Describer:
         own: dict[str, list[Any]] = {}
         for name, value in records.fields_of(record).items():
             part = whole.field(type(record), name, read_fields)
+            key = name
+            if part.data is MISSING and read_fields is not None and (alias := _written_alias(record, name, whole)):
+                key, part = alias, part._replace(data=whole.data[alias])
             try:
                 try:
-                    notes[name] = self.describe(value, part)
+                    notes[key] = self.describe(value, part)
                 except _NotInJson:
                     if whole.data is MISSING:
                         raise
@@ -562,6 +567,16 @@ class Describer:
             except Unpassable:
                 continue
         return found
+
+
+def _written_alias(record: object, name: str, whole: Part) -> str | None:
+    """Returns the alias under which the JSON has a field with a file, so that its note need not embed the file."""
+    field = declared_fields(type(record)).get(name) if is_pydantic_model(type(record)) else None
+    alias = field.alias if field else None
+    is_read = (
+        isinstance(whole.data, dict) and alias in whole.data and getattr(whole.codec, "aliases", {}).get(alias) == name
+    )
+    return alias if is_read and contains_bytes(getattr(record, name)) else None
 
 
 def _is_number_key(text: str, embedded: list[object]) -> bool:

@@ -21,6 +21,9 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `as`, `factory` | the type and details of a subclass that is read as a `dict`; a `defaultdict` has lost its factory |
 | `times` | the zones of the times in a Struct, by attribute |
 | `masked` | in a line of its own, the paths of the fields that clients must not see (`secrets.py`) |
+| `files` | marks a line whose `parts` name the texts that are base64 (`_files.py`) |
+| `sender` | in a line of its own, who has written the value (`_senders.py`) |
+| `given_key` | only for the id of a run that a workflow starts: the key from which it was derived |
 | `hints` | around a whole note: the sender did not know the annotation, which therefore takes precedence |
 
 An *embedded* value is `[data]` or `[data, note]`.
@@ -104,6 +107,7 @@ def notes_of_member(notes: bytes, name: str) -> bytes:
             outer: Any = whole["hints"] if is_hint else whole  # type: ignore[index]
             if note := outer.get("parts", {}).get(name) or outer.get("each", [None])[0]:
                 note = note | {"rows": outer["rows"]} if "rows" in outer else note
+                note = note | {"files": True} if "files" in outer and isinstance(note, dict) else note
                 lines.append(compact({"hints": note} if is_hint else note))
     except (AttributeError, LookupError, TypeError, ValueError, RecursionError):
         return b""
@@ -119,6 +123,8 @@ def notes_around_member(notes: bytes, name: str) -> bytes:
         outer = {"parts": {name: inner}}
         if isinstance(inner, dict) and "rows" in inner:
             outer["rows"] = inner.pop("rows")
+        if isinstance(inner, dict) and "files" in inner:
+            outer["files"] = inner.pop("files")
         lines.append(compact({"hints": outer} if is_hint else outer))
     return notes[:1] + "\n".join(lines).encode()
 

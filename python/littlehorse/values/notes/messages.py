@@ -19,8 +19,9 @@ from littlehorse.values.classes import (
     has_declared_fields,
     is_root_model,
 )
-from littlehorse.values.converter.json_values import dump_json, is_pydantic_model, to_json_value
+from littlehorse.values.converter.json_values import base64_text, dump_json, is_pydantic_model, to_json_value
 from littlehorse.values.notes import records
+from littlehorse.values.notes._files import Base64Text, fields_with_files
 from littlehorse.values.notes.derived import derived_encoding, known_derived_encoding
 from littlehorse.values.notes.stand_ins import StandIn, accepts_objects, advice_for, base_value, object_stand_in
 from littlehorse.values.registry import TypeEncoding, encoding_of
@@ -104,7 +105,8 @@ class JsonWriter:
     """Turns values into JSON data. NaN and the infinities become null, and an integer beyond 64 bits becomes text.
 
     With `shows_secrets`, a secret type is written as its content instead of as stars. That is for values that have no
-    notes to carry the content. With `uses_aliases`, fields are written under their aliases, for an external task.
+    notes to carry the content. With `uses_aliases`, it writes for an external task: fields have their aliases, and the
+    files in models are base64.
     """
 
     def __init__(
@@ -125,6 +127,8 @@ class JsonWriter:
             return value
         if cls is str:
             return _require_encodable(value)
+        if cls is bytes and self._uses_aliases:
+            return Base64Text(base64_text(value))
         if cls is int:
             return value if value in _INTS else _long_text(value)
         if cls is float:
@@ -165,7 +169,7 @@ class JsonWriter:
     def key_text(self, key: object) -> str:
         """Returns the key of a JSON object. Raises Unpassable."""
         data = self.data(key)
-        return data if type(data) is str else dump_json(data)
+        return str(data) if isinstance(data, str) else dump_json(data)
 
     def _entries(self, mapping: abc.Mapping[object, object], depth: int) -> dict[str, object]:
         entries = {self.key_text(key): self._item(item, key, depth) for key, item in mapping.items()}
@@ -179,24 +183,36 @@ class JsonWriter:
             fields = records.fields_of(record)
         except Exception as error:  # an ORM cannot load a column
             raise Unpassable(f"this {cls.__qualname__} cannot be read: {error}") from error
-        if is_pydantic_model(cls) and not self._shows_secrets:
+        is_model = is_pydantic_model(cls) and not self._shows_secrets
+        files = fields_with_files(record) if is_model and self._uses_aliases else {}
+        if is_model and not (files and is_root_model(cls)):
             # Pydantic writes computed fields only without `round_trip`. If that fails, the model is tried without them.
             for is_round_trip in (False, True) if self._computed_fields.are_written(cls) else (True,):
                 try:
                     dumped = record.model_dump(
-                        mode="json", round_trip=is_round_trip, by_alias=self._uses_aliases or None, warnings=False
+                        mode="json",
+                        round_trip=is_round_trip,
+                        by_alias=self._uses_aliases or None,
+                        exclude=set(files) or None,
+                        warnings=False,
                     )
                 except Exception:  # its fields are written one by one below, which names the cause
                     continue
-                return self.data(dumped, depth - 1)
+                written = self.data(dumped, depth - 1)
+                return written | self._fields(cls, files, depth, True) if files else written
+        has_aliases = self._uses_aliases or (is_model and bool(cls.model_config.get("serialize_by_alias")))
+        data = self._fields(cls, fields, depth, has_aliases)
+        return data["root"] if is_root_model(cls) else data
+
+    def _fields(self, cls: type, fields: dict[str, Any], depth: int, has_aliases: bool) -> dict[str, object]:
         data = {}
         for name, value in fields.items():
-            field = declared_fields(cls).get(name) if self._uses_aliases else None
+            field = declared_fields(cls).get(name) if has_aliases else None
             try:
                 data[(field and field.alias) or name] = self.data(value, depth)
             except Unpassable as error:
                 raise error.in_field(name) from None
-        return data["root"] if is_root_model(cls) else data
+        return data
 
     def message(self, value: object, definition: TypeDefinition) -> VariableValue:
         """Returns a value as a VariableValue, as a native array or map where `definition` asks for that.
@@ -261,7 +277,9 @@ def json_message(data: object) -> VariableValue:
     """Returns JSON data as a value of the contract."""
     if type(data) is dict:
         return VariableValue(json_obj=dump_json(data))
-    return VariableValue(json_arr=dump_json(data)) if type(data) is list else to_variable_value(data)
+    if type(data) is list:
+        return VariableValue(json_arr=dump_json(data))
+    return to_variable_value(str(data) if type(data) is Base64Text else data)
 
 
 def data_of_message(message: VariableValue) -> Any:

@@ -39,6 +39,7 @@ from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import is_named_tuple
 from littlehorse.values.notes import records, stand_ins
+from littlehorse.values.notes._files import FILES, with_decoded_files
 from littlehorse.values.notes.classes import find_class, name_of_class
 from littlehorse.values.notes.constants import names_of_constant, resolve_constant
 from littlehorse.values.notes.derived import derived_encoding_named
@@ -83,9 +84,12 @@ def restore(notes: bytes, part: Part, rules: Rules) -> Any:
     """Returns the value of a part with notes. Raises ValueMismatch, and whatever its annotation raises for the JSON."""
     is_optional = notes[:1] in (Kind.UNSET_FIELDS.value, Kind.OPTIONAL.value)
     try:
-        for note in decode_notes(notes):
-            if isinstance(note, dict) and note.keys() == {MASKED}:  # it is only for the server
-                note = None
+        lines = decode_notes(notes)
+        for note in filter(_names_files, lines):
+            part = Part(with_decoded_files(part.data, note), part.codec)
+        for note in lines:
+            if isinstance(note, dict) and (note.keys() == {MASKED} or "sender" in note or FILES in note):
+                note = None  # it is only for the server, or has been applied
             is_hint = isinstance(note, dict) and "hints" in note
             own_rules = Rules(
                 rules.checks_records,
@@ -102,6 +106,10 @@ def restore(notes: bytes, part: Part, rules: Rules) -> Any:
     except Exception as error:  # a registered function may raise anything, and so may notes of any other shape
         raise ValueMismatch(f"its type notes do not fit it ({type(error).__name__})") from error
     return part.current
+
+
+def _names_files(note: object) -> bool:
+    return isinstance(note, dict) and FILES in note
 
 
 class _Unreadable(Exception):

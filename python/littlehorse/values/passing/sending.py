@@ -35,6 +35,7 @@ from littlehorse.values.converter import TypeCodec
 from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.type_hints import has_type, json_value, to_typed_value, value_writer
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
+from littlehorse.values.notes._files import FILES, contains_bytes, note_of_files
 from littlehorse.values.notes.annotations import full_codec_for, has_secrets, is_passable
 from littlehorse.values.notes.describing import Describer, is_kept
 from littlehorse.values.notes.format import Kind, encode_notes, notes_of, with_notes
@@ -283,5 +284,10 @@ def send_to_other_program(value: object, annotation: object, declared: TypeDefin
         value_writer(annotation, declared)(value)  # refuses what only notes could express, such as NaN
     with accepting_objects(is_checked(annotation)):
         if value is not None and is_wrapped(full_codec_for(annotation)):
-            return json_message({WRAPPER: writer.data(value)})
-        return writer.message(value, declared)
+            message = json_message({WRAPPER: writer.data(value)})
+        else:
+            message = writer.message(value, declared)
+        # Other languages ignore the note, but the task of another Python application needs it.
+        has_files = not is_checked(annotation) and not is_lh_struct(type(value)) and contains_bytes(value)
+        note = note_of_files(writer.data(value)) if has_files else None
+    return with_notes(message, encode_notes(Kind.OPTIONAL, {FILES: True} | note)) if isinstance(note, dict) else message

@@ -28,6 +28,9 @@ T = TypeVar("T")
 
 _JSON_TYPES = {type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string"}
 _WRAPPER_START = re.compile(rf'\s*\{{\s*"{WRAPPER}"')
+NOT_FINITE = ("NaN", "Infinity", "-Infinity")
+"""How results show the floats and decimals that JSON lacks. An input accepts only these spellings (03/E-6309)."""
+_NOT_FINITE_WORD = re.compile("nan|inf", re.IGNORECASE)
 _PYTHON_CONSTANTS = {"True": True, "False": False, "None": None}
 # The JSON types that each type of a form's field can hold. As in Python, an int includes bool, and a float both.
 _FIELD_TYPES = {
@@ -192,7 +195,8 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
 
     The server tolerates some values for the sake of Python programs, but from a person they are probably mistakes. A
     field that no record at its position has may be a typo, so it is refused, or dropped with `drops_unknown`. A decimal
-    must be finite. A whole number becomes a float where a float is declared, because JavaScript cannot write 2.0.
+    must be finite, or spelled as in a result. A whole number becomes a float where a float is declared, because
+    JavaScript cannot write 2.0.
     """
     members = list({id(it): it for each in schemas for it in members_of(each, root)}.values())
     members = [each for each in members if each.get("type") != "null"]
@@ -202,7 +206,7 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
     if type(content) is int and abs(content) < 1e308 and {each["type"] for each in members} == {"number"}:
         return float(content)
     is_decimal = {each.get("format") for each in members} == {"decimal"}
-    if is_decimal and type(content) is str and any(word in content.lower() for word in ("nan", "inf")):
+    if is_decimal and type(content) is str and content not in NOT_FINITE and _NOT_FINITE_WORD.search(content):
         raise ValueMismatch("must be a finite decimal number")
     if is_decimal and type(content) is float and float(f"{content:.15g}") != content:  # its parser may have rounded it
         raise ValueMismatch("must be text if it has more than 15 digits")

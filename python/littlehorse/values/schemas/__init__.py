@@ -12,7 +12,7 @@ from inspect import Parameter, Signature
 from typing import Any, get_args
 
 from littlehorse.lh_struct import fields_of, get_struct_def_name, is_lh_struct
-from littlehorse.values.converter.json_schema import AS_SENT, FORMAT_BOUNDS, WRAPPED, Schema, text_schema
+from littlehorse.values.converter.json_schema import AS_SENT, WRAPPED, Schema, text_schema
 from littlehorse.values.converter.reflection import members_of
 from littlehorse.values.notes.annotations import full_codec_for, is_passable
 from littlehorse.values.passing.sending import is_wrapped
@@ -35,8 +35,7 @@ def any_schema(annotations: Iterable[object], field: str | None = None, is_store
     """
     builder, members = SchemaBuilder(is_stored=is_stored), list[Schema]()
     for annotation in annotations:
-        schema = builder.schema(annotation)
-        if (schema := _with_zone(schema) if field is None else schema) not in members:
+        if (schema := builder.schema(annotation)) not in members:
             members.append(schema)
     if {} in members:
         return {}
@@ -44,14 +43,6 @@ def any_schema(annotations: Iterable[object], field: str | None = None, is_store
     if field is not None:
         schema = {"type": "object", "properties": {field: schema}, "required": [field]}
     return builder.complete(schema | ({AS_SENT: True} if len(members) > 1 else {}))
-
-
-def _with_zone(schema: Schema) -> Schema:
-    """Returns the schema for the whole content of an event, where a datetime needs a zone, as it does in an input."""
-    if "anyOf" in schema:
-        return schema | {"anyOf": [_with_zone(each) for each in schema["anyOf"]]}
-    is_time = schema.get("format") == "date-time"
-    return schema | ({FORMAT_BOUNDS: {"hasZone": True} | schema.get(FORMAT_BOUNDS, {})} if is_time else {})
 
 
 def record_schema_of(cls: object, is_stored: bool = False) -> Schema:

@@ -48,6 +48,7 @@ from littlehorse.values.converter import UnsupportedAnnotation, json_text
 from littlehorse.values.converter.codec_builder import all_aliases_of
 from littlehorse.values.converter.json_schema import (
     ALIASES,
+    BASE64,
     FIELDS,
     FORMAT_BOUNDS,
     INTEGER,
@@ -74,6 +75,7 @@ from littlehorse.values.converter.reflection import (
     row_of,
     unqualified,
 )
+from littlehorse.values.notes._files import has_base64_files
 from littlehorse.values.passing.answers import writable_answer
 from littlehorse.values.passing.conditions import flattened, is_field_info
 from littlehorse.values.passing.unions import has_validators, unions_in
@@ -106,6 +108,7 @@ _PYDANTIC_TYPES: dict[str, Schema] = {
     **dict.fromkeys(("FutureDate", "PastDate"), _SINGLE[date]),
     **dict.fromkeys(("AnyHttpUrl", "AnyUrl", "EmailStr", "HttpUrl"), _SINGLE[str]),
 }
+_TEXT_VALIDATORS = ("BeforeValidator", "PlainValidator", "WrapValidator")
 _EMPTY_FACTORIES = (list, dict, set, frozenset, tuple)
 
 
@@ -200,6 +203,8 @@ class SchemaBuilder:
         schema, metadata = self.schema(annotation), list(flattened(metadata))
         if annotation is bytes and any(type(each).__name__ == "EncodedBytes" for each in metadata):
             schema = _SINGLE[bytes] | {UNCHECKED: True}  # Pydantic's `Base64Bytes` decodes its text itself
+        if any(type(each).__name__ in _TEXT_VALIDATORS for each in metadata):
+            schema = _without_files(schema)
         for tag in (getattr(each, "discriminator", None) for each in metadata):
             schema = self._with_tag(schema, tag) if isinstance(tag, str) else schema
         return constrained(schema, metadata, self._config)
@@ -225,7 +230,8 @@ class SchemaBuilder:
 
     def _single(self, cls: Any) -> Schema:
         if cls is bytes and self._config and reads_bytes_as_text(self._config):
-            return self._text_bytes | {UNCHECKED: True}
+            is_file = self._text_bytes == _SINGLE[str] and has_base64_files(self._config)
+            return self._text_bytes | {UNCHECKED: True} | (BASE64 if is_file else {})
         has_own_encoding = {
             str: self._config.get("coerce_numbers_to_str"),
             bytes: bool(self._config),  # Pydantic has several encodings
@@ -324,6 +330,7 @@ class SchemaBuilder:
             is_setting = field.default is not NO_DEFAULT and name in settings_in(cls)
             default = NO_DEFAULT if is_setting or field.is_excluded else _fixed_default(field)
             schema = self._record_field(field.annotation, default, field.info, is_filled)
+            schema = _without_files(schema) if name in converted else schema
             properties[stored] = schema | ({ALIASES: aliases} if aliases else {})
             properties[stored] |= {UNCHECKED: True} if name in converted else {}
             required += [stored] if field.is_required else []
@@ -357,6 +364,15 @@ def _container_in_model(annotation: object) -> Container | None:
     if origin in (collections.OrderedDict, collections.defaultdict) and arguments:
         return Container(dict, arguments)
     return Container(list, arguments) if origin is collections.deque and arguments else None
+
+
+def _without_files(schema: Any) -> Any:
+    """Removes `BASE64` from the schema of a field whose validator gets the text, and may decode it itself."""
+    if isinstance(schema, dict):
+        return {
+            key: part if key == "default" else _without_files(part) for key, part in schema.items() if key not in BASE64
+        }
+    return list(map(_without_files, schema)) if isinstance(schema, list) else schema
 
 
 def _record(properties: dict[str, Schema], required: list[str]) -> Schema:

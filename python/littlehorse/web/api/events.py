@@ -14,6 +14,7 @@ from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed
 from littlehorse.client.events import SentEvent, repeated_event
 from littlehorse.client.keys import id_of_key, new_id
 from littlehorse.client.start_options import with_options
+from littlehorse.connection._start_fields import with_key
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunResponse
 from littlehorse.connection.event_ids import BY_KEY, event_metadata, with_correlation_key
 from littlehorse.definitions._event_types import EventTypes
@@ -32,8 +33,9 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.runs.fallback.refusals import refusal_reason
-from littlehorse.text.keys import KEY_PREFIX, key_text
+from littlehorse.text.keys import key_text
 from littlehorse.values.converter.json_schema import record_schema
+from littlehorse.values.notes._senders import unknown_fields_of
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.bodies import process
 from littlehorse.web.api.connection import CallerConnection
@@ -119,7 +121,7 @@ async def _post_to_run(call: Call) -> Response:
     async def send(event: EventInterface) -> tuple[ExternalEvent | None, bool]:
         content = await _content(call, await _as_received(call, event, version), fields)
         request = PutExternalEventRequest(wf_run_id=run, external_event_def_id=definition, guid=guid, content=content)
-        addressed, metadata = request, BY_KEY if call.path["run"].startswith(KEY_PREFIX) else ()
+        addressed, metadata = request, BY_KEY if call.key_in("run") else ()
         if (key := fields.get("correlation_key")) is not None:
             addressed, metadata = with_correlation_key(request, key_text(key), metadata)
         try:
@@ -134,7 +136,9 @@ async def _post_to_run(call: Call) -> Response:
 
     stored, is_new = await call.services.events.use(connection, definition.name, send)
     sent = await follow_event(connection, stored, is_new, call.query.get("wait", 0))
-    return _response(sent, is_lost=sent.is_lost)
+    return _response(
+        sent, is_lost=sent.is_lost, **schemas.unknown_fields(unknown_fields_of(stored.content) if stored else [])
+    )
 
 
 async def _post_with_start(call: Call) -> Response:
@@ -145,7 +149,7 @@ async def _post_with_start(call: Call) -> Response:
     async def start(workflow: WorkflowInterface) -> StartWfRunResponse:
         with mismatches_in("inputs"):
             inputs = await process(call.body, lambda: workflow.read_inputs(fields.get("inputs") or {}))
-        run = RunWfRequest(wf_spec_name=workflow.id.name, id=id_of_key(key), variables=inputs)
+        run = with_key(RunWfRequest(wf_spec_name=workflow.id.name, id=id_of_key(key), variables=inputs), key)
         request = with_options(run, {"if_ended": "start", **options_in(call, key)})
         request.event.external_event_def_id.name, request.event.guid = call.path["event"], id.guid
 
@@ -206,7 +210,8 @@ _SENT = schemas.object_of(
         "is_taken": {"type": ["boolean", "null"], "description": "Whether a run has taken it yet; null if unknown"},
         "runs": schemas.array_of(schemas.TEXT),
     },
-    {"is_lost": {"type": ["boolean", "null"], "description": "Whether its one run has ended without taking it"}},
+    {"is_lost": {"type": ["boolean", "null"], "description": "Whether its one run has ended without taking it"}}
+    | schemas.UNKNOWN_FIELDS,
 )
 _SENT_WITH_START = schemas.object_of(_SENT["properties"] | {"run": schemas.TEXT, "is_new_run": schemas.BOOLEAN})
 _CORRELATION_KEY = _KEY | {"description": "Sends it only to the wait that has this key"}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import time
 from collections.abc import Awaitable, Callable
 from decimal import Decimal
@@ -22,13 +23,14 @@ from littlehorse.definitions.searchable_fields import searchable_fields
 from littlehorse.model import (
     ExternalEventDef,
     ExternalEventDefId,
+    VariableType,
     VariableValue,
     WfRunVariableAccessLevel,
     WfSpec,
     WfSpecId,
 )
-from littlehorse.runs.search.declared import declared_values
-from littlehorse.runs.search.kinds import ORDERED
+from littlehorse.runs.search.declared import DeclaredValue, declared_values, primitive_type_of
+from littlehorse.runs.search.kinds import ORDERED, Kind
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import ALIASES, Schema, or_null
 from littlehorse.values.readers.json_text import WrittenFloat, write_json
@@ -46,6 +48,7 @@ CACHED_MAX = 1000
 """Maximum number of cached descriptions, over all callers."""
 
 _ANY_VALUE = ExpectedValue({})
+_NAIVE_TIME = re.compile("[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{5,18}")
 _NOTES = ("default", "description")
 
 T = TypeVar("T")
@@ -88,6 +91,11 @@ class WorkflowInterface:
         declared = declared_values(workflow.wf_spec)
         self.ranges = {name: schema for name, schema in self.filters.items() if declared[name].kind in ORDERED}
         """The filters that a search can also limit to a range."""
+        self.optional_filters = [name for name in self.filters if declared[name].allows_null]
+        self.read_by_server = {
+            name for name in self.filters if name in self.fields or _is_python_measure(declared[name])
+        }
+        """The filters whose texts only the server checks."""
         is_derived = not (workflow.is_checked or workflow.signature)
         optional = schemas.keys() - set(workflow.schema["required"]) if is_derived else set()
         properties = {name: _or_null(each) if name in optional else each for name, each in schemas.items()}
@@ -160,6 +168,11 @@ class WorkflowInterface:
         return differs_by_schema(sent, stored, schema)
 
 
+def _is_python_measure(value: DeclaredValue) -> bool:
+    """Returns whether a row may show a value that JSON Schema refuses: a time without a zone, NaN or an infinity."""
+    return value.is_python and (value.kind is Kind.TIME or primitive_type_of(value.definition) == VariableType.DOUBLE)
+
+
 def _or_null(schema: Schema) -> Schema:
     return or_null({key: it for key, it in schema.items() if key not in _NOTES}) | {
         key: schema[key] for key in _NOTES if key in schema
@@ -206,6 +219,8 @@ class EventInterface:
             with mismatches_in("content"):
                 return _ANY_VALUE.read(data)
         declared = self.definition.type_information.return_type
+        if declared.primitive_type == VariableType.TIMESTAMP and _NAIVE_TIME.fullmatch(str(data)):
+            return VariableValue(str=data)  # the server knows whether the receiver demands a zone
         schema = schema_of(declared, self._struct_defs)
         expected = ExpectedValue(schema, declared, partial(struct_def_in, self._struct_defs))
         try:

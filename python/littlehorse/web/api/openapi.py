@@ -56,8 +56,8 @@ _NAME_IN_PATH = {**schemas.NAME, "pattern": "^[A-Za-z0-9-]+$"}
 _KEY_IN_PATH = {**schemas.NAME, "pattern": "^[A-Za-z0-9_-]+$"}
 _RUN_IN_PATH = {
     "type": "string",
-    "pattern": f"^({PATTERNS['run-id']}|key:[A-Za-z0-9_-]+)$",
-    "description": "The id of a run, or `key:` and a key, for its latest run",
+    "pattern": f"^({PATTERNS['run-id']}|key(64)?:[A-Za-z0-9_-]+)$",
+    "description": "The id of a run, or for the latest run of a key, `key:` and the key or `key64:` and its base64url",
 }
 _HEADERS = {
     TENANT_HEADER: {"type": "string", "pattern": f"^{TENANT_PATTERN}$"},

@@ -5,6 +5,7 @@ An operation is here one method at one path of the HTTP API, as in OpenAPI, and 
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import re
 from collections.abc import Awaitable, Callable, Mapping
@@ -42,6 +43,8 @@ from littlehorse.web.api.responses import JSON, Problem
 
 TENANT_HEADER = "Tenant-Id"
 KEY_HEADER = "Idempotency-Key"
+ENCODED_KEY_PREFIX = "key64:"
+"""Precedes a key in URL-safe base64, in which any key passes any proxy."""
 TENANT_PATTERN = "[!-~]{1,250}"
 KEY_PATTERN = '[!#-~]([ !#-~]{0,253}[!#-~])?|"[ !#-~]{1,255}"'
 """Up to 255 characters of ASCII. The draft of the header puts quotes around them, and most clients do not."""
@@ -167,21 +170,44 @@ class Call:
 
     async def run_id(self) -> WfRunId:
         """Returns the run that the path names by its id, or as the latest of a key (08/E-1804)."""
-        if (key := self.path["run"].removeprefix(KEY_PREFIX)) not in ("", self.path["run"]):
+        if key := self.key_in("run"):
             return await latest_of_key(self.connection, WfRunId(id=id_of_key(key)))
         if not _RUN_ID.fullmatch(self.path["run"]):
             raise Problem(404, f"{self.path['run']!r} is not the id of a run. The response to its start has the id")
         return run_id_of(self.path["run"])
 
+    def key_in(self, parameter: str) -> str | None:
+        """Returns the key that follows `key:` or `key64:` in a part of the path; None if it has neither (11/E-6330)."""
+        text = self.path[parameter]
+        return text.removeprefix(KEY_PREFIX) if text.startswith(KEY_PREFIX) else self.encoded_key_in(parameter)
+
+    def encoded_key_in(self, parameter: str) -> str | None:
+        """Returns the key that follows `key64:` in a part of the path; None if it has no such prefix."""
+        text = self.path[parameter]
+        if not text.startswith(ENCODED_KEY_PREFIX):
+            return None
+        digits = text.removeprefix(ENCODED_KEY_PREFIX).rstrip("=")
+        try:
+            return base64.b64decode(digits + "=" * (-len(digits) % 4), altchars=b"-_", validate=True).decode()
+        except ValueError as error:
+            raise Problem(
+                400, f"{ENCODED_KEY_PREFIX} must be followed by the key's UTF-8 in URL-safe base64"
+            ) from error
+
     @property
     def key_id(self) -> str | None:
         """The id for the `Idempotency-Key`, as for a key of the Python client; None without that header."""
+        return None if self.key_text is None else id_of_key(self.key_text)
+
+    @property
+    def key_text(self) -> str | None:
+        """The `Idempotency-Key` without its quotes; None without that header."""
         keys = self.request.headers.getlist(KEY_HEADER)
         if not keys:
             return None
         if len(keys) > 1 or not _KEY.fullmatch(keys[0]):
             raise Problem(400, f"Send one {KEY_HEADER} with 1 to 255 characters of ASCII, without quotes among them")
-        return id_of_key(keys[0].strip('"'))
+        return keys[0].strip('"')
 
     @property
     def trace_context(self) -> Metadata:

@@ -46,6 +46,16 @@ def object_of(required: dict[str, Schema], optional: dict[str, Schema] | None = 
     return {"type": "object", "properties": required | (optional or {}), "required": list(required)}
 
 
+UNKNOWN_FIELDS = {
+    "unknown_fields": {"type": "array", "items": {"type": "string"}, "description": "Fields that the receiver ignores"}
+}
+
+
+def unknown_fields(paths: list[str]) -> dict[str, list[str]]:
+    """Returns the part of a response that `UNKNOWN_FIELDS` describes; nothing if there are none."""
+    return {"unknown_fields": paths} if paths else {}
+
+
 def array_of(item: Schema) -> Schema:
     """Returns the schema of an array."""
     return {"type": "array", "items": item}
@@ -80,6 +90,7 @@ def run_schema(result: Schema, **others: Schema) -> Schema:
     return object_of(
         {"run": described(TEXT, "Id of the run"), "workflow": TEXT, "status": STATUS, "started": TIME, **others},
         {
+            **UNKNOWN_FIELDS,
             "ended": TIME,
             "result": result,
             "is_masked": described(BOOLEAN, "The run has completed, but only tasks get its result"),
@@ -87,7 +98,7 @@ def run_schema(result: Schema, **others: Schema) -> Schema:
                 {"type": "object"},
                 "In a list, the searchable values; else those of a completed builder workflow without a result",
             ),
-            "key": described(TEXT, "In a list, the id of the key with which it was started"),
+            "key": described(TEXT, "In a list, the key with which it was started"),
             "reasons": described(array_of(reason), "What the run waits for, or why it has failed"),
             "skipped_steps": described(array_of(TEXT), "After a rescue with `skip`, the steps that will not run"),
             "omitted_reasons": {"type": "integer"},

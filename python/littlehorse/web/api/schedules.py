@@ -78,7 +78,7 @@ def _schedule_json(found: Schedule) -> dict[str, Any]:
 
 
 async def _id(call: Call) -> str:
-    key = call.path["schedule"]
+    key = call.encoded_key_in("schedule") or call.path["schedule"]
     return await call.connection.fetch_with(lambda rpc: find_schedule_id(rpc, key, key))
 
 

@@ -19,6 +19,7 @@ from littlehorse.client.start_options import (
     run_with_key,
     with_options,
 )
+from littlehorse.connection._start_fields import unknown_inputs_of, with_key
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse.model import RunWfRequest, VariableId, WfRun, WfRunId
 from littlehorse.values.converter.json_schema import Schema
@@ -83,6 +84,7 @@ async def _start(call: Call) -> Response:
 
     async def start(workflow: WorkflowInterface) -> tuple[WfRun, bool]:
         request = RunWfRequest(wf_spec_name=workflow.id.name, id=id, variables=await call.read(workflow.read_inputs))
+        with_key(request, call.key_text if key is None else key)
         found: WfRun | WfRunId
         if options:
             response = await start_with_options(call, with_options(request, options))
@@ -105,7 +107,7 @@ async def _start(call: Call) -> Response:
             state = await state_of(connection, await wait_for_end(connection, run, call.query["wait"]))
         except ClientError as error:  # it must not hide the id, or the caller would start another run
             state["problem"] = problem_of(error).detail
-    state["is_new"] = is_new
+    state |= {"is_new": is_new, **schemas.unknown_fields(unknown_inputs_of(run))}
     return json_response(state, 201 if is_new else 200, {"Location": call.url_of(f"/runs/{state['run']}")})
 
 

@@ -19,8 +19,6 @@ from littlehorse.model import COMPLETED, LHStatus, VariableValue, WfRun
 from littlehorse.runs.display.spelling import status_word
 from littlehorse.runs.display.terminal import ANYWHERE, Screen
 from littlehorse.text.run_ids import run_name
-from littlehorse.utils import extract_value
-from littlehorse.values import converter
 from littlehorse.values.readers.durations import parse_duration
 
 TIMEOUT_EXIT_CODE = 124
@@ -64,12 +62,22 @@ def result(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     # A real result may equal the mask, so only the history can tell whether it is masked.
     if output.str == "*****" and connection.call("GetWfRunHistory", wf_run.id).has_masked_output:
         raise CliError(f"Run {name} has completed, but its result is masked.")
-    data = json.loads(converter.json_text(extract_value(output)))
+    data = _data_of(output)
+    case = output.WhichOneof("value")
+    if case in ("json_obj", "json_arr") and json.loads(getattr(output, case)) != data:  # it has null for NaN
+        setattr(output, case, json.dumps(data, ensure_ascii=False, separators=(",", ":")))
     # The result of a union type is stored as {"value": ...}. Only its schema tells that from a real dict.
     if isinstance(data, dict) and data.keys() == {"value"}:
         wf_spec = if_permitted(lambda: find(connection, "GetWfSpec", wf_run.wf_spec_id), otherwise=None)
         data = data["value"] if wf_spec and schemas_of(wf_spec).get("result", {}).get("x-wrapped") else data
     return CommandResult(output, [_Json(data)])
+
+
+def _data_of(output: VariableValue) -> Any:
+    """Returns the JSON of a result as the HTTP API shows it, with texts for NaN and the infinities (03/E-6309)."""
+    from littlehorse.client.catalog.schemas import to_json  # slow to import
+
+    return json.loads(json.dumps(to_json(output)), parse_constant=str)
 
 
 def _ended(connection: Connection, arguments: argparse.Namespace, *, follows: bool = False) -> WfRun:

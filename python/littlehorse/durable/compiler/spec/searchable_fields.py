@@ -7,7 +7,7 @@ from typing import Any
 from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
 from littlehorse.model import JsonIndex, ThreadVarDef, VariableType
-from littlehorse.values.readers.schema_values import field_type, json_types
+from littlehorse.values.readers.schema_values import field_name, field_type, json_types
 from littlehorse.values.schemas import schema_of
 from littlehorse.values.schemas.fields import field_schemas, without_lists
 
@@ -21,7 +21,9 @@ def add_index(variable: ThreadVarDef, field: str, annotation: Annotation) -> Non
         raise ValueError(f"{name} is no record that is stored as JSON")
     root = schema_of(Any if annotation is UNKNOWN else annotation, has_defaults=False)
     schemas = list(without_lists(root, root))
-    for key in keys:
+    for depth, written in enumerate(keys):
+        # The index has a field under its stored name, which for a model may be an alias.
+        key = keys[depth] = next((field_name(written, each) for each in schemas if "properties" in each), written)
         found = field_schemas(schemas, key, root)
         if not found:
             known = ", ".join(sorted({known for schema in schemas for known in schema.get("properties", ())}))
@@ -31,4 +33,6 @@ def add_index(variable: ThreadVarDef, field: str, annotation: Annotation) -> Non
     leaf = {"anyOf": schemas}
     if json_types(leaf, root) - {"null"} == {"object"}:
         raise ValueError(f"{name} is a record: name one of its fields")
-    variable.json_indexes.append(JsonIndex(field_path=".".join(["$", *keys]), field_type=field_type(leaf, root)))
+    index = JsonIndex(field_path=".".join(["$", *keys]), field_type=field_type(leaf, root))
+    if index not in variable.json_indexes:
+        variable.json_indexes.append(index)

@@ -29,6 +29,7 @@ from littlehorse.definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES
 from littlehorse.definitions.spec_schemas import external_children, schemas_of
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.check import boundaries
+from littlehorse.durable.deploying.check._new_encodings import changed_encodings
 from littlehorse.durable.deploying.check.arguments import may_pass
 from littlehorse.durable.deploying.check.boundaries import Defaulted, Schemas
 from littlehorse.durable.deploying.check.callers import latest_callers
@@ -145,9 +146,12 @@ class DeploymentCheck:
             self._stored.check(self._definitions[name], in_use.versions, sees_all_runs)
             if name in self._outdated_tasks:
                 del self._tasks[name]
+            else:
+                self._findings.notes += changed_encodings(name, self._stored.schemas.get(name, {}), self._tasks[name])
         for name in self._requests:
             if latest := self._replaced(name):
                 self._findings.breaking_changes += self._broken_stored_events(latest)
+                self._findings.notes += changed_encodings(name, schemas_of(latest), self._workflows[name])
                 if is_strict and needs_worker(self._requests[name]):
                     self._code.check_signature(latest)
         for name in self._outdated:

@@ -1,0 +1,29 @@
+"""Logs the fields that the server has kept although their receiver ignores them (03/E-6304)."""
+
+from __future__ import annotations
+
+import functools
+
+from littlehorse.connection._start_fields import unknown_inputs_of
+from littlehorse.logs import Log
+from littlehorse.model import RunWfRequest, VariableValue, WfRun
+from littlehorse.values.notes._senders import unknown_fields_of
+
+_log = Log("client")
+
+
+def log_unknown_inputs(request: RunWfRequest, started: WfRun) -> None:
+    """Logs the ignored fields that the response to a start lists."""
+    for field in unknown_inputs_of(started):
+        _log_once(f"The workflow {request.wf_spec_name}", field)
+
+
+def log_unknown_content(event: str, stored: VariableValue) -> None:
+    """Logs the ignored fields that the content in the response to an event lists."""
+    for field in unknown_fields_of(stored):
+        _log_once(f"The receiver of the event {event}", field)
+
+
+@functools.lru_cache(maxsize=1024)
+def _log_once(receiver: str, field: str) -> None:
+    _log.warning("%s has no field %r, and ignores its value", receiver, field)

@@ -1,0 +1,44 @@
+"""Tells the server who has written a value, in a line of its type notes (03/E-6301).
+
+The server's `schema/sender.rs` applies the rules for each kind of sender, and removes the line. A server of an earlier
+release keeps it, and every reader ignores it.
+"""
+
+from __future__ import annotations
+
+import json
+from enum import StrEnum
+
+from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.values.notes.format import Kind, notes_of, with_notes
+
+_LINE_START = b'{"sender":'
+_CONTAINERS = ("json_obj", "json_arr", "array", "map")
+
+
+class SenderKind(StrEnum):
+    """The kinds of senders, by what they write."""
+
+    PYTHON = "python"
+    """A Python program that has written its own records, without the receiver's annotation (03/E-6305)."""
+    JSON = "json"
+    """A person or a program that writes JSON or a dict. Its typos are refused, and its bytes are base64."""
+    FOREIGN = "foreign"
+    """A webhook, which may add any field. Its bytes are base64."""
+
+
+def with_sender(message: VariableValue, kind: SenderKind, schema: str = "") -> VariableValue:
+    """Names the sender in a value that may have records, and returns it. `schema` is the JSON Schema of its class."""
+    if message.WhichOneof("value") not in _CONTAINERS:
+        return message
+    notes = notes_of(message)
+    if notes:
+        message.DiscardUnknownFields()
+    line = f'{{"sender":"{kind}","schema":{schema}}}' if schema else f'{{"sender":"{kind}"}}'
+    return with_notes(message, (notes + b"\n" if notes else Kind.UNSET_FIELDS.value) + line.encode())
+
+
+def unknown_fields_of(content: VariableValue) -> list[str]:
+    """Returns the fields of a stored event that its receiver ignores, as the server has listed them (03/E-6304)."""
+    lines = (line for line in notes_of(content)[1:].split(b"\n") if line.startswith(_LINE_START))
+    return [name for line in lines for name in json.loads(line).get("unknown", ())]

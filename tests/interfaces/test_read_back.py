@@ -1,0 +1,125 @@
+"""A result from HTTP or `lh` is the same value when it is passed on, including files, NaN and infinities."""
+
+import base64
+import json
+from collections.abc import Iterator
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+
+from littlehorse.cli.main import main
+from littlehorse.client import Client
+from littlehorse.testing import Server
+from tests.durable.background_workers import served
+from tests.interfaces import document_programs as programs
+from tests.web.api.conftest import ok, problem, serving
+
+# The second is also valid base64, and the third is what that base64 stands for.
+FILES = [b"%PDF-1.7\n\xe2\xe3", b"test", b"\xb5\xeb-", b"plain text", b""]
+
+
+@pytest.fixture(scope="module")
+def client(lh_server_of_session: Server) -> Iterator[Client]:
+    with served(lh_server_of_session, *programs.SERVED) as client:
+        client.run_task(programs.scan_folder, b"").result()
+        client.run_task(programs.file_folder, programs.folder_of(b"")).result()
+        yield client
+
+
+@pytest.fixture(scope="module")
+def api(client: Client, lh_server_of_session: Server) -> Iterator[httpx.Client]:
+    settings = lh_server_of_session.settings
+    with serving(f"{settings['LHC_API_HOST']}:{settings['LHC_API_PORT']}") as api:
+        yield api
+
+
+def result_of(api: httpx.Client, workflow: str, **inputs: object) -> Any:
+    run = ok(api.post(f"/workflows/{workflow}/runs?wait=50", json=inputs), 201)
+    assert run["status"] == "COMPLETED", run
+    return run["result"]
+
+
+def printed(capsys: pytest.CaptureFixture[str], *words: str) -> Any:
+    capsys.readouterr()
+    assert main(list(words)) == 0
+    return json.loads(capsys.readouterr().out)
+
+
+@pytest.mark.parametrize("file", FILES)
+@pytest.mark.parametrize(("maker", "taker"), [("make-folder", "task-file-folder"), ("task-scan-folder", "take-folder")])
+def test_files_pass_from_a_result_to_a_start(api: httpx.Client, file: bytes, maker: str, taker: str) -> None:
+    """03/E-6301, E-6302, E-6303."""
+    encoded = base64.b64encode(file).decode()
+    folder = result_of(api, maker, file=encoded)
+
+    assert [document["fileContent"] for document in folder["documents"]] == [encoded, "dGVzdA=="]
+    assert [entry["content"] for entry in folder["entries"]] == ["test", encoded]
+    assert result_of(api, taker, folder=folder) == repr(programs.folder_of(file))
+
+
+@pytest.mark.parametrize("file", FILES)
+def test_python_keeps_its_files(client: Client, file: bytes) -> None:
+    """03/E-6302, E-6303: a text from Python is never taken for base64."""
+    folder = programs.folder_of(file)
+
+    assert client.start(programs.make_folder, file).result() == folder
+    assert client.run_task(programs.scan_folder, file).result() == folder
+    assert client.start(programs.take_folder, folder).result() == repr(folder)
+    assert client.start("take-folder", inputs={"folder": folder}).result() == repr(folder)
+
+
+@pytest.mark.parametrize("file", FILES[:2])
+def test_files_pass_through_events_and_lh(
+    client: Client, api: httpx.Client, file: bytes, capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
+    """03/E-6302."""
+    made = client.start(programs.make_folder, file)
+    folder = printed(capsys, "runs", "result", made.id)
+    assert json.loads(printed(capsys, "runs", "result", made.id, "--output", "json")["jsonObj"]) == folder
+
+    by_http, by_lh = client.start(programs.await_folder), client.start(programs.await_folder)
+    ok(api.post(f"/runs/{by_http.id}/events/folder", json={"content": folder}), 201)
+    assert main(["events", "send", by_lh.id, "folder", json.dumps(folder)]) == 0
+    started = printed(capsys, "runs", "start", "take-folder", "--var", f"folder={json.dumps(folder)}", "-o", "json")
+
+    runs = by_http, by_lh, client.run_by_id(started["id"]["id"])
+    assert [run.result() for run in runs] == [repr(programs.folder_of(file))] * 3
+
+
+def test_other_texts_and_own_encodings_are_not_decoded(api: httpx.Client) -> None:
+    """03/E-6302."""
+    contents = result_of(api, "own-encodings", texts={"content": "test"}, hexadecimal={"content": "cafe"})
+    assert list(map(base64.b64decode, contents)) == [b"test", b"\xca\xfe"]
+
+    folder = result_of(api, "make-folder", file="")
+    folder["pages"] = {"text": "no base64!", "url": "-_-_", "lines": base64.encodebytes(b"a" * 90).decode()}
+    expected = programs.folder_of(b"")
+    expected.pages = {"text": b"no base64!", "url": b"\xfb\xff\xbf", "lines": b"a" * 90}
+    assert result_of(api, "take-folder", folder=folder) == repr(expected)
+
+
+@pytest.mark.parametrize("text", ["NaN", "Infinity", "-Infinity"])
+def test_special_floats_pass_from_a_result_to_a_start(
+    client: Client, api: httpx.Client, text: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """03/E-6309."""
+    number = float(text)
+    expected = programs.Measure(number, [1.5, number], Decimal(text), {"last": number})
+    measure = result_of(api, "measure", text=text)
+    made = client.start(programs.measure, text)
+    assert printed(capsys, "runs", "result", made.id) == measure
+    assert json.loads(printed(capsys, "runs", "result", made.id, "--output", "json")["jsonObj"]) == measure
+
+    inputs = {"measure": measure, "single": text, "several": measure["samples"], "reading": {"value": text}}
+    assert result_of(api, "take-measures", **inputs) == repr((expected, number, [1.5, number], number))
+    words = [f"--var={name}={value if name == 'single' else json.dumps(value)}" for name, value in inputs.items()]
+    started = printed(capsys, "runs", "start", "take-measures", *words, "-o", "json")
+    assert client.run_by_id(started["id"]["id"]).result() == repr((expected, number, [1.5, number], number))
+
+    waiting = client.start(programs.await_measure)
+    ok(api.post(f"/runs/{waiting.id}/events/measure", json={"content": measure}), 201)
+    assert waiting.result() == repr(expected)
+    assert "number" in problem(api.post("/workflows/take-measures/runs", json=inputs | {"single": "nan"}), 422)
