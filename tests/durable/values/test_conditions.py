@@ -69,7 +69,8 @@ async def choosing(it: Choices) -> str: return repr(it)
 @workflow
 async def checking(it: Bounded) -> None: pass
 @workflow
-async def waiting(pair: Pair) -> str: return f"{pair} {await receive('line', Line)} {await receive('at', AwareDatetime)}"
+async def waiting(pair: Pair) -> str:
+    return f"{pair} {await receive('line', Line)} {await receive('at', AwareDatetime)}"
 @workflow
 async def main(way: str, n: int) -> str:
     if way == "field": return await pay([Line(n)])
