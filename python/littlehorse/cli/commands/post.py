@@ -8,6 +8,7 @@ from typing import Any
 import grpc
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse._operations.events import plan_for_key, plan_for_run
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
@@ -16,7 +17,7 @@ from littlehorse.cli.input.values import parse_annotated, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.client.keys import id_of_event
-from littlehorse.connection.event_ids import BY_KEY, SENT_BEFORE, event_metadata, with_correlation_key
+from littlehorse.connection.event_ids import SENT_BEFORE
 from littlehorse.definitions._event_types import own_event_types, reads_untyped, with_own_type
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.model import (
@@ -90,7 +91,7 @@ def _add_content(parser: argparse.ArgumentParser) -> None:
 
 
 def post_event(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls PutExternalEvent."""
+    """Sends an event to one run."""
     if arguments.node is not None and arguments.thread is None:
         raise CliError("--node needs --thread.", exit_code=2)
     if arguments.guid == "":
@@ -104,10 +105,8 @@ def post_event(connection: Connection, arguments: argparse.Namespace) -> Command
         thread_run_number=arguments.thread,
         node_run_position=arguments.node,
     )
-    metadata = BY_KEY if arguments.is_by_key else ()
-    if arguments.correlation_key is not None:
-        request, metadata = with_correlation_key(request, arguments.correlation_key, metadata)
-    reply: ExternalEvent = connection.call("PutExternalEvent", request, metadata=metadata)
+    put = plan_for_run(request, is_by_key=arguments.is_by_key, correlation_key=arguments.correlation_key)
+    reply: ExternalEvent = connection.call(put.rpc, put.request, metadata=put.metadata)
     note = "" if arguments.output == "json" else if_permitted(lambda: _event_state(connection, reply), otherwise="")
     return CommandResult(reply, show.external_event(reply), note)
 
@@ -129,17 +128,17 @@ def _event_state(connection: Connection, event: ExternalEvent) -> str:
 
 
 def post_correlated_event(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls PutCorrelatedEvent."""
+    """Sends an event to the runs that wait for its key."""
     if arguments.event_id == "":
         raise CliError("--event-id is empty: give an id, or leave out --event-id.", exit_code=2)
-    metadata = event_metadata(id_of_event(arguments.event_id))
     request = PutCorrelatedEventRequest(
         key=arguments.key,
         external_event_def_id=ExternalEventDefId(name=arguments.event),
         content=event_content(connection, arguments),
     )
+    put = plan_for_key(request, id_of_event(arguments.event_id))
     try:
-        reply: CorrelatedEvent = connection.call("PutCorrelatedEvent", request, metadata=metadata)
+        reply: CorrelatedEvent = connection.call(put.rpc, put.request, metadata=put.metadata)
     except grpc.RpcError as error:
         if refusal_reason(error).code != "SENT_BEFORE":
             raise

@@ -9,6 +9,7 @@ import time
 from functools import partial
 from typing import Any
 
+from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
 from littlehorse.client._outgoing_events import MISSING_RUN, OutgoingEvent, Recipient, warn_of_ambiguous_key
 from littlehorse.client._unknown_fields import log_unknown_content
 from littlehorse.client.connection import AsyncConnection
@@ -19,7 +20,6 @@ from littlehorse.client.other_versions import Receiver, record_type
 from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import ENDS, Wait, deadline, poll_delay
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
-from littlehorse.connection.event_ids import BY_KEY, event_metadata, with_correlation_key
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED
 from littlehorse.logs import Log
 from littlehorse.model import (
@@ -82,16 +82,19 @@ async def post_to_run(
         sent_by_python(value, content)
     guid = None if key is None else id_of_key(key)
     request = PutExternalEventRequest(wf_run_id=id, external_event_def_id=definition, guid=guid, content=value)
-    addressed, metadata = request, BY_KEY if by_key and guid else ()
-    if correlation_key is not None:
-        addressed, metadata = with_correlation_key(request, key_text(correlation_key), metadata)
-    put = partial(rpcs.PutExternalEvent, metadata=metadata) if metadata else rpcs.PutExternalEvent
+    waited_key = None if correlation_key is None else key_text(correlation_key)
+    put = plan_for_run(request, is_by_key=by_key and bool(guid), correlation_key=waited_key)
     try:
-        stored = await connection.call(put, addressed)
+        stored = await _send(connection, put)
     except Conflict as conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
         return await connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict)), False
     log_unknown_content(name, stored.content)
     return stored, True
+
+
+async def _send(connection: AsyncConnection, put: EventCall) -> Any:
+    method = put.method_of(connection.rpcs)
+    return await connection.call(partial(method, metadata=put.metadata) if put.metadata else method, put.request)
 
 
 async def _look_up(connection: AsyncConnection, id: WfRunId) -> WfRun | None:
@@ -258,9 +261,8 @@ async def send_to_key(
     if record:
         await adapt_to_waiters(connection, id, request.content, record)
     sent_by_python(request.content, content)  # further runs may wait later
-    put = partial(rpcs.PutCorrelatedEvent, metadata=event_metadata(id_of_event(event_id)))
     try:
-        stored = await connection.call(put, request)
+        stored = await _send(connection, plan_for_key(request, id_of_event(event_id)))
     except Conflict as conflict:  # PutCorrelatedEvent returns this status for a duplicate only (05/E-46, E-87)
         return SentEvent.after_conflict(conflict, await connection.read(rpcs.GetCorrelatedEvent, id))
     log_unknown_content(definition.name, stored.content)

@@ -12,6 +12,7 @@ import time
 from functools import partial
 from typing import Any
 
+from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
 from littlehorse.client._outgoing_events import MISSING_RUN, OutgoingEvent, Recipient, warn_of_ambiguous_key
 from littlehorse.client._unknown_fields import log_unknown_content
 from littlehorse.client.connection import Connection
@@ -22,7 +23,6 @@ from littlehorse.client.other_versions import Receiver, record_type
 from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import ENDS, Wait, deadline, poll_delay
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
-from littlehorse.connection.event_ids import BY_KEY, event_metadata, with_correlation_key
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED
 from littlehorse.logs import Log
 from littlehorse.model import (
@@ -85,16 +85,19 @@ def post_to_run(
         sent_by_python(value, content)
     guid = None if key is None else id_of_key(key)
     request = PutExternalEventRequest(wf_run_id=id, external_event_def_id=definition, guid=guid, content=value)
-    addressed, metadata = request, BY_KEY if by_key and guid else ()
-    if correlation_key is not None:
-        addressed, metadata = with_correlation_key(request, key_text(correlation_key), metadata)
-    put = partial(rpcs.PutExternalEvent, metadata=metadata) if metadata else rpcs.PutExternalEvent
+    waited_key = None if correlation_key is None else key_text(correlation_key)
+    put = plan_for_run(request, is_by_key=by_key and bool(guid), correlation_key=waited_key)
     try:
-        stored = connection.call(put, addressed)
+        stored = _send(connection, put)
     except Conflict as conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
         return connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict)), False
     log_unknown_content(name, stored.content)
     return stored, True
+
+
+def _send(connection: Connection, put: EventCall) -> Any:
+    method = put.method_of(connection.rpcs)
+    return connection.call(partial(method, metadata=put.metadata) if put.metadata else method, put.request)
 
 
 def _look_up(connection: Connection, id: WfRunId) -> WfRun | None:
@@ -259,9 +262,8 @@ def send_to_key(
     if record:
         adapt_to_waiters(connection, id, request.content, record)
     sent_by_python(request.content, content)  # further runs may wait later
-    put = partial(rpcs.PutCorrelatedEvent, metadata=event_metadata(id_of_event(event_id)))
     try:
-        stored = connection.call(put, request)
+        stored = _send(connection, plan_for_key(request, id_of_event(event_id)))
     except Conflict as conflict:  # PutCorrelatedEvent returns this status for a duplicate only (05/E-46, E-87)
         return SentEvent.after_conflict(conflict, connection.read(rpcs.GetCorrelatedEvent, id))
     log_unknown_content(definition.name, stored.content)

@@ -7,6 +7,7 @@ from typing import Any
 
 from starlette.responses import Response
 
+from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
 from littlehorse.client.asynchronous.sending import follow_event
 from littlehorse.client.catalog.descriptions import time_text
 from littlehorse.client.catalog.schemas import to_json
@@ -16,7 +17,6 @@ from littlehorse.client.keys import id_of_key, new_id
 from littlehorse.client.start_options import with_options
 from littlehorse.connection._start_fields import with_key
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunResponse
-from littlehorse.connection.event_ids import BY_KEY, event_metadata, with_correlation_key
 from littlehorse.definitions._event_types import EventTypes
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
@@ -61,10 +61,9 @@ async def send_to_key(
     """
     definition, rpcs = ExternalEventDefId(name=name), connection.rpcs
     request = PutCorrelatedEventRequest(key=key, external_event_def_id=definition, content=content)
-    put = connection.with_metadata(event_metadata(event_id)).rpcs.PutCorrelatedEvent
     try:
         with refusals_at():
-            return SentEvent.to_key(await connection.call(put, request), is_new=True), False
+            return SentEvent.to_key(await _send(connection, plan_for_key(request, event_id)), is_new=True), False
     except (Conflict, InvalidRequest) as conflict:
         reason = refusal_reason(conflict.__cause__).code
         if by_id and reason == "OTHER_CONTENT":
@@ -75,6 +74,10 @@ async def send_to_key(
         stored = await connection.read(rpcs.GetCorrelatedEvent, id)
         is_dropped = reason != "SENT_BEFORE" and stored is not None and differs(content, stored.content)
         return SentEvent.after_conflict(conflict, stored), is_dropped
+
+
+async def _send(connection: CallerConnection, put: EventCall) -> Any:
+    return await connection.call(put.method_of(connection.with_metadata(put.metadata).rpcs), put.request)
 
 
 def _response(sent: SentEvent, **others: Any) -> Response:
@@ -121,12 +124,11 @@ async def _post_to_run(call: Call) -> Response:
     async def send(event: EventInterface) -> tuple[ExternalEvent | None, bool]:
         content = await _content(call, await _as_received(call, event, version), fields)
         request = PutExternalEventRequest(wf_run_id=run, external_event_def_id=definition, guid=guid, content=content)
-        addressed, metadata = request, BY_KEY if call.key_in("run") else ()
-        if (key := fields.get("correlation_key")) is not None:
-            addressed, metadata = with_correlation_key(request, key_text(key), metadata)
+        key = None if (given := fields.get("correlation_key")) is None else key_text(given)
+        put = plan_for_run(request, is_by_key=bool(call.key_in("run")), correlation_key=key)
         try:
             with refusals_at():
-                return await connection.call(connection.with_metadata(metadata).rpcs.PutExternalEvent, addressed), True
+                return await _send(connection, put), True
         except Conflict as conflict:  # only a duplicate guid has this status (05/E-13)
             id = repeated_event(request, conflict)
             earlier = await connection.read(rpcs.GetExternalEvent, id)

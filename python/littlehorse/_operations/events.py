@@ -1,0 +1,43 @@
+"""Plans the call that sends an event to a run or to a correlation key (05 sections 3 and 6).
+
+The contract's requests lack some options, which therefore travel as metadata. Senders execute the plan on their own
+channel, because an application may send thousands of events per second from an event loop.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from littlehorse.connection.event_ids import BY_KEY, event_metadata, with_correlation_key
+from littlehorse.model import PutCorrelatedEventRequest, PutExternalEventRequest
+
+
+class EventCall(NamedTuple):
+    """The call that sends one event."""
+
+    rpc: str
+    request: Any
+    metadata: tuple[tuple[str, str], ...]
+
+    def method_of(self, stub: object) -> Callable[..., Any]:
+        """Returns the method of a stub that takes the request."""
+        method: Callable[..., Any] = getattr(stub, self.rpc)
+        return method
+
+
+def plan_for_run(request: PutExternalEventRequest, *, is_by_key: bool, correlation_key: str | None) -> EventCall:
+    """Returns the call that sends an event to one run.
+
+    With `is_by_key`, the sender has named the run by its key, so an event that an earlier run of that key has got
+    counts as a repetition. A `correlation_key` chooses among the waits of the run.
+    """
+    metadata: tuple[tuple[str, str], ...] = BY_KEY if is_by_key else ()
+    if correlation_key is not None:
+        request, metadata = with_correlation_key(request, correlation_key, metadata)
+    return EventCall("PutExternalEvent", request, metadata)
+
+
+def plan_for_key(request: PutCorrelatedEventRequest, event_id: str | None) -> EventCall:
+    """Returns the call that sends an event to all runs that wait for its key. Without an id, the event is a new one."""
+    return EventCall("PutCorrelatedEvent", request, event_metadata(event_id))

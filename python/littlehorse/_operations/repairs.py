@@ -1,0 +1,18 @@
+"""Creates and controls repairs, which the server applies to many runs (07/B-6)."""
+
+from __future__ import annotations
+
+from littlehorse.connection.admin.admin_pb2 import ChangeRepairRequest, CreateRepairRequest, Repair
+from littlehorse.connection.reads import Call
+
+
+def create(call: Call, request: CreateRepairRequest) -> Repair:
+    """Creates a repair. The server tries it on one run, and then waits for `change`."""
+    created: Repair = call("CreateRepair", request)
+    return created
+
+
+def change(call: Call, request: ChangeRepairRequest) -> Repair:
+    """Sets the state or the rate of a repair."""
+    changed: Repair = call("ChangeRepair", request)
+    return changed
