@@ -96,7 +96,7 @@ LAYERS: dict[str, Sequence[str]] = {
     "_operations.": (
         "rescue rerun",
         "migrate replays",
-        "cancel correct delete events queues repairs schedules stop",
+        "cancel correct delete events forms queues repairs schedules stop",
         "refusal",
     ),
     "runs.": (

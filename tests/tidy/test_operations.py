@@ -9,10 +9,18 @@ from tests.tidy.source import relative, text, tracked
 
 INTERFACES = tuple(f"python/littlehorse/{name}/" for name in ("cli", "client", "django", "mcp_server", "web"))
 WRITING_RPCS = frozenset([
-    "ApplyWorkflowMigrationPlan", "CancelWfRun", "ChangeSchedule", "DeleteCorrelatedEvent", "DeleteScheduledWfRun",
-    "DeleteWfRun", "PauseTask", "PurgeTask", "PutWorkflowMigrationPlan", "RerunWfRun", "RescueThreadRun", "ResumeTask",
-    "ResumeWfRun", "RetryTaskNow", "RetryWfRunNow", "ScheduleWf", "SetVariable", "StopWfRun",
+    "ApplyWorkflowMigrationPlan", "AssignUserTaskRun", "CancelUserTaskRun", "CancelWfRun", "ChangeInboxTask",
+    "ChangeRepair", "ChangeSchedule", "CompleteUserTaskRun", "CreateRepair", "DeleteCorrelatedEvent",
+    "DeleteScheduledWfRun", "DeleteWfRun", "PauseTask", "PurgeTask", "PutCorrelatedEvent", "PutExternalEvent",
+    "PutUserTaskRunComment", "PutWorkflowMigrationPlan", "RerunWfRun", "RescueThreadRun", "ResumeTask", "ResumeWfRun",
+    "RetryTaskNow", "RetryWfRunNow", "SaveUserTaskRunProgress", "ScheduleWf", "SetVariable", "StopWfRun",
 ])  # fmt: skip
+"""Starts are missing: they keep their direct path (decision 136)."""
+
+UNCHANGED_REQUESTS = {
+    "CompleteUserTaskRun", "PutCorrelatedEvent", "PutExternalEvent", "PutUserTaskRunComment", "SaveUserTaskRunProgress",
+}  # fmt: skip
+"""The dashboard passes these requests of the contract on as they are, and decides nothing about them."""
 
 
 def called_rpcs(source: str) -> set[str]:
@@ -31,7 +39,7 @@ def test_no_interface_calls_a_writing_rpc() -> None:
     assert len(sources) > 100
     suspects = {path: source for path, source in sources.items() if any(rpc in source for rpc in WRITING_RPCS)}
     assert {path: rpcs for path, source in suspects.items() if (rpcs := called_rpcs(source))} == {}
-    assert WRITING_RPCS.isdisjoint(FORWARDED_RPCS)
+    assert WRITING_RPCS.intersection(FORWARDED_RPCS) == UNCHANGED_REQUESTS
 
 
 @pytest.mark.parametrize("source", ['call("StopWfRun", request)', "connection.call(rpcs.StopWfRun, request)"])

@@ -6,7 +6,7 @@ operation decides is written here once, and a released difference between two in
 * `rescue/` continues a failed run, `rerun` starts a new one from a step, and `migrate/` moves a run to another version.
   `replays` waits for the worker that checks new code for the first two.
 * `correct` replaces a variable, `cancel` ends a run, `stop` stops and resumes it, and `delete` deletes it.
-* `events` addresses events, and `repairs` applies an operation to many runs.
+* `events` addresses events, `forms` assigns and answers user tasks, and `repairs` applies an operation to many runs.
 * `schedules` changes schedules, and `queues` pauses, purges and retries tasks.
 
 A *plan* only reads, and `execute` writes. Where the request of an RPC has all the choices, it serves as the options.

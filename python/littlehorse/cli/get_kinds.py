@@ -44,7 +44,6 @@ from littlehorse.runs.display.spelling import is_current
 class Kind:
     """A kind of object: the form of its id, the RPC, its request, and the function that formats the response."""
 
-    text: str
     id_format: str
     rpc: str
     request: Callable[..., Message]
@@ -73,43 +72,31 @@ def _checkpoint(run: str, guid: str, number: str) -> CheckpointId:
 
 KINDS = {
     "external-event": Kind(
-        "an event that was sent to a run",
         "RUN/EVENT/GUID",
         "GetExternalEvent",
         _external_event,
         show.external_event,
     ),
-    "workflow-event": Kind(
-        "an event that a run threw", "RUN/EVENT/NUMBER", "GetWorkflowEvent", _workflow_event, show.workflow_event
-    ),
+    "workflow-event": Kind("RUN/EVENT/NUMBER", "GetWorkflowEvent", _workflow_event, show.workflow_event),
     "archived-thread": Kind(
-        "a thread that was moved out of its run",
         "RUN/THREAD",
         "GetInactiveThreadRun",
         lambda run, thread: InactiveThreadRunId(wf_run_id=parse_wf_run_id(run), thread_run_number=id_number(thread)),
     ),
-    "checkpoint": Kind("data that a task saved while it ran", "RUN/GUID/NUMBER", "GetCheckpoint", _checkpoint),
+    "checkpoint": Kind("RUN/GUID/NUMBER", "GetCheckpoint", _checkpoint),
     "workers": Kind(
-        "the workers of a task, and when each last called the server",
         "TASK",
         "GetTaskWorkerGroup",
         lambda name: TaskDefId(name=name),
         lambda group: show.workers(group) if is_current() else message_blocks(group),
     ),
-    "external-event-def": Kind(
-        "an event type", "NAME", "GetExternalEventDef", lambda name: ExternalEventDefId(name=name)
-    ),
-    "workflow-event-def": Kind(
-        "a type of emitted events", "NAME", "GetWorkflowEventDef", lambda name: WorkflowEventDefId(name=name)
-    ),
-    "tenant": Kind("a tenant", "TENANT", "GetTenant", lambda name: TenantId(id=name)),
-    "principal": Kind(
-        "a principal with its rights", "PRINCIPAL", "GetPrincipal", lambda name: PrincipalId(id=name), principal_blocks
-    ),
-    "quota": Kind("the quota of a tenant, or of a caller in it", "TENANT[/PRINCIPAL]", "GetQuota", parse_quota_id),
-    "bulk-job": Kind("a bulk job", "JOB", "GetBulkJob", lambda name: GetBulkJobRequest(id=BulkJobId(id=name))),
+    "external-event-def": Kind("NAME", "GetExternalEventDef", lambda name: ExternalEventDefId(name=name)),
+    "workflow-event-def": Kind("NAME", "GetWorkflowEventDef", lambda name: WorkflowEventDefId(name=name)),
+    "tenant": Kind("TENANT", "GetTenant", lambda name: TenantId(id=name)),
+    "principal": Kind("PRINCIPAL", "GetPrincipal", lambda name: PrincipalId(id=name), principal_blocks),
+    "quota": Kind("TENANT[/PRINCIPAL]", "GetQuota", parse_quota_id),
+    "bulk-job": Kind("JOB", "GetBulkJob", lambda name: GetBulkJobRequest(id=BulkJobId(id=name))),
     "migration-plan": Kind(
-        "a plan that moves runs to another version",
         "NAME",
         "GetWorkflowMigrationPlan",
         lambda name: WorkflowMigrationPlanId(name=name),

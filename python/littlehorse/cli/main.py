@@ -72,7 +72,7 @@ def _is_current_spelling(given: list[str]) -> bool:
     """
     for words, verb in grammar.commands():
         if given[: len(words.split())] == words.split():
-            return words != verb.declared_as or words == "work" or sys.stdout.isatty()
+            return bool(verb.alias) or words == "work" or sys.stdout.isatty()
     return False
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import re
 import sys
-from collections.abc import Callable
 from typing import Any, NoReturn
 
 from littlehorse.cli.grammar.suggestions import suggest, suggest_flag
@@ -112,15 +111,6 @@ class Parser(argparse.ArgumentParser):
     def _print_message(self, message: str, file: Any = None) -> None:
         stream = file or sys.stderr
         super()._print_message(Screen.of(stream).finish(visible(message)), stream)
-
-
-def add_command(
-    commands: Any, name: str, carry_out: Callable[..., Any], summary: str, *flags: argparse.ArgumentParser
-) -> Parser:
-    """Adds a subcommand with the function that executes it, and with the flags of other parsers."""
-    parser: Parser = commands.add_parser(name, parents=flags, help=summary)
-    parser.set_defaults(carry_out=carry_out)
-    return parser
 
 
 def whole_number(text: str) -> int:

@@ -47,7 +47,6 @@ class Filter:
 class Kind:
     """A kind of object: the RPC that finds it, its filters, and the columns of the results."""
 
-    text: str
     rpc: str
     filters: Sequence[Filter]
     columns: Sequence[str]
@@ -97,9 +96,8 @@ _NAME = Filter("--name", "name", "all versions of this name")
 _YES_OR_NO = ("yes", "no")
 
 KINDS = {
-    "task-def": Kind("TaskDefs", "SearchTaskDef", [_PREFIX], ["TASK DEF"], _name_cells),
+    "task-def": Kind("SearchTaskDef", [_PREFIX], ["TASK DEF"], _name_cells),
     "node-run": Kind(
-        "steps of runs",
         "SearchNodeRun",
         [
             Filter(
@@ -118,7 +116,6 @@ KINDS = {
         details=("GetNodeRun", ["STEP", "STARTED", "ERROR"], _step_cells),
     ),
     "external-event": Kind(
-        "events that were sent to runs",
         "SearchExternalEvent",
         [
             Filter("EVENT", "external_event_def_id", "name of the event", read=_event, is_required=True),
@@ -131,7 +128,6 @@ KINDS = {
         details=("GetExternalEvent", ["TIME", "CONTENT"], _event_cells),
     ),
     "correlated-event": Kind(
-        "events that were sent with a key",
         "SearchCorrelatedEvent",
         [
             Filter("EVENT", "external_event_def_id", "name of the event", read=_event, is_required=True),
@@ -144,7 +140,6 @@ KINDS = {
         details=("GetCorrelatedEvent", ["TIME", "CONTENT"], _event_cells),
     ),
     "workflow-event": Kind(
-        "events that runs threw",
         "SearchWorkflowEvent",
         [
             Filter(
@@ -161,17 +156,12 @@ KINDS = {
         is_reversible=True,
         details=("GetWorkflowEvent", ["TIME", "CONTENT"], _event_cells),
     ),
-    "external-event-def": Kind(
-        "ExternalEventDefs", "SearchExternalEventDef", [_PREFIX], ["EXTERNAL EVENT DEF"], _name_cells
-    ),
-    "workflow-event-def": Kind(
-        "WorkflowEventDefs", "SearchWorkflowEventDef", [_PREFIX], ["WORKFLOW EVENT DEF"], _name_cells
-    ),
-    "user-task-def": Kind("forms", "SearchUserTaskDef", [_PREFIX, _NAME], ["USER TASK DEF", "VERSION"], _version_cells),
-    "struct-def": Kind("StructDefs", "SearchStructDef", [_PREFIX, _NAME], ["STRUCT DEF", "VERSION"], _version_cells),
-    "tenant": Kind("tenants", "SearchTenant", [], ["TENANT"], lambda found: [found.id]),
+    "external-event-def": Kind("SearchExternalEventDef", [_PREFIX], ["EXTERNAL EVENT DEF"], _name_cells),
+    "workflow-event-def": Kind("SearchWorkflowEventDef", [_PREFIX], ["WORKFLOW EVENT DEF"], _name_cells),
+    "user-task-def": Kind("SearchUserTaskDef", [_PREFIX, _NAME], ["USER TASK DEF", "VERSION"], _version_cells),
+    "struct-def": Kind("SearchStructDef", [_PREFIX, _NAME], ["STRUCT DEF", "VERSION"], _version_cells),
+    "tenant": Kind("SearchTenant", [], ["TENANT"], lambda found: [found.id]),
     "principal": Kind(
-        "principals",
         "SearchPrincipal",
         [
             _yes_or_no("--admin", "is_admin", "whether they are administrators"),
@@ -182,7 +172,6 @@ KINDS = {
         has_span=True,
     ),
     "quota": Kind(
-        "quotas",
         "SearchQuota",
         [
             Filter("--tenant", "tenant_id", "only quotas of this tenant"),
@@ -192,14 +181,12 @@ KINDS = {
         lambda found: [found.tenant.id, found.principal.id],
     ),
     "bulk-job": Kind(
-        "bulk jobs",
         "SearchBulkJob",
         [Filter("--status", "status", "e.g. running", choices=BulkJobStatus.keys(), to_choice=bulk_job_status)],
         ["BULK JOB"],
         lambda found: [found.id],
     ),
     "migration-plan": Kind(
-        "plans that move runs to another version",
         "SearchWorkflowMigrationPlan",
         [_PREFIX, Filter("--workflow --wf-spec", "wf_spec_name", "only plans of this workflow")],
         ["MIGRATION PLAN"],

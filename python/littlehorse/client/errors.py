@@ -198,3 +198,12 @@ def as_client_errors(address: str) -> Iterator[None]:
         raise client_error(error, address) from error
     except OperationRefused as refusal:
         raise Conflict(str(refusal)) from refusal.__cause__
+
+
+@contextmanager
+def as_conflict() -> Iterator[None]:
+    """Raises a refused operation as Conflict."""
+    try:
+        yield
+    except OperationRefused as refusal:
+        raise Conflict(str(refusal)) from refusal.__cause__

@@ -7,22 +7,20 @@ from __future__ import annotations
 
 import copy
 import logging
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 
 from littlehorse._operations import cancel, replays, rerun
 from littlehorse._operations.cancel import pending_cleanup as pending_cleanup
 from littlehorse._operations.cancel import skipped_cleanup as skipped_cleanup
 from littlehorse._operations.migrate.stored_plans import put_plan as put_plan
 from littlehorse._operations.migrate.stored_plans import put_plans_of_failed_runs as put_plans_of_failed_runs
-from littlehorse._operations.refusal import OperationRefused
 from littlehorse._operations.rescue import execution, planning
 from littlehorse._operations.rescue.execution import UNRETRIED_HANDLERS as UNRETRIED_HANDLERS
 from littlehorse._operations.rescue.execution import has_unretried_handlers as has_unretried_handlers
 from littlehorse._operations.rescue.execution import is_being_rescued as is_being_rescued
 from littlehorse._operations.rescue.execution import staying_runs as staying_runs
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
-from littlehorse.client.errors import Conflict, InvalidRequest
+from littlehorse.client.errors import InvalidRequest, as_conflict
 from littlehorse.client.other_versions import adapt_result
 from littlehorse.client.values import to_sent_value
 from littlehorse.connection.admin.admin_pb2 import (
@@ -46,14 +44,6 @@ from littlehorse.runs.versions import version_of_rerun
 from littlehorse.text.run_ids import run_name
 
 _log = logging.getLogger("littlehorse.client")
-
-
-@contextmanager
-def _as_conflict() -> Iterator[None]:
-    try:
-        yield
-    except OperationRefused as refusal:
-        raise Conflict(str(refusal)) from refusal.__cause__
 
 
 def _warn_if_pending(status: ReplayStatus) -> None:
@@ -84,7 +74,7 @@ def result_writer(call: Call, write: planning.ResultWriter, given: object, migra
     return write_for_run
 
 
-@_as_conflict()
+@as_conflict()
 def rescue_run(
     call: Call,
     id: WfRunId,
@@ -125,7 +115,7 @@ def report_rescue(outcome: execution.Outcome) -> None:
         )
 
 
-@_as_conflict()
+@as_conflict()
 def start_rerun(call: Call, request: RerunWfRunRequest, on_replay: replays.Listener = _warn_if_pending) -> WfRun:
     """Starts a rerun, and returns it. Raises Conflict if it cannot use the latest version although it must."""
     outcome = rerun.execute(call, request)
@@ -149,11 +139,11 @@ def cancel_run(call: Call, request: CancelWfRunRequest) -> None:
                 _log.warning("Run %s was cancelled without cleanup=True. %s", run_name(run.id), skipped_cleanup(places))
 
 
-preview_rescue = _as_conflict()(execution.preview_rescue)
-dismiss_handlers = _as_conflict()(execution.dismiss_handlers)
+preview_rescue = as_conflict()(execution.preview_rescue)
+dismiss_handlers = as_conflict()(execution.dismiss_handlers)
 
 
-@_as_conflict()
+@as_conflict()
 def execute_rescue(
     call: Call,
     plan: RescuePlan,
@@ -167,7 +157,7 @@ def execute_rescue(
     return execution.send_all(call, plan, request, planning.Options(force=force, migrate=migrate), on_replay)
 
 
-@_as_conflict()
+@as_conflict()
 def supply_result(
     call: Call,
     plan: RescuePlan,

@@ -10,6 +10,7 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
+from littlehorse._operations.forms import merged_results, require_accepted, submit_answers
 from littlehorse.client import (
     AsyncClient,
     AsyncRun,
@@ -20,7 +21,6 @@ from littlehorse.client import (
     TimedOut,
     Unreachable,
 )
-from littlehorse.client.answering import merged_results, require_accepted, submit_answers
 from littlehorse.client.asynchronous.run_search import AsyncRunSearch
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.catalog import Catalog
@@ -29,6 +29,7 @@ from littlehorse.client.catalog.files import check_files
 from littlehorse.client.catalog.schemas import invalid_value
 from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
+from littlehorse.client.errors import as_conflict
 from littlehorse.client.keys import new_run_id, user_task_id_of
 from littlehorse.client.start_options import IF_ENDED
 from littlehorse.client.values import timestamp, to_request_value
@@ -187,7 +188,8 @@ class Tools:
         if not (user or self._connection.config.is_secure()):  # only encrypted connections have an identity (06/U-45a)
             raise InvalidRequest("The server does not know your name: give the user that answers")
         task = await self._connection.fetch_with(lambda call: submit_answers(call, found, user or "", values))
-        require_accepted(found.task, task, user or "", values)
+        with as_conflict():
+            require_accepted(found.task, task, user or "", values)
         done = {"status": "DONE", "user": task.user_id, "saved_answers": form.contents(merged_results(found, values))}
         return {**describe_user_task(found), **done, "run": user_task.rpartition("/")[0]}
 

@@ -1,4 +1,4 @@
-"""Every command has a noun and a verb, a description and an example, and keeps its declared spelling."""
+"""Every command has a noun and a verb, a description and an example, and keeps its alias."""
 
 from __future__ import annotations
 
@@ -30,8 +30,7 @@ def leaves(parser: Parser, words: tuple[str, ...] = ()) -> Iterator[str]:
 
 
 def test_the_help_lists_every_command_once() -> None:
-    """A module that declares a command needs a row in `cli/grammar/`."""
-    declared = [verb.declared_as for _, verb in grammar.commands()]
+    declared = [verb.alias or words for words, verb in grammar.commands()]
     assert len(declared) == len(set(declared)) > 130
     assert set(leaves(build_parser())) == {*declared, *(words for words, _ in grammar.commands())}
 
@@ -40,7 +39,7 @@ def test_both_spellings_of_each_example_mean_the_same() -> None:
     """Times are left out, since an age depends on the clock."""
     for words, verb in COMMANDS.items():
         meanings = []
-        for spelling in (words, verb.declared_as):
+        for spelling in (words, verb.alias or words):
             given = [*spelling.split(), *shlex.split(verb.example)]
             parsed = vars(build_parser(" ".join(given[:2])).parse_args(given))
             meanings.append({name: bool(it) if name in ("earliest", "latest") else it for name, it in parsed.items()})
@@ -52,9 +51,9 @@ def test_both_spellings_of_each_example_mean_the_same() -> None:
 
 
 def test_each_help_has_a_description_and_an_example(lh: Lh) -> None:
-    """Under its declared spelling too, where the example shows the listed one."""
+    """Under its alias too, where the example shows the listed one."""
     for words, verb in COMMANDS.items():
-        for spelling in {words, verb.declared_as}:
+        for spelling in {words, verb.alias or words}:
             usage, description, *_, example = lh(f"help {spelling}").out.split("\n\n")
             assert usage.startswith(f"usage: lh {spelling}")
             assert description[0].isupper(), spelling

@@ -6,7 +6,7 @@ from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.cli.commands.many_runs.applications import grant
+from littlehorse.cli.commands._deployed.applications import grant
 from littlehorse.model import ServerACLs
 from tests.security.callers import acls
 from tests.security.sign_in.office import Office

@@ -1,1 +1,1 @@
-"""Implements the commands of `lh`, in one module for each or for a few related ones; see `cli.command_table`."""
+"""Implements the commands of `lh`, in one module for each or for a few related ones; see `cli.grammar`."""

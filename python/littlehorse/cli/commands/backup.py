@@ -14,7 +14,6 @@ from littlehorse.cli.data_files import archive, buckets, cluster_restore
 from littlehorse.cli.data_files.copy_errors import explaining_copy_errors
 from littlehorse.cli.display.output import CommandResult, FieldList, struct_of
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.parser import add_command
 from littlehorse.connection.admin.admin_pb2 import BackupRequest, BackupResponse
 from littlehorse.values.readers.durations import parse_duration
 from littlehorse.values.readers.timestamps import latest, time_text
@@ -52,9 +51,8 @@ def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
+def add_list_backups_arguments(backups: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh backups list`."""
-    backups = add_command(kinds, "backups", list_backups, "backups, and the state of the archive", output)
     backups.add_argument(
         "directory",
         metavar="s3://BUCKET/PATH",

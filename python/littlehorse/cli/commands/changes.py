@@ -10,7 +10,6 @@ from google.protobuf.json_format import MessageToDict
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, Table, struct_of
-from littlehorse.cli.parser import add_command
 from littlehorse.connection.admin.admin_pb2 import (
     DeleteWebhookRequest,
     ListWebhooksRequest,
@@ -41,10 +40,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--follow", action="store_true", help="keep printing new changes until Ctrl-C")
 
 
-def add_webhook_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh webhooks`."""
-    actions = parser.add_subparsers(required=True, metavar="ACTION")
-    put = add_command(actions, "put", put_webhook, "send signed changes to a URL", output)
+def add_put_webhook_arguments(put: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh webhooks put`."""
     put.add_argument("name", metavar="NAME", help="lower-case letters, digits and hyphens")
     put.add_argument("url", metavar="URL", help="e.g. https://example.com/changes")
     put.add_argument(
@@ -55,8 +52,10 @@ def add_webhook_arguments(parser: argparse.ArgumentParser, output: argparse.Argu
         help="where to start: oldest, now (default for a new webhook), or a position that `lh changes` printed",
     )
     add_signature_argument(put)
-    add_command(actions, "list", list_webhooks, "list webhooks with their progress and problems", output)
-    delete = add_command(actions, "delete", delete_webhook, "delete a webhook", output)
+
+
+def add_delete_webhook_arguments(delete: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh webhooks delete`."""
     delete.add_argument("name", metavar="NAME", help="name of the webhook")
 
 

@@ -17,7 +17,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.data_files import recovery, shard_recovery
 from littlehorse.cli.display.output import Block, CommandResult, Table, struct_of
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.parser import add_command, whole_number
+from littlehorse.cli.parser import whole_number
 from littlehorse.connection.admin.admin_pb2 import (
     ClusterStatusRequest,
     ClusterStatusResponse,
@@ -47,46 +47,47 @@ UNREPORTED_RELEASE = "0.1.0"
 """The only release whose servers do not report their version."""
 
 
-def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands."""
-    actions = parser.add_subparsers(required=True, metavar="ACTION")
-    add_command(actions, "status", status, "show the servers, which of them lead and which lag behind", output)
-    remove_parser = add_command(actions, "remove", remove, "remove a server from the cluster permanently", output)
+def add_remove_arguments(remove_parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh cluster remove`."""
     remove_parser.add_argument(
         "server", metavar="SERVER", type=whole_number, help="number of the server, as `lh cluster status` shows it"
     )
-    drain_parser = add_command(
-        actions, "drain", drain, "hand over the shards that a server leads, so that you can stop it", output
-    )
+
+
+def add_drain_arguments(drain_parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh cluster drain`."""
     drain_parser.add_argument("server", metavar="SERVER", type=whole_number, help="number of the server")
     drain_parser.add_argument("--end", action="store_true", help="let the server lead again; a restart does the same")
-    transfer_parser = add_command(actions, "transfer", transfer, "make another server the leader of a shard", output)
+
+
+def add_transfer_arguments(transfer_parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh cluster transfer`."""
     transfer_parser.add_argument("shard", metavar="SHARD", help="name of the shard, as `lh cluster status` shows it")
     transfer_parser.add_argument(
         "--to", metavar="SERVER", type=whole_number, help="number of the new leader (default: the most suitable server)"
     )
-    split_parser = add_command(
-        actions, "split", split, "add a shard, which gets half of the runs of another one", output
-    )
+
+
+def add_split_arguments(split_parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh cluster split`."""
     split_parser.add_argument("shard", metavar="SHARD", help="name of the shard, as `lh cluster status` shows it")
-    set_parser = add_command(actions, "set", set_copies, "change how many servers store each shard", output)
+
+
+def add_set_copies_arguments(set_parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh cluster set`."""
     set_parser.add_argument("name", choices=["copies"], help="what to change")
     set_parser.add_argument("value", metavar="N", type=whole_number, help="3 or 5")
-    recover_parser = add_command(
-        actions,
-        "recover",
-        recovery.recover,
-        "let one server continue alone after most servers are permanently lost",
-        output,
-    )
+
+
+def add_recover_arguments(recover_parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh cluster recover`."""
+    recover_parser.set_defaults(carry_out=recovery.recover)
     recovery.add_arguments(recover_parser)
-    shards_parser = add_command(
-        actions,
-        "recover-shards",
-        shard_recovery.recover,
-        "restart shards that have lost most of their servers, while the others keep working",
-        output,
-    )
+
+
+def add_recover_shards_arguments(shards_parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh cluster recover-shards`."""
+    shards_parser.set_defaults(carry_out=shard_recovery.recover)
     shard_recovery.add_arguments(shards_parser)
 
 

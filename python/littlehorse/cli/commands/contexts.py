@@ -12,7 +12,6 @@ from littlehorse.cli.access.connection import ConnectionSettings, read_certifica
 from littlehorse.cli.access.sources import Contexts
 from littlehorse.cli.display.output import CommandResult, Table, struct_of
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.parser import add_command
 from littlehorse.connection.client_settings import (
     API_HOST,
     API_PORT,
@@ -39,14 +38,8 @@ _NEEDS_TLS = ("LHC_CA_CERT", "LHC_CLIENT_CERT", "LHC_OAUTH_CLIENT_ID")
 _ADDRESS = re.compile(r"(?P<host>\[[^\]]+\]|(?:https?://)?[^:/]+|[0-9a-f:]+)(?::(?P<port>[^:/]+))?", re.IGNORECASE)
 
 
-def add_arguments(parser: argparse.ArgumentParser, form: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh contexts`."""
-    parser.description = (
-        "A context is a named file of LHC_ settings. Commands without --context use the selected context, unless the "
-        "environment names a server. `lh whoami` shows which settings are in use."
-    )
-    actions = parser.add_subparsers(required=True, metavar="ACTION")
-    adding = add_command(actions, "add", add, "save the settings of a server", form)
+def add_add_arguments(adding: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh contexts add`."""
     adding.add_argument("name", metavar="NAME", help="a name of your choice for the context")
     adding.add_argument("--address", metavar="HOST[:PORT]", help="address of the server (default: localhost:2023)")
     adding.add_argument(
@@ -58,12 +51,17 @@ def add_arguments(parser: argparse.ArgumentParser, form: argparse.ArgumentParser
         adding.add_argument(f"--{flag}", metavar=metavar, help=text)
     adding.add_argument("--config-file", metavar="FILE", help="copy all other settings from this file")
     adding.add_argument("--overwrite", action="store_true", help="replace an existing context of that name")
-    using = add_command(actions, "use", use, "choose the context that commands use from now on", form)
+
+
+def add_use_arguments(using: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh contexts use`."""
     using.add_argument(
         "name", metavar="NAME", nargs="?", help="a name from `lh contexts list`; omit it to select no context"
     )
-    add_command(actions, "list", show_all, "list all contexts", form)
-    removing = add_command(actions, "remove", remove, "delete a context and its login", form)
+
+
+def add_remove_arguments(removing: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh contexts remove`."""
     removing.add_argument("name", metavar="NAME", help="a name from `lh contexts list`")
 
 

@@ -14,7 +14,7 @@ from littlehorse._operations.delete import delete_correlated_events, delete_run,
 from littlehorse._operations.rescue import execution, planning
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands import definitions, limit, schedule
+from littlehorse.cli.commands import schedule
 from littlehorse.cli.display.output import CommandResult, struct_of
 from littlehorse.cli.display.run_status import run_status
 from littlehorse.cli.display.wait_reasons import current_reasons, obstacle
@@ -23,7 +23,7 @@ from littlehorse.cli.get_kinds import correlated_event_id
 from littlehorse.cli.input.questions import agrees, can_ask
 from littlehorse.cli.input.values import parse_result, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
-from littlehorse.cli.parser import add_command, add_override, whole_number
+from littlehorse.cli.parser import add_override, whole_number
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.repairs import result_writer
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest, RescuePlan
@@ -109,29 +109,20 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh delete`."""
-    kinds = parser.add_subparsers(required=True, metavar="KIND")
-    runs = add_command(kinds, "wf-run", delete_wf_run, "a run in any status, and everything that belongs to it", output)
+def add_delete_wf_run_arguments(runs: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh runs delete`."""
     runs.add_argument("wf_run", nargs="+", metavar="RUN", help="id of a run; several may be given")
     add_override(runs, "also delete its signatures, which otherwise stay for its retention")
-    of_schedule = add_command(kinds, "schedule", delete_schedule, "a schedule, which then starts no more runs", output)
+
+
+def add_delete_schedule_arguments(of_schedule: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh schedules delete`."""
     of_schedule.add_argument("id", metavar="SCHEDULE", help="id of the schedule")
-    events = add_command(
-        kinds, "correlated-event", delete_correlated_event, "all events of a key, received or not", output
-    )
+
+
+def add_delete_correlated_event_arguments(events: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh correlated-events delete`."""
     events.add_argument("id", nargs="+", metavar="KEY/EVENT", help="the id; separate its parts with / or spaces")
-    limit.declare_delete(kinds, output)
-    for name, kind in definitions.KINDS.items():
-        subcommand = kinds.add_parser(
-            name, parents=[output], help=f"{'an' if kind.name[0] == 'E' else 'a'} {kind.name} that is no longer needed"
-        )
-        subcommand.add_argument(
-            "id", nargs="+", metavar=kind.id_format, help="the id; separate its parts with / or spaces"
-        )
-        if name == "task-def":
-            subcommand.add_argument("--force", action="store_true", help="even if tasks, runs or schedules need it")
-        subcommand.set_defaults(carry_out=definitions.delete, kind=name)
 
 
 def stop(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

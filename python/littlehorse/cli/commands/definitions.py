@@ -65,6 +65,16 @@ KINDS = {
 }
 
 
+def add_delete_arguments(parser: argparse.ArgumentParser, kind: str) -> None:
+    """Declares the arguments of the command that deletes this kind of definition."""
+    parser.add_argument(
+        "id", nargs="+", metavar=KINDS[kind].id_format, help="the id; separate its parts with / or spaces"
+    )
+    if kind == "task-def":
+        parser.add_argument("--force", action="store_true", help="even if tasks, runs or schedules need it")
+    parser.set_defaults(kind=kind)
+
+
 def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls Delete<Kind>. The server responds with an error if the definition does not exist."""
     kind = KINDS[arguments.kind]

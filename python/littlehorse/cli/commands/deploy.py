@@ -159,7 +159,7 @@ def _check(
 
 def _with_migrations(connection: Connection, result: CommandResult, override_signatures: bool) -> CommandResult:
     """Moves the open runs of the registered workflows. The exit code is 1 if an unsigned run could not move."""
-    from littlehorse.cli.commands.many_runs.versions import migrate_all
+    from littlehorse.cli.commands._deployed.versions import migrate_all
 
     assert isinstance(result.message, WfSpecIdList)
     table, rows = migrate_all(connection, [id.name for id in result.message.results], override_signatures)

@@ -8,7 +8,6 @@ from collections.abc import Callable
 
 from littlehorse.cli import get_kinds
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands import limit, schedule
 from littlehorse.cli.commands.run import get_wf_spec
 from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult
@@ -18,7 +17,7 @@ from littlehorse.cli.display.wait_reasons import current_reasons
 from littlehorse.cli.input.values import id_number, id_parts, parse_user_task_run_id, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.owners import ownership_blocks
-from littlehorse.cli.parser import add_command, whole_number
+from littlehorse.cli.parser import whole_number
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.inbox_calls import with_inbox
 from littlehorse.connection.reads import ABSENT_CODES, find
@@ -28,33 +27,31 @@ from littlehorse.runs.fallback.names import is_python
 from littlehorse.runs.story.event_schema import fetch_variable_schema
 from littlehorse.runs.story.run_data import fetch_program
 
+# The kinds that need more than a row of `get_kinds.KINDS`, with the format of their ids.
+_OWN_FUNCTIONS: dict[str, tuple[str, Callable[..., CommandResult]]] = {
+    "correlated-event": ("KEY/EVENT", get_kinds.correlated_event),
+    "user-task-def": ("NAME[/VERSION]", get_kinds.user_task_def),
+    "struct-def": ("NAME[/VERSION]", get_kinds.struct_def),
+}
 
-def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the kinds of objects. The parts of an id may be separate arguments or joined with `/` (08/K-3)."""
-    kinds = parser.add_subparsers(required=True, metavar="KIND")
 
-    def kind(name: str, ids: str, text: str, carry_out: Callable[..., CommandResult]) -> argparse.ArgumentParser:
-        parser = add_command(kinds, name, carry_out, text, output)
-        parser.add_argument("id", nargs="+", metavar=ids, help="the id; separate its parts with / or spaces")
-        return parser
+def add_id(parser: argparse.ArgumentParser, id_format: str) -> None:
+    """Declares an id, whose parts may be separate arguments or joined with `/` (08/K-3)."""
+    parser.add_argument("id", nargs="+", metavar=id_format, help="the id; separate its parts with / or spaces")
 
-    kind("wf-run", "RUN", "a run with its threads", wf_run)
-    kind("node-run", "RUN/THREAD/POSITION", "one step of a run", node_run)
-    kind("task-run", "RUN/GUID", "a task with its inputs and attempts", task_run)
-    kind("user-task-run", "RUN/GUID", "a user task with its results and audit log", user_task_run)
-    kind("variable", "RUN[/THREAD]/NAME", "the current value of a variable", variable)
-    workflow = kind("wf-spec", "NAME", "a workflow with its variables and steps", wf_spec)
-    workflow.add_argument("--major", type=whole_number, help="major version (default: the latest)")
-    workflow.add_argument("--revision", type=whole_number, help="revision, with --major")
-    kind("task-def", "NAME", "a task with its inputs", task_def)
-    kind("correlated-event", "KEY/EVENT", "an event that was sent with a key", get_kinds.correlated_event)
-    kind("user-task-def", "NAME[/VERSION]", "a form with its fields", get_kinds.user_task_def)
-    kind("struct-def", "NAME[/VERSION]", "a struct with its fields", get_kinds.struct_def)
-    for name, row in get_kinds.KINDS.items():
-        kind(name, row.id_format, row.text, row.get)
-    limit.declare_get(kinds, output)
-    schedules = add_command(kinds, "schedule", schedule.get, "a schedule: which runs it starts, and when", output)
-    schedules.add_argument("id", metavar="SCHEDULE", help="id of the schedule")
+
+def add_workflow_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh workflows get`."""
+    add_id(parser, "NAME")
+    parser.add_argument("--major", type=whole_number, help="major version (default: the latest)")
+    parser.add_argument("--revision", type=whole_number, help="revision, with --major")
+
+
+def add_kind_arguments(parser: argparse.ArgumentParser, name: str) -> None:
+    """Declares the command for a kind of object that `get_kinds` implements."""
+    id_format, carry_out = _OWN_FUNCTIONS.get(name) or (get_kinds.KINDS[name].id_format, get_kinds.KINDS[name].get)
+    add_id(parser, id_format)
+    parser.set_defaults(carry_out=carry_out)
 
 
 def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -88,7 +85,7 @@ def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 
 def user_task_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetUserTaskRun. A signed form also has the values that it covers, and their changes (06/E-5758)."""
-    from littlehorse.client.answering import as_for_signer  # these are slow to import
+    from littlehorse._operations.forms import as_for_signer  # these are slow to import
     from littlehorse.client.catalog.signed_forms import has_signed_values, signer_warnings
 
     reply = with_inbox(connection.call)("GetUserTaskRun", parse_user_task_run_id(arguments.id))

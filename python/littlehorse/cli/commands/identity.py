@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.cli.access.connection import Connection, ConnectionSettings
-from littlehorse.cli.commands import limit
 from littlehorse.cli.display.output import Block, CommandResult, FieldList
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.acls import (
@@ -24,7 +23,7 @@ from littlehorse.cli.input.acls import (
     struct_reader_acl,
 )
 from littlehorse.cli.lookup import find
-from littlehorse.cli.parser import add_command, whole_number
+from littlehorse.cli.parser import whole_number
 from littlehorse.connection.trouble import common_name
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
@@ -45,20 +44,23 @@ ANONYMOUS = "anonymous"
 OPEN_TO_ALL = "Anyone who can connect to this server has full access."
 
 
-def add_put_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh put`."""
-    kinds = parser.add_subparsers(required=True, metavar="KIND")
-    tenant = add_command(kinds, "tenant", put_tenant, "a tenant: a separate space for definitions and runs", output)
+def add_put_tenant_arguments(tenant: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh tenants put`."""
     tenant.add_argument("id", metavar="TENANT", help="name of the tenant")
     changes = tenant.add_mutually_exclusive_group()
     changes.add_argument("--changes", action="store_true", help="record its changes from now on: see `lh changes`")
     changes.add_argument("--no-changes", action="store_true", help="stop recording its changes")
-    quota = add_command(kinds, "quota", put_quota, "how many changes a tenant may make per second", output)
+
+
+def add_put_quota_arguments(quota: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh quotas put`."""
     quota.add_argument("tenant", metavar="TENANT", help="name of the tenant")
     quota.add_argument("rate", metavar="RATE", type=whole_number, help="changes per second")
     quota.add_argument("--principal", help="limit only this principal")
-    limit.declare_put(kinds, output)
-    principal = add_command(kinds, "principal", put_principal, "a caller and the rights that it has", output)
+
+
+def add_put_principal_arguments(principal: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh principals put`."""
     principal.add_argument(
         "id",
         metavar="PRINCIPAL",

@@ -11,7 +11,7 @@ from typing import get_args
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.parser import add_command, whole_number
+from littlehorse.cli.parser import whole_number
 from littlehorse.connection.admin.admin_pb2 import (
     DeleteLimitRequest,
     GetLimitRequest,
@@ -28,11 +28,8 @@ from littlehorse.runs.display.spelling import is_current
 from littlehorse.text.definition_names import definition_name
 
 
-def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
+def add_put_arguments(limit: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh limits put`."""
-    limit = add_command(
-        kinds, "limit", put, "how many tasks or runs there are at a time, and in which order tasks are executed", output
-    )
     limit.add_argument("name", metavar="LIMIT", help="name of the limit")
     subject = limit.add_mutually_exclusive_group(required=True)
     subject.add_argument("--task", default="", metavar="TASK", help="limit the tasks of this task")
@@ -78,17 +75,13 @@ def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], outp
     )
 
 
-def declare_get(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
+def add_get_arguments(limit: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh limits get`."""
-    limit = add_command(kinds, "limit", get, "a limit, or all of them", output)
     limit.add_argument("name", nargs="?", metavar="LIMIT", help="name of the limit (default: all)")
 
 
-def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
+def add_list_use_arguments(limits: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh limits list`."""
-    limits = add_command(
-        kinds, "limits", list_use, "how much work is running and waiting, per limit or per value", output
-    )
     limits.add_argument(
         "name", nargs="?", default="", metavar="LIMIT", help="name of a limit, to see each of its values"
     )
@@ -97,9 +90,8 @@ def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], out
     )
 
 
-def declare_delete(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
+def add_delete_arguments(limit: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh limits delete`."""
-    limit = add_command(kinds, "limit", delete, "a limit that no longer applies", output)
     limit.add_argument("name", metavar="LIMIT", help="name of the limit")
 
 

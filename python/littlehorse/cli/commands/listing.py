@@ -8,13 +8,11 @@ from functools import partial
 from typing import Any
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands import backup, limit
-from littlehorse.cli.commands.runs import newest
 from littlehorse.cli.commands.runs.reverse_search import newest_page
 from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.input.values import parse_wf_run_id
-from littlehorse.cli.parser import add_command, whole_number
+from littlehorse.cli.parser import whole_number
 from littlehorse.connection.admin.client import request_class
 from littlehorse.connection.inbox_calls import with_inbox
 from littlehorse.connection.reads import all_results, find
@@ -38,27 +36,20 @@ OPEN_USER_TASKS_MAX = 100
 """Number of the user tasks of all runs that are listed. Each costs a call."""
 
 
-def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the kinds of lists."""
-    kinds = parser.add_subparsers(required=True, metavar="KIND")
-    for name, text, carry_out in (
-        ("node-runs", "the steps of a run", node_runs),
-        ("task-runs", "the tasks of a run", task_runs),
-        ("user-task-runs", "the user tasks of a run", user_task_runs),
-        ("variables", "the variables of a run", variables),
-        ("external-events", "the events that were sent to a run", external_events),
-        ("workflow-events", "the events that a run threw", workflow_events),
-    ):
-        kind = add_command(kinds, name, carry_out, text, output)
-        count = "?" if name == "user-task-runs" else None
-        kind.add_argument("wf_run", nargs=count, metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
-        if name == "node-runs":
-            kind.add_argument("--thread", type=whole_number, help="only this thread")
-    runs = add_command(kinds, "runs", newest.newest_runs, "runs, newest first", output)
-    newest.add_arguments(runs)
-    newest.add_count_arguments(add_command(kinds, "run-count", newest.count_runs, "the number of runs", output))
-    limit.declare_list(kinds, output)
-    backup.declare_list(kinds, output)
+def add_run_argument(parser: argparse.ArgumentParser) -> None:
+    """Declares the run whose parts are listed."""
+    parser.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
+
+
+def add_step_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh steps list`."""
+    add_run_argument(parser)
+    parser.add_argument("--thread", type=whole_number, help="only this thread")
+
+
+def add_user_task_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the argument of `lh user-tasks list`."""
+    parser.add_argument("wf_run", nargs="?", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
 
 
 def node_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

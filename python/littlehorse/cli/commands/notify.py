@@ -13,7 +13,6 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.changes import add_signature_argument, secret_text
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.parser import add_command
 from littlehorse.connection.admin.admin_pb2 import (
     DeleteNotificationChannelRequest,
     ListNotificationChannelsRequest,
@@ -30,17 +29,8 @@ TRIAL_SECONDS = 120.0
 ZONES = "/usr/share/zoneinfo/"
 
 
-def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh notifications`."""
-    parser.description = (
-        "Send each new problem once, with a link to the page of the dashboard that shows it: a new cause of failures, "
-        "a queue that no worker serves, an unusually long wait, a schedule that has not started a run, a full "
-        "disk or a silent server."
-    )
-    actions = parser.add_subparsers(required=True, metavar="ACTION")
-    put = add_command(
-        actions, "put", put_channel, "notify a URL or e-mail addresses; a first message is sent immediately", output
-    )
+def add_put_channel_arguments(put: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh notifications put`."""
     put.add_argument("name", metavar="NAME", help="lower-case letters, digits and hyphens")
     put.add_argument("target", metavar="TARGET", help="https://example.com/alerts, or ann@example.com,ops@example.com")
     put.add_argument(
@@ -69,10 +59,15 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     )
     put.add_argument("--format", choices=FORMATS, help="format of the messages to a URL (default: that of its host)")
     add_signature_argument(put)
-    trial = add_command(actions, "test", send_trial, "send a trial message and show whether it is accepted", output)
+
+
+def add_send_trial_arguments(trial: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh notifications test`."""
     trial.add_argument("name", metavar="NAME", help="name of the channel")
-    add_command(actions, "list", list_channels, "list the channels with their latest errors", output)
-    delete = add_command(actions, "delete", delete_channel, "delete a channel", output)
+
+
+def add_delete_channel_arguments(delete: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh notifications delete`."""
     delete.add_argument("name", metavar="NAME", help="name of the channel")
 
 

@@ -15,7 +15,7 @@ from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_annotated, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
-from littlehorse.cli.parser import add_command, whole_number
+from littlehorse.cli.parser import whole_number
 from littlehorse.client.keys import id_of_event
 from littlehorse.connection.event_ids import SENT_BEFORE
 from littlehorse.definitions._event_types import own_event_types, reads_untyped, with_own_type
@@ -52,11 +52,8 @@ _TIME_SCHEMA = {"type": "string", "format": "date-time"}
 """With a schema, a time is sent with its offset, which a TIMESTAMP alone would lose."""
 
 
-def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh post`."""
-    kinds = parser.add_subparsers(required=True, metavar="KIND")
-
-    event = add_command(kinds, "event", post_event, "an event for one run", output)
+def add_post_event_arguments(event: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh events send`."""
     event.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
     _add_content(event)
     event.add_argument(
@@ -68,9 +65,9 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         "--node", type=whole_number, metavar="N", help="send it only to the step at this position of --thread"
     )
 
-    correlated = add_command(
-        kinds, "correlated-event", post_correlated_event, "an event for all runs that are waiting for its key", output
-    )
+
+def add_post_correlated_event_arguments(correlated: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh correlated-events send`."""
     correlated.add_argument("key", metavar="KEY", help="the key that the runs are waiting for, e.g. a payment's number")
     _add_content(correlated)
     correlated.add_argument(

@@ -92,22 +92,32 @@ def _date(text: str) -> date | None:
         raise argparse.ArgumentTypeError(f"{text!r} cannot be used, because {error}") from error
 
 
-def add_change_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares `lh schedules update`, `pause`, `resume` and `run`."""
-    actions = parser.add_subparsers(required=True, metavar="ACTION")
-    parsers = {}
-    for name, function in (("update", update), ("pause", pause), ("resume", pause), ("run", run_now)):
-        parsers[name] = actions.add_parser(name, parents=[output])
-        parsers[name].add_argument("id", metavar="SCHEDULE", help="id of the schedule")
-        parsers[name].set_defaults(carry_out=function, is_paused=name == "pause")
-    changes = parsers["update"]
-    changes.add_argument("--when", metavar="CRON", help=_WHEN_HELP)
-    _add_options(changes)
-    changes.add_argument(
+def add_id_argument(parser: argparse.ArgumentParser) -> None:
+    """Declares the argument of the commands about one schedule."""
+    parser.add_argument("id", metavar="SCHEDULE", help="id of the schedule")
+
+
+def add_update_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh schedules update`."""
+    add_id_argument(parser)
+    parser.add_argument("--when", metavar="CRON", help=_WHEN_HELP)
+    _add_options(parser)
+    parser.add_argument(
         "--var", action=Assignments, default=[], metavar="NAME=VALUE", help="an input; the others stay; repeatable"
     )
-    changes.add_argument("--input", metavar="JSON|FILE", help=INPUT_HELP)
-    parsers["run"].add_argument("--id", dest="run_id", help="id of the run; a repeated command starts no other one")
+    parser.add_argument("--input", metavar="JSON|FILE", help=INPUT_HELP)
+
+
+def add_pause_arguments(parser: argparse.ArgumentParser, name: str) -> None:
+    """Declares the argument of `lh schedules pause` or `resume`."""
+    add_id_argument(parser)
+    parser.set_defaults(is_paused=name == "pause")
+
+
+def add_run_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh schedules run`."""
+    add_id_argument(parser)
+    parser.add_argument("--id", dest="run_id", help="id of the run; a repeated command starts no other one")
 
 
 def add_search_arguments(parser: argparse.ArgumentParser) -> None:

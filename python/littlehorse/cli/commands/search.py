@@ -15,7 +15,6 @@ import grpc
 
 from littlehorse.cli import search_kinds
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands import schedule
 from littlehorse.cli.commands.run import get_wf_spec
 from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_request
 from littlehorse.cli.commands.runs.reverse_search import newest_page
@@ -24,7 +23,7 @@ from littlehorse.cli.display.show import error_text, result_text, wf_spec_id
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input.values import parse_value
 from littlehorse.cli.owners import add_application_filter, owners_with
-from littlehorse.cli.parser import Parser, add_command, whole_number
+from littlehorse.cli.parser import whole_number
 from littlehorse.connection._roles import named_versions
 from littlehorse.connection.inbox_calls import with_inbox
 from littlehorse.connection.reads import PERMISSION_DENIED, find
@@ -56,19 +55,17 @@ from littlehorse.values.readers.durations import between, second_text
 CALLS_AT_ONCE = 16
 
 
-def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the kinds of searches."""
-    page = Parser(add_help=False)
-    page.add_argument("--limit", type=whole_number, metavar="N", default=100, help="results per page (default: 100)")
-    page.add_argument("--bookmark", type=_bookmark, help="continue where the previous page ended", metavar="BASE64")
-    span = Parser(add_help=False)
-    add_span(span)
-    kinds = parser.add_subparsers(required=True, metavar="KIND")
-
-    runs = add_command(kinds, "wf-run", wf_run, "runs", output, page, span)
+def add_wf_run_arguments(runs: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh runs search`."""
+    _add_page(runs)
+    add_span(runs)
     add_filters(runs)
 
-    tasks = add_command(kinds, "task-run", task_run, "TaskRuns", output, page, span)
+
+def add_task_run_arguments(tasks: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh tasks search`."""
+    _add_page(tasks)
+    add_span(tasks)
     tasks.add_argument("task_def", metavar="TASK", help="name of the task")
     tasks.add_argument(
         "--status",
@@ -78,7 +75,11 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         help="e.g. failed, running, done, timed-out or in-the-queue",
     )
 
-    user_tasks = add_command(kinds, "user-task-run", user_task_run, "user tasks: work for people", output, page, span)
+
+def add_user_task_run_arguments(user_tasks: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh user-tasks search`."""
+    _add_page(user_tasks)
+    add_span(user_tasks)
     user_tasks.add_argument(
         "--status",
         choices=UserTaskRunStatus.keys(),
@@ -90,7 +91,10 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     user_tasks.add_argument("--group", help="id of the group to which they are assigned")
     user_tasks.add_argument("--form", "--def", dest="user_task_def", metavar="FORM", help="name of the form")
 
-    variables = add_command(kinds, "variable", variable, "Variables by value", output, page)
+
+def add_variable_arguments(variables: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh variables search`."""
+    _add_page(variables)
     variables.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow that declares the variable")
     variables.add_argument("name", metavar="NAME", help="name of the variable, or NAME_$.path for a field of its JSON")
     variables.add_argument("value", metavar="VALUE", help="the value")
@@ -98,7 +102,10 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     variables.add_argument("--major", type=whole_number, help="major version of the workflow")
     variables.add_argument("--revision", type=whole_number, help="revision of the workflow")
 
-    specs = add_command(kinds, "wf-spec", wf_spec, "workflows", output, page)
+
+def add_wf_spec_arguments(specs: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh workflows list`."""
+    _add_page(specs)
     add_application_filter(specs)
     criterion = specs.add_mutually_exclusive_group()
     criterion.add_argument("--name", help="all versions of this name")
@@ -107,18 +114,24 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         "--task", "--task-def", dest="task_def", metavar="TASK", help="only workflows that use this task"
     )
 
-    for name, kind in search_kinds.KINDS.items():
-        parser_of_kind = kinds.add_parser(
-            name, parents=[output, page, *([span] if kind.has_span else [])], help=kind.text
-        )
-        for found in kind.filters:
-            found.declare(parser_of_kind)
-        if name == "task-def":
-            add_application_filter(parser_of_kind)
-        parser_of_kind.set_defaults(carry_out=_simple, kind=kind)
 
-    schedules = add_command(kinds, "schedule", schedule.search, "schedules, and when each starts a run next", output)
-    schedule.add_search_arguments(schedules)
+def _add_page(parser: argparse.ArgumentParser) -> None:
+    """Declares the flags that select a page of results."""
+    parser.add_argument("--limit", type=whole_number, metavar="N", default=100, help="results per page (default: 100)")
+    parser.add_argument("--bookmark", type=_bookmark, help="continue where the previous page ended", metavar="BASE64")
+
+
+def add_kind_arguments(parser: argparse.ArgumentParser, name: str) -> None:
+    """Declares the arguments of a search that `search_kinds` describes."""
+    kind = search_kinds.KINDS[name]
+    _add_page(parser)
+    if kind.has_span:
+        add_span(parser)
+    for found in kind.filters:
+        found.declare(parser)
+    if name == "task-def":
+        add_application_filter(parser)
+    parser.set_defaults(carry_out=_simple, kind=kind)
 
 
 def _simple(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

@@ -4,29 +4,28 @@ from __future__ import annotations
 
 import argparse
 import base64
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
+from littlehorse._operations import forms
+from littlehorse._operations.forms import fetch_form, has_answers, save_answers, submit_answers
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show_user_task
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_user_task_run_id, parse_value, refusing, time_text
-from littlehorse.cli.parser import Assignments, add_command
-from littlehorse.client.answering import fetch_form, has_answers, save_answers, submit_answers
-from littlehorse.client.errors import ClientError
+from littlehorse.cli.parser import Assignments
+from littlehorse.client.errors import ClientError, as_conflict
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.inbox_calls import with_inbox
 from littlehorse.model import (
     CANCELLED,
     DONE,
     AssignUserTaskRunRequest,
-    CancelUserTaskRunRequest,
-    PutUserTaskRunCommentRequest,
     TypeDefinition,
     UserTaskRun,
+    UserTaskRunId,
     VariableType,
     VariableValue,
 )
@@ -34,43 +33,52 @@ from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import quoted
 
 
-def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh user-tasks`."""
-    actions = parser.add_subparsers(required=True, metavar="ACTION")
+def add_id_argument(parser: argparse.ArgumentParser) -> None:
+    """Declares the id of a user task."""
+    parser.add_argument("id", nargs="+", metavar="RUN/GUID", help="the id; separate its parts with / or spaces")
 
-    def action(name: str, text: str, carry_out: Callable[..., CommandResult]) -> argparse.ArgumentParser:
-        parser = add_command(actions, name, carry_out, text, output)
-        parser.add_argument("id", nargs="+", metavar="RUN/GUID", help="the id; separate its parts with / or spaces")
-        return parser
 
-    assigning = action("assign", "assign it to a user, a group, or a user of a group", assign)
-    assigning.add_argument("--user", help="id of the user; without it, the task no longer has a user")
-    assigning.add_argument("--group", help="id of the group; without it, the task no longer has a group")
-    assigning.add_argument("--override", action="store_true", help="even if it is already assigned to a user")
-    claiming = action("claim", "take it, unless a user already has it; its group stays", claim)
-    claiming.add_argument("--user", required=True, help="id of the user who takes it")
-    for name, text, carry_out in (
-        ("save", "save the given fields without completing it", save),
-        ("complete", "complete it with the given fields", complete),
-    ):
-        filling = action(name, text, carry_out)
-        filling.add_argument("--user", required=True, help="id of the user who answers")
-        filling.add_argument(
-            "--result", action=Assignments, default=[], metavar="FIELD=VALUE", help="a field of the form; repeatable"
-        )
-        filling.add_argument(
-            "--file", action=Assignments, default=[], metavar="FIELD=PATH", help="a file for a field; repeatable"
-        )
-        if name == "save":
-            filling.add_argument("--override", action="store_true", help="even if it belongs to another user")
-    action("cancel", "cancel it, because it is no longer needed", cancel)
-    commenting = action("comment", "add a comment", comment)
-    commenting.add_argument("--user", required=True, help="id of the author")
-    commenting.add_argument("--text", required=True, help="text of the comment")
+def add_assign_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh user-tasks assign`."""
+    add_id_argument(parser)
+    parser.add_argument("--user", help="id of the user; without it, the task no longer has a user")
+    parser.add_argument("--group", help="id of the group; without it, the task no longer has a group")
+    parser.add_argument("--override", action="store_true", help="even if it is already assigned to a user")
+
+
+def add_claim_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh user-tasks claim`."""
+    add_id_argument(parser)
+    parser.add_argument("--user", required=True, help="id of the user who takes it")
+
+
+def add_answer_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh user-tasks complete`."""
+    add_id_argument(parser)
+    parser.add_argument("--user", required=True, help="id of the user who answers")
+    parser.add_argument(
+        "--result", action=Assignments, default=[], metavar="FIELD=VALUE", help="a field of the form; repeatable"
+    )
+    parser.add_argument(
+        "--file", action=Assignments, default=[], metavar="FIELD=PATH", help="a file for a field; repeatable"
+    )
+
+
+def add_save_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh user-tasks save`."""
+    add_answer_arguments(parser)
+    parser.add_argument("--override", action="store_true", help="even if it belongs to another user")
+
+
+def add_comment_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh user-tasks comment`."""
+    add_id_argument(parser)
+    parser.add_argument("--user", required=True, help="id of the author")
+    parser.add_argument("--text", required=True, help="text of the comment")
 
 
 def assign(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls AssignUserTaskRun (06/U-25)."""
+    """Assigns a task to a user or a group (06/U-25)."""
     if arguments.user is None and arguments.group is None:
         raise CliError("Give --user, --group, or both.", exit_code=2)
     request = AssignUserTaskRunRequest(
@@ -79,11 +87,12 @@ def assign(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         user_group=arguments.group,
         override_claim=arguments.override,
     )
-    return _change(connection, "AssignUserTaskRun", request)
+    forms.assign(connection.call, request)
+    return _current(connection, request.user_task_run_id)
 
 
 def claim(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls AssignUserTaskRun without override: of two concurrent claims, the server rejects the second (06/U-25)."""
+    """Takes a task: of two concurrent claims, the server rejects the second (06/U-25)."""
     user_task_run_id = parse_user_task_run_id(arguments.id)
     current: UserTaskRun = with_inbox(connection.call)("GetUserTaskRun", user_task_run_id)
     request = AssignUserTaskRunRequest(
@@ -91,7 +100,8 @@ def claim(connection: Connection, arguments: argparse.Namespace) -> CommandResul
         user_id=arguments.user,
         user_group=current.user_group if current.HasField("user_group") else None,
     )
-    return _change(connection, "AssignUserTaskRun", request)
+    forms.assign(connection.call, request)
+    return _current(connection, request.user_task_run_id)
 
 
 def save(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -128,23 +138,22 @@ def _too_late(run: UserTaskRun) -> str:
 
 
 def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls CancelUserTaskRun."""
+    """Cancels a task."""
     user_task_run_id = parse_user_task_run_id(arguments.id)
-    return _change(connection, "CancelUserTaskRun", CancelUserTaskRunRequest(user_task_run_id=user_task_run_id))
+    forms.cancel(connection.call, user_task_run_id)
+    return _current(connection, user_task_run_id)
 
 
 def comment(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls PutUserTaskRunComment."""
-    request = PutUserTaskRunCommentRequest(
-        user_task_run_id=parse_user_task_run_id(arguments.id), user_id=arguments.user, comment=arguments.text
-    )
-    return _result(with_inbox(connection.call)("PutUserTaskRunComment", request))
+    """Adds a comment to a task."""
+    return _result(forms.comment(connection.call, parse_user_task_run_id(arguments.id), arguments.user, arguments.text))
 
 
 @contextmanager
 def _reporting_refusals() -> Iterator[None]:
     try:
-        yield
+        with as_conflict():
+            yield
     except ClientError as error:
         raise CliError(f"{error.message}.") from error
 
@@ -236,10 +245,9 @@ def _is_emptied_by_null(found: InboxTask, name: str) -> bool:
     return form.takes_null(name) and is_text(schema, form.schema) and not is_choice
 
 
-def _change(connection: Connection, rpc: str, request: Any) -> CommandResult:
-    """Calls an RPC. Returns the UserTaskRun as it is then, because the response is empty."""
-    with_inbox(connection.call)(rpc, request)
-    return _result(with_inbox(connection.call)("GetUserTaskRun", request.user_task_run_id))
+def _current(connection: Connection, id: UserTaskRunId) -> CommandResult:
+    """Shows a task as it is after a change, whose response is empty."""
+    return _result(with_inbox(connection.call)("GetUserTaskRun", id))
 
 
 def _result(run: UserTaskRun, note: str = "") -> CommandResult:

@@ -1,8 +1,7 @@
 """Names the commands of `lh` for people: a noun and a verb, such as `lh runs stop`, or a single word.
 
-`daily.py` and `administration.py` list them with a summary and an example. Each stands for a command that
-`command_table.py` declares, whose own spelling (`lh stop`) works as well but is not listed. Nouns are plural, because
-`lh run list` starts a workflow named "list".
+`daily.py` and `administration.py` declare each command in one row: its summary, an example, its code, and the alias of
+an earlier release, such as `lh stop`. Nouns are plural, because `lh run list` starts a workflow named "list".
 """
 
 from __future__ import annotations

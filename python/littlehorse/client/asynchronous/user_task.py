@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from littlehorse.client.answering import as_for_signer, fetch_form, require_accepted, save_answers, submit_answers
+from littlehorse._operations import forms
+from littlehorse._operations.forms import as_for_signer, fetch_form, require_accepted, save_answers, submit_answers
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import NotAllowed, NotFound, ignoring_status
+from littlehorse.client.errors import NotAllowed, NotFound, as_conflict, ignoring_status
 from littlehorse.client.forms import (
     OPEN,
     Field,
@@ -25,11 +26,9 @@ from littlehorse.client.forms import (
 from littlehorse.client.values import moment, require_valid_model
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.inbox_calls import with_inbox
-from littlehorse.connection.reads import UNIMPLEMENTED
+from littlehorse.connection.reads import UNIMPLEMENTED, Call
 from littlehorse.model import (
     AssignUserTaskRunRequest,
-    CancelUserTaskRunRequest,
-    PutUserTaskRunCommentRequest,
     SearchUserTaskRunRequest,
     UserTaskDef,
     UserTaskDefId,
@@ -43,6 +42,9 @@ from littlehorse.text.run_ids import run_name
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
     from pydantic import BaseModel
+
+
+T = TypeVar("T")
 
 
 async def _call(connection: AsyncConnection, rpc: str, request: object) -> Any:
@@ -120,9 +122,9 @@ class AsyncUserTask:
         if task.scheduled_time != self._opened:
             raise NotFound(f"User task {self.id} was deleted. A new run with the same id has opened another one")
 
-    async def _change(self, rpc: str, request: Any) -> Any:
+    async def _change(self, operation: Callable[[Call], T]) -> T:
         await self._fetch()
-        return await _call(self._connection, rpc, request)
+        return await self._connection.fetch_with(operation)
 
     async def claim(self, user: str) -> None:
         """Assigns the task to a user; its group stays. Raises Conflict if it has a user: of two claims, one succeeds.
@@ -143,7 +145,7 @@ class AsyncUserTask:
         request = AssignUserTaskRunRequest(
             user_task_run_id=self._id, user_id=user, user_group=group, override_claim=override
         )
-        await self._change("AssignUserTaskRun", request)
+        await self._change(lambda call: forms.assign(call, request))
         await self.refresh()
 
     async def _prepare(self, answers: Any, *, is_draft: bool) -> tuple[InboxTask, dict[str, VariableValue]]:
@@ -186,11 +188,12 @@ class AsyncUserTask:
         found, results = await self._prepare(answers, is_draft=False)
         current = await self._connection.fetch_with(lambda call: submit_answers(call, found, user, results))
         await self._update(current)
-        require_accepted(found.task, current, user, results)
+        with as_conflict():
+            require_accepted(found.task, current, user, results)
 
     async def cancel(self) -> None:
         """Cancels the task without answers. The run fails at this step unless the workflow handles the failure."""
-        await self._change("CancelUserTaskRun", CancelUserTaskRunRequest(user_task_run_id=self._id))
+        await self._change(lambda call: forms.cancel(call, self._id))
         await self.refresh()
 
     async def comment(self, user: str, text: str) -> None:
@@ -200,8 +203,7 @@ class AsyncUserTask:
             user: Id of the author.
             text: Text of the comment.
         """
-        request = PutUserTaskRunCommentRequest(user_task_run_id=self._id, user_id=user, comment=text)
-        await self._update(await self._change("PutUserTaskRunComment", request))
+        await self._update(await self._change(lambda call: forms.comment(call, self._id, user, text)))
 
 
 class AsyncForms:

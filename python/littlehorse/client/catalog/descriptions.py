@@ -8,7 +8,7 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.client.answering import fetch_form
+from littlehorse._operations.forms import fetch_form
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.plain_schemas import plain_schema
 from littlehorse.client.catalog.schemas import to_json

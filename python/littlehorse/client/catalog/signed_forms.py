@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TypedDict
 
-from littlehorse.client.answering import handed_over_fields, handed_over_text
+from littlehorse._operations.forms import handed_over_fields, handed_over_text
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange

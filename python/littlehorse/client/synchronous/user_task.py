@@ -5,14 +5,15 @@ Made of `asynchronous/user_task.py` by `python -m tests.client.make_twin`: chang
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from littlehorse.client.answering import as_for_signer, fetch_form, require_accepted, save_answers, submit_answers
+from littlehorse._operations import forms
+from littlehorse._operations.forms import as_for_signer, fetch_form, require_accepted, save_answers, submit_answers
 from littlehorse.client.connection import Connection
-from littlehorse.client.errors import NotAllowed, NotFound, ignoring_status
+from littlehorse.client.errors import NotAllowed, NotFound, as_conflict, ignoring_status
 from littlehorse.client.forms import (
     OPEN,
     Field,
@@ -28,11 +29,9 @@ from littlehorse.client.forms import (
 from littlehorse.client.values import moment, require_valid_model
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.inbox_calls import with_inbox
-from littlehorse.connection.reads import UNIMPLEMENTED
+from littlehorse.connection.reads import UNIMPLEMENTED, Call
 from littlehorse.model import (
     AssignUserTaskRunRequest,
-    CancelUserTaskRunRequest,
-    PutUserTaskRunCommentRequest,
     SearchUserTaskRunRequest,
     UserTaskDef,
     UserTaskDefId,
@@ -46,6 +45,9 @@ from littlehorse.text.run_ids import run_name
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
     from pydantic import BaseModel
+
+
+T = TypeVar("T")
 
 
 def _call(connection: Connection, rpc: str, request: object) -> Any:
@@ -123,9 +125,9 @@ class UserTask:
         if task.scheduled_time != self._opened:
             raise NotFound(f"User task {self.id} was deleted. A new run with the same id has opened another one")
 
-    def _change(self, rpc: str, request: Any) -> Any:
+    def _change(self, operation: Callable[[Call], T]) -> T:
         self._fetch()
-        return _call(self._connection, rpc, request)
+        return self._connection.fetch_with(operation)
 
     def claim(self, user: str) -> None:
         """Assigns the task to a user; its group stays. Raises Conflict if it has a user: of two claims, one succeeds.
@@ -146,7 +148,7 @@ class UserTask:
         request = AssignUserTaskRunRequest(
             user_task_run_id=self._id, user_id=user, user_group=group, override_claim=override
         )
-        self._change("AssignUserTaskRun", request)
+        self._change(lambda call: forms.assign(call, request))
         self.refresh()
 
     def _prepare(self, answers: Any, *, is_draft: bool) -> tuple[InboxTask, dict[str, VariableValue]]:
@@ -189,11 +191,12 @@ class UserTask:
         found, results = self._prepare(answers, is_draft=False)
         current = self._connection.fetch_with(lambda call: submit_answers(call, found, user, results))
         self._update(current)
-        require_accepted(found.task, current, user, results)
+        with as_conflict():
+            require_accepted(found.task, current, user, results)
 
     def cancel(self) -> None:
         """Cancels the task without answers. The run fails at this step unless the workflow handles the failure."""
-        self._change("CancelUserTaskRun", CancelUserTaskRunRequest(user_task_run_id=self._id))
+        self._change(lambda call: forms.cancel(call, self._id))
         self.refresh()
 
     def comment(self, user: str, text: str) -> None:
@@ -203,8 +206,7 @@ class UserTask:
             user: Id of the author.
             text: Text of the comment.
         """
-        request = PutUserTaskRunCommentRequest(user_task_run_id=self._id, user_id=user, comment=text)
-        self._update(self._change("PutUserTaskRunComment", request))
+        self._update(self._change(lambda call: forms.comment(call, self._id, user, text)))
 
 
 class Forms:

@@ -8,12 +8,13 @@ from typing import Any
 from google.protobuf.timestamp_pb2 import Timestamp
 from starlette.responses import Response
 
-from littlehorse.client.answering import merged_results
+from littlehorse._operations.forms import change_in_inbox, merged_results
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.descriptions import describe_user_task, time_text
 from littlehorse.client.catalog.files import check_files
 from littlehorse.client.catalog.readers import reader_of
 from littlehorse.client.catalog.schemas import to_json
+from littlehorse.client.errors import as_conflict
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask, SearchInboxRequest
 from littlehorse.model import UserTaskRunId, VariableValue
 from littlehorse.text.run_ids import run_name
@@ -86,15 +87,17 @@ async def _change(action: ChangeInboxTaskRequest.Action, call: Call) -> Response
     if fields.get("opened_ms") not in (None, found.task.scheduled_time.ToMilliseconds()):
         raise Problem(404, "This user task was deleted. A new run with the same id has opened another one")
     answers = await process(call.body, lambda: _read_answers(found, fields["answers"])) if "answers" in fields else None
+    with as_conflict():
+        results = None if answers is None else merged_results(found, answers)
     request = ChangeInboxTaskRequest(
         id=id,
         action=action,
         user_id=fields.get("user", ""),
-        results=None if answers is None else merged_results(found, answers),
+        results=results,
         comment=fields.get("comment", ""),
     )
     with refusals_at("answers"):
-        await call.connection.call_admin("ChangeInboxTask", request)
+        await call.connection.fetch_with(lambda rpc: change_in_inbox(rpc, request))
     return Response(status_code=204)
 
 

@@ -13,7 +13,7 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse._operations import cancel, delete, queues, schedules, stop
+from littlehorse._operations import cancel, delete, forms, queues, repairs, schedules, stop
 from littlehorse._operations.migrate.stored_plans import put_plans_of_failed_runs
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._operations.rescue import execution, planning
@@ -36,7 +36,9 @@ logger = logging.getLogger(__name__)
 
 # The operations that pages ask for, by the RPC whose request they send. The rescue has a body of its own.
 _OPERATIONS: dict[str, Callable[[Call, Any], Message | None]] = {
+    "AssignUserTaskRun": forms.assign,
     "CancelWfRun": cancel.execute,
+    "ChangeInboxTask": forms.change_in_inbox,
     "DeleteCorrelatedEvent": lambda call, request: delete.delete_correlated_events(call, request.id),
     "DeleteScheduledWfRun": lambda call, request: schedules.delete(call, request.id),
     "PauseTask": lambda call, request: queues.pause(call, request.task),
@@ -51,8 +53,6 @@ _OPERATIONS: dict[str, Callable[[Call, Any], Message | None]] = {
 # The requests of pages that are forwarded as they are. A page that needs another one must add it here.
 FORWARDED_RPCS = (
     "AcknowledgeCause",
-    "AssignUserTaskRun",
-    "ChangeInboxTask",
     "CompleteUserTaskRun",
     "DeleteNotificationChannel",
     "DeleteSavedView",
@@ -88,7 +88,8 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
         if "variables" in request:  # a Struct cannot carry their type notes
             for name, value in _rerun_values(client, MessageToDict(_parse(body, Struct()))).items():
                 message.variables[name].CopyFrom(value)
-        return as_json(MessageToDict(to_struct(client.call_admin(rpc, message))))
+        execute = repairs.create if rpc == "CreateRepair" else repairs.change
+        return as_json(MessageToDict(to_struct(execute(client.call_admin, message))))
     if rpc not in RPCS:
         raise RequestError(404, "not found", f"The dashboard cannot call {rpc[:50]!r}.")
     if rpc == "RescueThreadRun":

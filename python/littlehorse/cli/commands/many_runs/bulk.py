@@ -11,7 +11,6 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.many_runs.repair import ENDED
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.cli.lookup import find
-from littlehorse.cli.parser import add_command
 from littlehorse.connection.reads import all_results
 from littlehorse.model import (
     BULK_JOB_COMPLETED,
@@ -36,12 +35,8 @@ from littlehorse.values.readers.timestamps import earliest, latest, time_text
 POLL_SECONDS = 0.2
 
 
-def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands."""
-    actions = parser.add_subparsers(required=True, metavar="ACTION")
-    delete_parser = add_command(
-        actions, "delete", delete, "delete all ended runs of a workflow that started in a given period", output
-    )
+def add_delete_arguments(delete_parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh bulk-jobs delete`."""
     delete_parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     delete_parser.add_argument(
         "--status", choices=ENDED, type=run_status, required=True, metavar="STATUS", help=status_words(ENDED)
@@ -58,13 +53,11 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         "--id", help="id of the job; repeating the command with the same id does not start a second job"
     )
     delete_parser.add_argument("--wait", action="store_true", help="wait until the job is done")
-    for name, carry_out, text in (
-        ("show", show, "show the progress of a job"),
-        ("forget", forget, "remove a finished job from the list"),
-    ):
-        subcommand = add_command(actions, name, carry_out, text, output)
-        subcommand.add_argument("id", metavar="JOB", help="id of the job, as `lh bulk-jobs list` shows it")
-    add_command(actions, "list", list_all, "list all jobs", output)
+
+
+def add_job_argument(parser: argparse.ArgumentParser) -> None:
+    """Declares the argument of the commands about one job."""
+    parser.add_argument("id", metavar="JOB", help="id of the job, as `lh bulk-jobs list` shows it")
 
 
 def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

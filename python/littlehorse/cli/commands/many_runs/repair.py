@@ -19,6 +19,7 @@ import argparse
 import time
 from dataclasses import replace
 
+from littlehorse._operations import repairs
 from littlehorse._operations.migrate.stored_plans import put_plans_of_failed_runs
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.many_runs import task_filter
@@ -34,7 +35,7 @@ from littlehorse.cli.commands.runs.filters import add_variable_filter, search_re
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import if_permitted
-from littlehorse.cli.parser import Assignments, add_command, add_override, whole_number
+from littlehorse.cli.parser import Assignments, add_override, whole_number
 from littlehorse.connection.admin.admin_pb2 import (
     ChangeRepairRequest,
     CreateRepairRequest,
@@ -58,22 +59,8 @@ POLL_SECONDS = 0.3
 NOTHING = "No run matched."
 ENDED = ("COMPLETED", "HALTED", "ERROR", "EXCEPTION")
 CANCELLABLE = ("STARTING", "RUNNING", "HALTED", "ERROR")
-# Action -> help text, which says to which runs it applies.
-ACTIONS = {
-    "rescue": "rescue failed runs and handlers: retry or skip the failed step",
-    "resume": "let stopped runs continue",
-    "stop": "stop runs that are running or wait for a limit",
-    "cancel": "end runs permanently, with their child runs",
-    "delete": "delete runs that have ended",
-    "rerun": "rerun ended runs from a step, with the results of the earlier steps",
-}
-# Subcommand -> the state that it sets, and its help text.
-ORDERS = {
-    "try": ("tries", "try one more run, then wait for your decision again"),
-    "continue": ("works", "apply the repair to all remaining runs"),
-    "pause": ("paused", "leave the other runs as they are for now"),
-    "end": ("done", "leave the other runs as they are, and end the repair"),
-}
+# The state that each command sets.
+_STATES = {"try": "tries", "continue": "works", "pause": "paused", "end": "done"}
 STATES = {
     "tries": "TRYING ONE",
     "tried": "WAITING FOR YOU",
@@ -94,30 +81,23 @@ RESULTS_OF = {
 }
 
 
-def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands."""
-    parser.description = (
-        "Apply one action to all runs that match a filter. The server tries it on one run and waits; `lh repairs "
-        "continue` applies it to the rest. The server then works at a limited rate, and stops if a run fails again "
-        "with the same error."
-    )
-    actions = parser.add_subparsers(required=True, metavar="ACTION")
-    for does, text in ACTIONS.items():
-        _add_filters(actions.add_parser(does, parents=[output], help=text), does)
-    for name, (state, text) in ORDERS.items():
-        order_parser = actions.add_parser(name, parents=[output], help=text)
-        order_parser.add_argument("id", metavar="REPAIR", help="id of the repair, as `lh repairs list` shows it")
-        if name in ("try", "continue"):
-            _add_rate(order_parser)
-        if name == "continue":
-            order_parser.add_argument("--wait", action="store_true", help="wait for the end, and show all results")
-        order_parser.set_defaults(carry_out=change_repair, state=state, rate=None, wait=False)
-    show_parser = add_command(actions, "show", show, "show the progress of a repair, and the results", output)
-    show_parser.add_argument("id", metavar="REPAIR", help="id of the repair, as `lh repairs list` shows it")
-    add_command(actions, "list", list_all, "list all repairs, newest first", output)
+def add_id_argument(parser: argparse.ArgumentParser) -> None:
+    """Declares the argument of the commands about one repair."""
+    parser.add_argument("id", metavar="REPAIR", help="id of the repair, as `lh repairs list` shows it")
 
 
-def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
+def add_order_arguments(parser: argparse.ArgumentParser, name: str) -> None:
+    """Declares the arguments of a command that changes the state of a repair."""
+    add_id_argument(parser)
+    if name in ("try", "continue"):
+        _add_rate(parser)
+    if name == "continue":
+        parser.add_argument("--wait", action="store_true", help="wait for the end, and show all results")
+    parser.set_defaults(state=_STATES[name], rate=None, wait=False)
+
+
+def add_action_arguments(parser: argparse.ArgumentParser, does: str) -> None:
+    """Declares the filters and the options of a command that creates a repair."""
     parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     if does in ("rescue", "cancel", "delete", "rerun"):
         parser.add_argument("--failure", metavar="NAME", help="only runs with this failure, e.g. TASK_FAILURE")
@@ -169,7 +149,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
         add_override(parser, "even if that changes what people have signed")
     parser.set_defaults(override_signatures=False)
     unused = dict.fromkeys(("failure", "cause", "status", "step", "set"))
-    parser.set_defaults(carry_out=create, does=does, skip=False, force=False, migrate=False, cleanup=False, **unused)
+    parser.set_defaults(does=does, skip=False, force=False, migrate=False, cleanup=False, **unused)
 
 
 def add_run_filters(parser: argparse.ArgumentParser) -> None:
@@ -192,7 +172,7 @@ def _add_rate(parser: argparse.ArgumentParser) -> None:
 
 
 def create(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls CreateRepair, and waits for the result of the trial."""
+    """Creates a repair, and waits for the result of the trial."""
     request = CreateRepairRequest(
         wf_spec=arguments.wf_spec,
         does=arguments.does,
@@ -244,7 +224,7 @@ def _has_waiting_runs(connection: Connection, wf_spec: str) -> bool:
 
 def create_and_try(connection: Connection, request: CreateRepairRequest) -> CommandResult:
     """Creates a repair, and waits for the result of the trial."""
-    result = _after_trial(connection, connection.call_admin("CreateRepair", request))
+    result = _after_trial(connection, repairs.create(connection.call_admin, request))
     if result.note != NOTHING:
         return result
     if not _is_known(connection, request.wf_spec):
@@ -262,9 +242,9 @@ def _is_known(connection: Connection, wf_spec: str) -> bool:
 
 
 def change_repair(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls ChangeRepair."""
+    """Sets the state of a repair."""
     request = ChangeRepairRequest(id=arguments.id, state=arguments.state, rate=arguments.rate)
-    reply: Repair = connection.call_admin("ChangeRepair", request)
+    reply = repairs.change(connection.call_admin, request)
     if arguments.wait:
         while reply.state == "works":
             time.sleep(POLL_SECONDS)

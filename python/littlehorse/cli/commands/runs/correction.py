@@ -17,7 +17,7 @@ from littlehorse.cli.display.wait_reasons import obstacle
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import find_variable, parse_annotated, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
-from littlehorse.cli.parser import Assignments, add_command, add_override, whole_number
+from littlehorse.cli.parser import Assignments, add_override, whole_number
 from littlehorse.connection.admin.admin_pb2 import SetVariableRequest
 from littlehorse.model import (
     ERROR,
@@ -47,12 +47,8 @@ from littlehorse.text.run_ids import run_name
 COPIES_MAX = 5
 
 
-def add_set_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh set`."""
-    kinds = parser.add_subparsers(required=True, metavar="KIND")
-    variable = add_command(
-        kinds, "variable", set_variable, "a variable of a run that has failed, was stopped or is running", output
-    )
+def add_set_variable_arguments(variable: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh variables set`."""
     variable.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
     variable.add_argument("name", metavar="NAME", help="name of the variable")
     value = variable.add_mutually_exclusive_group(required=True)

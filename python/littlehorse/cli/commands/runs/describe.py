@@ -14,7 +14,6 @@ from littlehorse.cli.display.show import end_text, wf_spec_id
 from littlehorse.cli.display.source_listing import Listing, listings
 from littlehorse.cli.display.wait_reasons import reasons
 from littlehorse.cli.input.values import parse_wf_run_id, time_text, value_text
-from littlehorse.cli.parser import add_command
 from littlehorse.client.catalog.signature_export import answer_texts
 from littlehorse.connection.admin.admin_pb2 import InboxTask, WfRunHistory
 from littlehorse.connection.admin.scheduled_time import origin_text
@@ -56,10 +55,8 @@ _HANDLERS_SHOWN = 5
 """Number of the latest failed handlers of a run that get a note."""
 
 
-def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
+def add_describe_wf_run_arguments(run: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh runs describe`."""
-    kinds = parser.add_subparsers(required=True, metavar="KIND")
-    run = add_command(kinds, "wf-run", describe_wf_run, "threads, steps, attempts and failures of a run", output)
     run.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
     run.add_argument(
         "--all",

@@ -25,6 +25,7 @@ from typing import Any
 import grpc
 
 from littlehorse._operations import correct, rerun, schedules
+from littlehorse._operations.forms import change_in_inbox
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
 from littlehorse.connection.admin.schedules import find_schedule_id, is_problem, start_now
@@ -252,7 +253,7 @@ def _answer(client: ServerClient, rpc: str, request: Any, given: FormInput) -> A
     )
     try:
         with reading.refusals():
-            reply = client.call_admin("ChangeInboxTask", change)
+            reply = change_in_inbox(client.call_admin, change)
     except grpc.RpcError as error:
         if error.code() is grpc.StatusCode.FAILED_PRECONDITION:
             _require_available(client.call_admin("GetInboxTask", change.id).task, request.user_id)

@@ -8,7 +8,7 @@ from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.client.answering import handed_over_fields
+from littlehorse._operations.forms import handed_over_fields
 from littlehorse.connection.admin.admin_pb2 import (
     CallerProfile,
     InboxDeadline,

@@ -10,6 +10,7 @@ from typing import Any
 
 import grpc
 
+from littlehorse._operations import repairs
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, Table, struct_of
 from littlehorse.cli.errors import CliError
@@ -137,8 +138,7 @@ def _start(connection: Connection, old: WfSpec, new: WfSpec, override_signatures
         rate=_RUNS_PER_SECOND,
         overrides_signatures=override_signatures,
     )
-    repair: Repair = connection.call_admin("CreateRepair", request)
-    return repair
+    return repairs.create(connection.call_admin, request)
 
 
 def _finished(connection: Connection, repair: Repair) -> Repair:
@@ -146,7 +146,7 @@ def _finished(connection: Connection, repair: Repair) -> Repair:
     # A repair "tries" one run, waits for confirmation when it has "tried", and then "works" on the other runs.
     while repair.state in ("tries", "tried", "works"):
         if repair.state == "tried":
-            connection.call_admin("ChangeRepair", ChangeRepairRequest(id=repair.id, state="works"))
+            repairs.change(connection.call_admin, ChangeRepairRequest(id=repair.id, state="works"))
         time.sleep(_POLL_SECONDS)
         repair = connection.call_admin("GetRepair", GetRepairRequest(id=repair.id))
     return repair

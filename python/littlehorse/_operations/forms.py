@@ -1,11 +1,13 @@
-"""Saves and submits the answers to a form, for every interface. An omitted field keeps its value (06/E-5320)."""
+"""Assigns, answers and cancels forms. A field that an answer omits keeps its value (06/E-5320)."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from littlehorse.client.errors import Conflict
-from littlehorse.connection.admin.admin_pb2 import InboxTask
+from google.protobuf.message import Message
+
+from littlehorse._operations.refusal import OperationRefused
+from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
 from littlehorse.connection.inbox_calls import complete_in_inbox, save_in_inbox, with_inbox
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
 from littlehorse.model import (
@@ -13,7 +15,10 @@ from littlehorse.model import (
     CANCELLED,
     DONE,
     UNASSIGNED,
+    AssignUserTaskRunRequest,
+    CancelUserTaskRunRequest,
     CompleteUserTaskRunRequest,
+    PutUserTaskRunCommentRequest,
     SaveUserTaskRunProgressRequest,
     UserTaskRun,
     UserTaskRunId,
@@ -37,6 +42,29 @@ def fetch_form(call: Call, id: UserTaskRunId) -> InboxTask:
         return found
     task = call("GetUserTaskRun", id)
     return InboxTask(task=task, form=call("GetUserTaskDef", task.user_task_def_id))
+
+
+def assign(call: Call, request: AssignUserTaskRunRequest) -> None:
+    """Assigns or claims a task, with the right `inbox` if necessary. A second claim is rejected (06/U-25)."""
+    with_inbox(call)("AssignUserTaskRun", request)
+
+
+def cancel(call: Call, id: UserTaskRunId) -> None:
+    """Cancels a task without answers."""
+    call("CancelUserTaskRun", CancelUserTaskRunRequest(user_task_run_id=id))
+
+
+def comment(call: Call, id: UserTaskRunId, user: str, text: str) -> UserTaskRun:
+    """Adds a comment to a task, and returns the task."""
+    request = PutUserTaskRunCommentRequest(user_task_run_id=id, user_id=user, comment=text)
+    task: UserTaskRun = with_inbox(call)("PutUserTaskRunComment", request)
+    return task
+
+
+def change_in_inbox(call: Call, request: ChangeInboxTaskRequest) -> Message:
+    """Executes one action of a person in the inbox, and returns the server's response."""
+    response: Message = call("ChangeInboxTask", request)
+    return response
 
 
 def as_for_signer(task: UserTaskRun, found: InboxTask) -> UserTaskRun:
@@ -64,10 +92,12 @@ def handed_over_text(found: InboxTask, names: Collection[str]) -> str:
 def merged_results(found: InboxTask, answers: Results) -> dict[str, VariableValue]:
     """Returns all results of a form: the answers, and the prefilled or saved values of the other fields.
 
-    Raises Conflict if a signer would adopt another person's entries without naming them.
+    Raises OperationRefused if a signer would adopt another person's entries without naming them.
     """
     if omitted := [name for name in handed_over_fields(found) if name not in answers]:
-        raise Conflict(f"{handed_over_text(found, omitted)}. Check each of these fields, and give it in your answers")
+        raise OperationRefused(
+            f"{handed_over_text(found, omitted)}. Check each of these fields, and give it in your answers"
+        )
     results = {}
     for field in found.form.fields:
         saved = found.task.results.get(field.name)
@@ -132,13 +162,13 @@ def has_answers(task: UserTaskRun, answers: Results, trusts_masks: bool = True) 
 
 
 def require_accepted(before: UserTaskRun, after: UserTaskRun, user: str, answers: Results) -> None:
-    """Raises Conflict unless a task has these answers of this user, from this submission or from an earlier one."""
+    """Raises OperationRefused unless a task has these answers of this user, from this or an earlier submission."""
     name = f"{run_name(after.id.wf_run_id)}/{after.id.user_task_guid}"
     if after.status == CANCELLED:
-        raise Conflict(f"User task {name} was cancelled: the server did not accept the answers")
+        raise OperationRefused(f"User task {name} was cancelled: the server did not accept the answers")
     # Without the name of the user, earlier masked answers could be anybody's.
     trusts_masks = bool(user) or before.status != DONE
     if user not in ("", after.user_id) or not has_answers(after, answers, trusts_masks):
-        raise Conflict(
+        raise OperationRefused(
             f"User task {name} had already been completed by {after.user_id}: the server did not accept the answers"
         )

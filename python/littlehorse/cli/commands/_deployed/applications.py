@@ -16,7 +16,6 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.acls import additive_acl, deployer_acl, on_call_acl, worker_acl
 from littlehorse.cli.lookup import find
 from littlehorse.cli.owners import callers_by_definition, owners_with
-from littlehorse.cli.parser import add_command
 from littlehorse.connection.admin.definition_owners_pb2 import CloseApplicationRequest, Ownership
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX, OwnedKind, stray_advice
 from littlehorse.connection.reads import PERMISSION_DENIED, ignoring
@@ -26,13 +25,13 @@ from littlehorse.model import Principal, PrincipalId, PutPrincipalRequest, Serve
 _KINDS = get_args(OwnedKind)
 
 
-def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh applications`."""
-    verbs = parser.add_subparsers(required=True, metavar="COMMAND", title="commands")
-    add_command(verbs, "list", list_all, "list the applications", output)
-    shown = add_command(verbs, "get", get, "show what an application owns", output)
+def add_get_arguments(shown: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh applications get`."""
     shown.add_argument("application", metavar="APPLICATION", help="name of the application")
-    granted = add_command(verbs, "grant", grant, "give principals the rights for an application", output)
+
+
+def add_grant_arguments(granted: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh applications grant`."""
     granted.add_argument("application", metavar="APPLICATION", help="name of the application, which may be new")
     for flag, verb in (
         ("--deployer", "deploy"),
@@ -42,16 +41,20 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         text = f"let this principal {verb} the application; repeatable"
         granted.add_argument(flag, action="append", default=[], metavar="PRINCIPAL", help=text)
     granted.add_argument("--tenant", help="tenant of the application (default: that of this command)")
-    closed = add_command(verbs, "close", close, "refuse deployments and workers without its key or a grant", output)
-    opened = add_command(verbs, "open", reopen, "accept deployments and workers without its key again", output)
-    for command in (closed, opened):
-        command.add_argument("application", metavar="APPLICATION", help="name of the application")
-    moved = add_command(verbs, "transfer", transfer, "give a definition to another application", output)
+
+
+def add_transfer_arguments(moved: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh applications transfer`."""
     moved.add_argument("kind", choices=_KINDS, metavar="KIND", help=", ".join(_KINDS))
     moved.add_argument("name", metavar="NAME", help="name of the definition")
     owner = moved.add_mutually_exclusive_group(required=True)
     owner.add_argument("--to", metavar="APPLICATION", help="its new owner")
     owner.add_argument("--to-none", action="store_true", help="let any program deploy it")
+
+
+def add_name_argument(parser: argparse.ArgumentParser) -> None:
+    """Declares the argument of `lh applications close` and `open`."""
+    parser.add_argument("application", metavar="APPLICATION", help="name of the application")
 
 
 def list_all(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
