@@ -10,6 +10,7 @@ from tests.released.compiled.pins import forms_file
 from tests.released.configured import make as configured
 from tests.released.documents import make as documents
 from tests.released.journals import make as journals
+from tests.released.long_texts import make as long_texts
 from tests.released.orders import make as orders
 from tests.released.owned import make as owned
 from tests.released.resumable import make_again as resumable
@@ -33,6 +34,7 @@ def main() -> None:
         journals.ARCHIVES,
         signatures.ARCHIVES,
         documents.ARCHIVES,
+        long_texts.ARCHIVES,
     ):
         archives.save(commit)
     # The digests come last, because their file marks the release as pinned.

@@ -80,11 +80,12 @@ class RangeSearch:
         return runs
 
     def _is_timestamp(self, condition: Condition) -> bool:
-        """Returns whether the variable is a searchable TIMESTAMP of the run itself."""
+        """Returns whether the variable is a searchable TIMESTAMP of the run itself, with one name in all versions."""
         declared = condition.declared
         if primitive_type_of(declared.definition) != VariableType.TIMESTAMP or not declared.is_searchable:
             return False
-        return declared.definition.access_level != INHERITED_VAR
+        is_own = declared.definition.access_level != INHERITED_VAR
+        return is_own and self._versions.variable_names(declared) == {declared.variable}
 
     @cached_property
     def _all_runs(self) -> set[bytes]:
