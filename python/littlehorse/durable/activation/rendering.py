@@ -150,8 +150,8 @@ def _model_data(model: Any) -> Any:
             data |= model.model_dump(mode="json", round_trip=True, include={name})
         except ValueError:
             field = declared_fields(cls).get(name)
-            is_renamed = field is not None and field.alias and config_of(cls).get("serialize_by_alias")
-            data[field.alias if field and is_renamed else name] = value
+            alias = field.alias if field and config_of(cls).get("serialize_by_alias") else None
+            data[alias or name] = value
     return data
 
 
