@@ -11,10 +11,12 @@ import pytest
 
 from littlehorse.cli.commands import control
 from littlehorse.client import Client, InvalidRequest, NotFound, Run
+from littlehorse.config import LHConfig
 from littlehorse.testing import Server
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve_with
 from littlehorse.web_settings.process import WebSettings
+from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
 from tests.operations.interfaces import DONE, REFUSED, Interfaces, offering
@@ -170,3 +172,20 @@ def test_the_client_warns_before_it_leaves_a_child_failed(client: Client, caplog
     with caplog.at_level(logging.WARNING, "littlehorse.client"):
         run.rescue(skip="own")
     assert "These steps will not run: notify, ship." in caplog.text
+
+
+def test_the_lost_steps_of_another_thread_are_named(interfaces: Interfaces) -> None:
+    """In a workflow of the builder, thread 0 may wait for a thread that has failed."""
+
+    def fulfil(thread: WorkflowThread) -> None:
+        thread.execute("notify", "threaded")
+        thread.execute("ship", "threaded")
+
+    def order(thread: WorkflowThread) -> None:
+        thread.wait_for_threads(SpawnedThreads.from_list(thread.spawn_thread(fulfil, "fulfil")))
+        thread.execute("bill", "threaded")
+
+    LHConfig().stub().PutWfSpec(Workflow("threaded-order", order).compile())
+    run = reach(interfaces.client.start("threaded-order"), "ERROR")
+    shown = interfaces.lh(f"runs rescue {run.id} --skip-own")
+    assert "thread 1, which remains failed. These steps will not run: notify, ship." in shown.err
