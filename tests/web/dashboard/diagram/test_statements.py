@@ -1,11 +1,12 @@
 """The diagram of a Python workflow has the statements of its source, and no others."""
 
 import asyncio
+from dataclasses import dataclass
 from typing import Any
 
 import pytest
 
-from littlehorse.durable import on, receive, task, workflow
+from littlehorse.durable import ask, on, receive, task, workflow
 from littlehorse.durable.compiler import compile_workflow
 from littlehorse.model import WfSpec
 from littlehorse.runs.story.program import program_of
@@ -191,3 +192,40 @@ async def indirect(action: str) -> None:
 def test_a_helper_is_drawn_for_each_call_and_no_task_is_missing() -> None:
     """Two calls are no loop."""
     assert titles_of(drawn_python(indirect)) == ["pack", "wait", "pack", "other steps", "notify"]
+
+
+@dataclass
+class Consent:
+    """A form."""
+
+    given: bool
+
+
+async def consent_of(group: str, is_urgent: bool) -> None:
+    """Changes its parameter, so the argument does not say who is asked."""
+    if is_urgent:
+        group = "board"
+    await ask(Consent, group=group)
+
+
+@workflow
+async def patient(manager: str, days: int) -> str:
+    """Has each kind of wait, and returns from a loop."""
+    await ask(Consent, user=manager)
+    await consent_of("office", days < 1)
+    for _ in range(days):
+        await asyncio.sleep(60)
+        try:
+            await ask(Consent, group="legal", timeout=3600)
+        except TimeoutError:
+            continue
+        return f"agreed with {manager}"
+    return "expired"
+
+
+def test_steps_say_what_they_wait_for_and_ends_have_names() -> None:
+    """08/E-6802."""
+    diagram = drawn_python(patient)
+    abouts = ["waits for manager", "waits for group", "for 60 s", "waits for legal, with timeout"]
+    assert [it["about"] for it in boxes(diagram, shape="card")] == abouts
+    assert {it["title"] for it in boxes(diagram) if it.get("kind") == "return"} == {"agreed with …", "expired"}

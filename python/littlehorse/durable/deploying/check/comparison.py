@@ -30,6 +30,7 @@ from littlehorse.definitions.spec_schemas import external_children, schemas_of
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.check import boundaries
 from littlehorse.durable.deploying.check._new_encodings import changed_encodings
+from littlehorse.durable.deploying.check._retention import extended_runs
 from littlehorse.durable.deploying.check.arguments import may_pass
 from littlehorse.durable.deploying.check.boundaries import Defaulted, Schemas
 from littlehorse.durable.deploying.check.callers import latest_callers
@@ -115,6 +116,7 @@ class DeploymentCheck:
         """
         self._tasks: dict[str, Schemas] = {name: task.schemas() for name, task in self._definitions.items()}
         self._with_binding = {workflow.name for workflow in deployment.workflows if workflow.call_rules.needs_binding}
+        self._inheriting_retention = {it.name for it in deployment.workflows if it.options.inherits_retention}
         self._unsent = {name: _without_known_default(request) for name, request in self._requests.items()}
         self._latest: dict[str, WfSpec | None] = {}  # the cache of `_replaced`
         # A function is *outdated* in this deployment if a higher release has already deployed it.
@@ -152,6 +154,8 @@ class DeploymentCheck:
             if latest := self._replaced(name):
                 self._findings.breaking_changes += self._broken_stored_events(latest)
                 self._findings.notes += changed_encodings(name, schemas_of(latest), self._workflows[name])
+                if name not in self._inheriting_retention:
+                    self._findings.notes += extended_runs(self._call, latest, self._requests[name])
                 if is_strict and needs_worker(self._requests[name]):
                     self._code.check_signature(latest)
         for name in self._outdated:

@@ -55,6 +55,12 @@ def wait_phrase(call: ast.Call, kind: str, known: Mapping[str, str]) -> str:
     return ""
 
 
+def has_own_timeout(call: ast.Call, kind: str) -> bool:
+    """Returns whether a wait for a form or an event has a `timeout`. For a task, that is one of its own parameters."""
+    given = [it.value for it in call.keywords if it.arg == "timeout" and ast.unparse(it.value) != "None"]
+    return bool(given) and kind in ("user_task", "external_event")
+
+
 def outcome_titles(function: _Function) -> dict[ast.Return, str]:
     """Returns the titles of the `return` statements of a workflow. A single computed result needs none."""
     statements = (it for it in own_nodes(function) if isinstance(it, ast.Return))

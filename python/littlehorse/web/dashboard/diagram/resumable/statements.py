@@ -35,6 +35,7 @@ from littlehorse.web.dashboard.diagram.python_flow import heading
 from littlehorse.web.dashboard.diagram.resumable._phrases import (
     called_name,
     constant_arguments,
+    has_own_timeout,
     outcome_titles,
     own_nodes,
     wait_phrase,
@@ -163,10 +164,11 @@ class _Walk:
 
     def _step(self, name: str, scope: _Scope, call: ast.Call | None = None) -> Item:
         names = _nodes_of_step(self._outline, name)
-        item = self._enter(self._outline.add_step(self._branch, names, scope.path, scope.has_timeout))
+        kind = str(self._outline.nodes[name].WhichOneof("node"))
+        has_timeout = scope.has_timeout or (call is not None and has_own_timeout(call, kind))
+        item = self._enter(self._outline.add_step(self._branch, names, scope.path, has_timeout))
         scope.raised.append((item, "", True))
         if call is not None:
-            kind = str(self._outline.nodes[name].WhichOneof("node"))
             self._outline.wait_phrases[item.nodes[0]] = wait_phrase(call, kind, scope.constants)
         return item
 
