@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from littlehorse.client import Client
 from tests.cli.conftest import Result, lh
 from tests.support.driver import DEADLINE_SECONDS, eventually
@@ -17,7 +19,9 @@ async def visit() -> None:
 """
 
 
-def test_the_extended_runs_are_counted(lh: Callable[[str], Result], lh_server: object, tmp_path: Path) -> None:
+def test_the_extended_runs_are_counted(
+    lh: Callable[[str], Result], lh_server: object, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     """03/E-6800. A shorter retention, one for failed runs only, and that of a parent extend none of these."""
 
     def deploy(name: str, options: str, flags: str = "--check") -> str:
@@ -35,4 +39,5 @@ def test_the_extended_runs_are_counted(lh: Callable[[str], Result], lh_server: o
     eventually(lambda: f"{note} forever" in deploy("forever", ""), "the runs are counted")
     for number, options in enumerate(["retention=60", "retention=3600, failed_retention=7200", "retention='parent'"]):
         assert "also keeps" not in deploy(f"other{number}", options)
-    assert f"{note} for its longer retention" in deploy("longer", "retention=7200", flags="")
+    deploy("longer", "retention=7200", flags="")
+    assert f"{note} for its longer retention" in caplog.messages

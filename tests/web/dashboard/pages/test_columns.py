@@ -126,8 +126,9 @@ def test_filters_find_what_python_finds(
     claims: Browser, fields: dict[str, str], expected: Callable[[Claim], object]
 ) -> None:
     """08/E-6821."""
-    rows = claims.view("runs", workflow="settle", **fields)["rows"]
-    assert {it["id"] for it in rows} == {it.number for it in CLAIMS if expected(it)}
+    found = claims.view("runs", workflow="settle", **fields)
+    assert found["inOtherCase"] == (["claim.holder"] if fields == {"var.claim.holder": "EVE"} else [])
+    assert {it["id"] for it in found["rows"]} == {it.number for it in CLAIMS if expected(it)}
 
 
 @pytest.mark.parametrize("query", ["var.claim.amount:ge=much", "var.claim.adjuster:is=x", "status=ERROR,LOST"])

@@ -13,7 +13,7 @@ from littlehorse.connection.reads import if_permitted, ignoring
 from littlehorse.model import ERROR, LHStatus, SearchWfRunRequest, WfRunId
 from littlehorse.runs.search.declared import DeclaredValue, declared_values
 from littlehorse.runs.search.kinds import Kind
-from littlehorse.runs.search.query import ANY_OF, BOUNDS_BY_WORD, EQUALS, with_query, with_statuses
+from littlehorse.runs.search.query import ANY_OF, BOUNDS_BY_WORD, EQUALS, IS, with_query, with_statuses
 from littlehorse.runs.search.typed_filters import TypedFilter
 from littlehorse.runs.titles import with_title
 from littlehorse.text.run_ids import run_name
@@ -32,7 +32,6 @@ from littlehorse.web.dashboard.run_pages import (
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views.limits import name_limits
 
-IS = "is"
 _COMPARISONS = {"": EQUALS, ANY_OF: ANY_OF, IS: IS, **BOUNDS_BY_WORD}
 ROWS = 50
 # The server cannot filter by error. This many runs are examined per request to find matching ones.
@@ -52,6 +51,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     `step` and `cause` as on the start page; `error`, a part of the error text.
     The rows of a single workflow have its first searchable values, except those in `hidden`, and those in `columns`.
     With `folded`, the page shows a run and its children as one line, and may need more rows.
+    `inOtherCase` names the filters that have matched only in another case.
     `before` is `next` of the previous page. `total` is the number of runs, if it is known without a search.
     """
     search = request_of(client, query)
@@ -68,6 +68,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     return {
         "rows": rows,
         "columns": columns,
+        "inOtherCase": list(page.lenient_filters),
         "parents": _missing_parents(client, rows) if query.text("folded") else [],
         "next": page.bookmark or None,
         "until": page.until if page.bookmark else None,
@@ -174,13 +175,8 @@ def _add_variables(client: ServerClient, request: SearchWfRunRequest, version: s
         # The zone of the browser is unknown here, so the server demands a zone in the text.
         is_time = variable is not None and variable.kind is Kind.TIME
         try:
-            if word == IS:
-                if text != "null":
-                    raise ValueError("only null can follow 'is'")
-                request.variable_filters.add(var_name=name, value={})
-                continue
             # The name may contain an operator, so only the values are parsed.
-            texts = TypedFilter.parse(f"_ {word} {text}").texts if word == ANY_OF else [text]
+            texts = TypedFilter.parse(f"_ {word} {text}").texts if word in (ANY_OF, IS) else [text]
             typed = TypedFilter(name, _COMPARISONS[word], texts)
             request.variable_filters.append(typed.to_match(None if is_time else variable))
         except ValueError as error:

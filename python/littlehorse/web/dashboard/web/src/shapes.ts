@@ -53,7 +53,7 @@ export interface Now {
 export interface FailedHandlers { workflow: string; event: string; isHeld: boolean; state: string; isOutdated: boolean; text: string; count: number; last: number; runs: string[] }
 
 /** `parents`: the runs that have started before this page, but have children on it. */
-export interface Runs { rows: Row[]; columns: string[]; parents: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }
+export interface Runs { rows: Row[]; columns: string[]; inOtherCase: string[]; parents: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }
 
 /** `isOutdated`: a rescue could take a newer version. `pendingCleanup`: the finally blocks that a cancellation may execute. */
 export interface Rescue { refusal: string; canSkip: boolean; skipped: string; ownSkip: string; canForce: boolean; canPreview: boolean; isOutdated: boolean; pendingCleanup: string[] }

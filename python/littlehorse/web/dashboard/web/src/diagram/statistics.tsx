@@ -23,10 +23,10 @@ export function assigneesOf({ assignees }: CardTimes): string {
   return assignees.map(({ name, share }) => (share < 1 ? `${name} (${percent(share)})` : name)).join(", ");
 }
 
-export function waitText({ usualSince, longestSince }: CardTimes): string {
+export function waitText({ here, usualSince, longestSince }: CardTimes): string {
   if (usualSince === null) return "";
   const [usual, longest] = [usualSince, longestSince!].map((since) => duration(Date.now() - since).replaceAll(" ", "\u00a0"));
-  return usual === longest ? `for ${usual} so far` : `half of them for ${usual} or more, and the longest for ${longest}`;
+  return here === 1 ? `for ${usual} so far` : `half of them for ${usual} or more${usual === longest ? "" : `, and the longest for ${longest}`}`;
 }
 
 export function durationText({ usual, slow }: CardTimes): string {

@@ -63,6 +63,9 @@ export function RunsPage({ fields }: { fields: URLSearchParams }) {
           {data.rows.length ? `${count(data.rows.length, "match", "matches")} on this page.` : "No match so far."} Runs that started before {clock(data.until!)} have not been searched yet.
         </p>
       )}
+      {data && data.rows.length > 0 && data.inOtherCase.length > 0 && (
+        <p class="gaps" role="note">No run has this exact <bdi>{data.inOtherCase.join(" or ")}</bdi>, so these runs match in another case.</p>
+      )}
       {lines.length > 0 && <RunRows lines={lines} label="Runs, newest first" selection={selection} columns={columns} />}
       {isSearching && <p class="soft late">No match among the newest runs. Searching older ones…</p>}
       {data && data.rows.length === 0 && !isSearching && !(isScan && data.next) && (
