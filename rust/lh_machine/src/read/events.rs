@@ -6,7 +6,7 @@ use prost::Message;
 
 use super::{
     FetchedRecords, ReadInterrupt,
-    list::{limit, malformed},
+    list::{BookmarkKind, limit, malformed},
     response_size::{Page, groups},
     view::{auxiliary_record, corrupt, latest_value, not_found},
 };
@@ -26,9 +26,6 @@ use crate::{
     state::Definitions,
     value::mask,
 };
-
-const MARK_EXTERNAL_EVENTS: u8 = 4;
-const MARK_WORKFLOW_EVENTS: u8 = 5;
 
 pub(super) fn external_event(
     state: &State,
@@ -159,7 +156,7 @@ pub(super) fn external_events(
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
     let limit = limit(request.limit)?;
-    let from = match bookmark(request.bookmark.as_deref(), MARK_EXTERNAL_EVENTS)? {
+    let from = match bookmark(request.bookmark.as_deref(), BookmarkKind::ExternalEvents)? {
         Some(rest) => {
             let (definition, rest) = key::take_text(rest).ok_or_else(malformed)?;
             (definition, String::from_utf8(rest.to_vec()).map_err(|_| malformed())?)
@@ -175,7 +172,7 @@ pub(super) fn external_events(
             wanted.find(|event| !page.add(public_external_event(&state.definitions, tenant, spec, (*event).clone())));
         let bookmark = next.map(|event| {
             let (definition, guid) = event_ref(event);
-            let mut mark = vec![MARK_EXTERNAL_EVENTS];
+            let mut mark = vec![BookmarkKind::ExternalEvents as u8];
             key::push_text(&mut mark, &definition);
             mark.extend_from_slice(guid.as_bytes());
             mark
@@ -192,7 +189,7 @@ pub(super) fn workflow_events(
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
     let limit = limit(request.limit)?;
-    let from = match bookmark(request.bookmark.as_deref(), MARK_WORKFLOW_EVENTS)? {
+    let from = match bookmark(request.bookmark.as_deref(), BookmarkKind::WorkflowEvents)? {
         Some(rest) => {
             let (definition, rest) = key::take_text(rest).ok_or_else(malformed)?;
             let number: [u8; 4] = rest.try_into().map_err(|_| malformed())?;
@@ -207,7 +204,7 @@ pub(super) fn workflow_events(
         for group in groups(wanted.take(limit + 1), limit) {
             let found = read_workflow_events(state, tenant, request.wf_run_id.as_ref(), events, &group, fetched)?;
             if let Some(id) = found.into_iter().find_map(|event| event.id.clone().filter(|_| !page.add(event))) {
-                let mut mark = vec![MARK_WORKFLOW_EVENTS];
+                let mut mark = vec![BookmarkKind::WorkflowEvents as u8];
                 key::push_text(&mut mark, workflow_event_def_name(&id));
                 mark.extend_from_slice(&(id.number as u32).to_be_bytes());
                 bookmark = Some(mark);
@@ -297,10 +294,10 @@ fn id_text(id: Option<&pb::WfRunId>) -> String {
 }
 
 /// Returns the bytes after the marker byte of a bookmark. An empty bookmark means "from the beginning" (07/S-3).
-fn bookmark(bytes: Option<&[u8]>, mark: u8) -> Result<Option<&[u8]>, ReadInterrupt> {
+fn bookmark(bytes: Option<&[u8]>, mark: BookmarkKind) -> Result<Option<&[u8]>, ReadInterrupt> {
     match bytes.unwrap_or_default() {
         [] => Ok(None),
-        [first, rest @ ..] if *first == mark => Ok(Some(rest)),
+        [first, rest @ ..] if *first == mark as u8 => Ok(Some(rest)),
         _ => Err(malformed()),
     }
 }

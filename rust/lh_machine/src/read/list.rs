@@ -23,10 +23,16 @@ const LIMIT_DEFAULT: usize = 100;
 /// Maximum number of entries of a page. A page that is cut off by it has a bookmark.
 const LIMIT_MAX: usize = 1_000;
 
-const MARK_NODE_RUNS: u8 = 1;
-const MARK_TASK_RUNS: u8 = 2;
-const MARK_VARIABLES: u8 = 3;
-const MARK_USER_TASK_RUNS: u8 = 4;
+/// The first byte of a bookmark. Each list has its own, so that it can refuse the bookmarks of the others.
+#[derive(Clone, Copy)]
+pub(super) enum BookmarkKind {
+    NodeRuns = 1,
+    TaskRuns = 2,
+    Variables = 3,
+    ExternalEvents = 4,
+    WorkflowEvents = 5,
+    UserTaskRuns = 6,
+}
 
 pub(super) fn node_runs(
     state: &State,
@@ -35,7 +41,7 @@ pub(super) fn node_runs(
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
     let limit = limit(request.limit)?;
-    let from = node_run_bookmark(request.bookmark.as_deref(), MARK_NODE_RUNS)?;
+    let from = node_run_bookmark(request.bookmark.as_deref(), BookmarkKind::NodeRuns)?;
     let id = run_id(request.wf_run_id.as_ref())?;
     let page = with_run(state, tenant, id, fetched, |view| {
         let wanted = visited_node_runs(&view, request.thread_run_number, from).take(limit + 1);
@@ -44,7 +50,7 @@ pub(super) fn node_runs(
             for record in nodes_at(&view, tenant, &group, fetched)? {
                 let node_ref = node_run_ref(&record).unwrap_or_default();
                 if !page.add(public_node_run(&view, record)) {
-                    let bookmark = Some(bookmark(MARK_NODE_RUNS, node_ref));
+                    let bookmark = Some(bookmark(BookmarkKind::NodeRuns, node_ref));
                     return Ok(pb::NodeRunList { results: page.results, bookmark });
                 }
             }
@@ -85,7 +91,7 @@ fn task_page(
             let seen = if node_ref == from.0 { from.1 } else { 0 };
             for (number, task_run) in task_run_ref::all(&record).enumerate().skip(seen) {
                 if !page.add(view.public_task_run(task_run)) {
-                    let mut bytes = bookmark(MARK_TASK_RUNS, node_ref);
+                    let mut bytes = bookmark(BookmarkKind::TaskRuns, node_ref);
                     bytes.extend_from_slice(&(number as u32).to_be_bytes());
                     return Ok(pb::TaskRunList { results: page.results, bookmark: Some(bytes) });
                 }
@@ -102,7 +108,10 @@ pub(super) fn user_task_runs(
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
     let limit = limit(request.limit)?;
-    let from = node_run_bookmark(request.bookmark.as_deref(), MARK_USER_TASK_RUNS)?;
+    // Release 0.4.0 gave this list the byte of external events, whose bookmarks never continue with a zero.
+    let is_former = request.bookmark().starts_with(&[BookmarkKind::ExternalEvents as u8, 0]);
+    let kind = if is_former { BookmarkKind::ExternalEvents } else { BookmarkKind::UserTaskRuns };
+    let from = node_run_bookmark(request.bookmark.as_deref(), kind)?;
     let id = run_id(request.wf_run_id.as_ref())?;
     let page = with_run(state, tenant, id, fetched, |view| {
         let mut page = Page::new(limit);
@@ -114,7 +123,7 @@ pub(super) fn user_task_runs(
             for record in records {
                 let (Some(node_ref), Some(task)) = (node_run_ref(&record), record.user_task_run) else { continue };
                 if !page.add(public_user_task(*task, record.has_masked_answer)) {
-                    let bookmark = Some(bookmark(MARK_USER_TASK_RUNS, node_ref));
+                    let bookmark = Some(bookmark(BookmarkKind::UserTaskRuns, node_ref));
                     return Ok(pb::UserTaskRunList { results: page.results, bookmark });
                 }
             }
@@ -147,7 +156,7 @@ pub(super) fn variables(
         let next = wanted.find(|variable| !page.add(public_variable((**variable).clone())));
         let bookmark = next.map(|variable| {
             let VariableRef { thread, name } = variable_ref(variable);
-            let mut bytes = vec![MARK_VARIABLES];
+            let mut bytes = vec![BookmarkKind::Variables as u8];
             bytes.extend_from_slice(&(thread as u32).to_be_bytes());
             bytes.extend_from_slice(name.as_bytes());
             bytes
@@ -180,15 +189,15 @@ pub(super) fn limit(limit: Option<i32>) -> Result<usize, ReadInterrupt> {
     }
 }
 
-fn bookmark(mark: u8, node_ref: NodeRunRef) -> Vec<u8> {
-    let mut bytes = vec![mark];
+fn bookmark(mark: BookmarkKind, node_ref: NodeRunRef) -> Vec<u8> {
+    let mut bytes = vec![mark as u8];
     bytes.extend_from_slice(&(node_ref.thread as u32).to_be_bytes());
     bytes.extend_from_slice(&(node_ref.position as u32).to_be_bytes());
     bytes
 }
 
 /// Parses a bookmark. An empty one means "from the beginning" (07/S-3).
-fn node_run_bookmark(bytes: Option<&[u8]>, mark: u8) -> Result<NodeRunRef, ReadInterrupt> {
+fn node_run_bookmark(bytes: Option<&[u8]>, mark: BookmarkKind) -> Result<NodeRunRef, ReadInterrupt> {
     let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok(NodeRunRef::default()) };
     let (thread, rest) = split_bookmark(bytes, mark)?;
     let position: [u8; 4] = rest.try_into().map_err(|_| malformed())?;
@@ -197,20 +206,20 @@ fn node_run_bookmark(bytes: Option<&[u8]>, mark: u8) -> Result<NodeRunRef, ReadI
 
 fn task_bookmark(bytes: Option<&[u8]>) -> Result<(NodeRunRef, usize), ReadInterrupt> {
     let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok((NodeRunRef::default(), 0)) };
-    let (node_ref, number) = bytes.split_last_chunk().ok_or_else(malformed)?;
-    let node_ref = node_run_bookmark(Some(node_ref).filter(|node_ref| !node_ref.is_empty()), MARK_TASK_RUNS)?;
+    let (node_ref, number) = bytes.split_last_chunk().filter(|(start, _)| !start.is_empty()).ok_or_else(malformed)?;
+    let node_ref = node_run_bookmark(Some(node_ref), BookmarkKind::TaskRuns)?;
     Ok((node_ref, u32::from_be_bytes(*number) as usize))
 }
 
 fn variable_bookmark(bytes: Option<&[u8]>) -> Result<VariableRef, ReadInterrupt> {
     let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok(VariableRef::default()) };
-    let (thread, rest) = split_bookmark(bytes, MARK_VARIABLES)?;
+    let (thread, rest) = split_bookmark(bytes, BookmarkKind::Variables)?;
     Ok(VariableRef::new(thread, String::from_utf8(rest.to_vec()).map_err(|_| malformed())?))
 }
 
-fn split_bookmark(bytes: &[u8], mark: u8) -> Result<(i32, &[u8]), ReadInterrupt> {
+fn split_bookmark(bytes: &[u8], mark: BookmarkKind) -> Result<(i32, &[u8]), ReadInterrupt> {
     match (bytes.first(), bytes.get(1..5), bytes.get(5..)) {
-        (Some(first), Some(thread), Some(rest)) if *first == mark => {
+        (Some(first), Some(thread), Some(rest)) if *first == mark as u8 => {
             let thread: [u8; 4] = thread.try_into().map_err(|_| malformed())?;
             Ok((i32::try_from(u32::from_be_bytes(thread)).map_err(|_| malformed())?, rest))
         }
