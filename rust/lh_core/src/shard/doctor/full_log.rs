@@ -10,10 +10,14 @@ use std::{
 use lh_machine::{MachineConfig, State, Writes, internal, key, run::encoding::record};
 
 use super::{Finding, replay, store};
-use crate::{ports::Store, shard::log::LogEntry};
+use crate::{
+    ports::Store,
+    shard::{batching::chunks::ChunkAssembler, log::LogEntry},
+};
 
-/// Entries between two flushes of the replay. Bounds the records that are in memory twice.
-const ENTRIES_PER_FLUSH: usize = 2_000;
+/// Entries between two flushes of the replay. Bounds the records that are in memory twice. In tests, every large
+/// command lies across a flush.
+const ENTRIES_PER_FLUSH: usize = if cfg!(test) { 1 } else { 2_000 };
 
 /// Number of different keys that are reported in full.
 const KEYS_REPORTED_MAX: usize = 5;
@@ -80,8 +84,9 @@ fn replay_on_fresh_machine(machine: FreshMachine, entries: &[LogEntry]) -> Resul
         let applied = internal::AppliedRecord { counts_runs: true, slot_table: Some(table), ..Default::default() };
         state.load(&key::applied(), &record::with_format(&applied)).map_err(|corrupt| corrupt.0)?;
     }
+    let mut chunks = ChunkAssembler::default();
     for some_entries in entries.chunks(ENTRIES_PER_FLUSH) {
-        replay::replay(&mut state, &store, some_entries)?;
+        replay::replay(&mut state, &store, some_entries, &mut chunks)?;
         store.write(&state.take_flush_set().writes).map_err(|error| error.to_string())?;
         state.on_flushed();
         state.drop_finished(usize::MAX);

@@ -192,7 +192,7 @@ fn examine_shard(
     }
     findings.extend(entries::check(&part, &log));
     if findings.len() == before && lag > 0 {
-        match replay::replay(&mut state, store, &log.entries) {
+        match replay::replay(&mut state, store, &log.entries, &mut Default::default()) {
             Ok(()) => {
                 *writes = state.take_flush_set().writes;
                 let report = store::verify(&state, store, writes, &state.stored_trees());

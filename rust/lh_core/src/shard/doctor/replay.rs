@@ -13,9 +13,15 @@ use crate::{
 };
 
 /// Applies all entries that `state` lacks. The error says at which entry and why a start would fail.
-pub fn replay(state: &mut State, store: &Arc<dyn Store>, entries: &[LogEntry]) -> Result<(), String> {
+///
+/// `chunks` has the beginning of a large command that earlier entries have left unfinished.
+pub fn replay(
+    state: &mut State,
+    store: &Arc<dyn Store>,
+    entries: &[LogEntry],
+    chunks: &mut ChunkAssembler,
+) -> Result<(), String> {
     let applied = state.applied().index;
-    let mut chunks = ChunkAssembler::default();
     for entry in entries.iter().filter(|entry| entry.index > applied) {
         let describe = |reason: String| format!("log entry {} cannot be applied: {reason}", entry.index);
         if !entry.is_membership {
