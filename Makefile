@@ -145,7 +145,7 @@ verify-macos: $(STAMPS)/requirements ## type-check the Rust code for macOS; need
 	cargo clippy --locked --package lh_python --target aarch64-apple-darwin \
 		$(foreach library,mimalloc ring_core_0_17_14_,--config 'target.aarch64-apple-darwin.$(library).rustc-cfg=[]') -- -D warnings
 
-image-test: build ## build the container image with debootstrap, and run a workflow and a TLS webhook in it; needs root
+image-test: build ## build the container image with debootstrap, and run workers, backups and restores in it with Podman; needs root
 	$(PY) -m pytest tests/packaging/image_tests.py
 
 fix: build ## format code, fix simple problems, and renew the generated reference
@@ -247,9 +247,9 @@ fuzz-edge: build $(STAMPS)/fuzz ## the same for the Python edge, with atheris (S
 	@mkdir -p tests/fuzz/corpus
 	$(PY) -m tests.fuzz tests/fuzz/corpus tests/fuzz/inputs -max_total_time=$(SECONDS) -timeout=20 -rss_limit_mb=2048 -max_len=4096
 
-sim: $(STAMPS)/requirements ## replay a seed of the simulator (SEED=7), or run many (SEEDS=500); of a cluster with SERVERS=3, with three copies that move by SERVERS=5 MOVES=1, with runs that move between shards by SLOTS=1, with Python's activations by SCRIPTS=1, with late reports by LATE=1
+sim: $(STAMPS)/requirements ## replay a seed of the simulator (SEED=7), or run many (SEEDS=500); of a cluster with SERVERS=3, with three copies that move by SERVERS=5 MOVES=1, with runs that move between shards by SLOTS=1, with Python's activations by SCRIPTS=1, with late reports by LATE=1, with long outages by OUTAGES=1
 	@cargo run --locked --profile sim --quiet -p lh_sim -- $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),500)) \
-		--servers $(or $(SERVERS),1) $(if $(MOVES),--moves) $(if $(SLOTS),--slots) $(if $(SCRIPTS),--scripts) $(if $(LATE),--late)
+		--servers $(or $(SERVERS),1) $(if $(MOVES),--moves) $(if $(SLOTS),--slots) $(if $(SCRIPTS),--scripts) $(if $(LATE),--late) $(if $(OUTAGES),--outages)
 
 sim-mutants: $(STAMPS)/requirements ## count the seeds in which the simulator finds each planted bug (SEEDS=100)
 	@cargo run --locked --profile sim --quiet -p lh_sim -- mutants --seeds $(or $(SEEDS),100)

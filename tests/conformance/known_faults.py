@@ -26,6 +26,4 @@ class KnownFault:
 KNOWN_FAULTS: list[KnownFault] = [
     KnownFault("a file in an agent's deps arrives as its base64", "has scan = b'JVBER", "agent,read,lh,none"),
     KnownFault("a team cannot list its runs", "Missing permissions", "workflow,search,typed client,minimal rights"),
-    KnownFault("a timer ignores a corrected clock", "the timer of", "workflow,read,lh,corrected clock"),
-    KnownFault("a full disk times out a task", "has ended before its (wait|end)", "builder workflow,read,lh,full disk"),
 ]

@@ -53,7 +53,7 @@ pub mod verify;
 pub mod version;
 
 pub use apply::apply;
-pub use claims::outages::add_outages;
+pub use claims::outages::{add_outages, overdue_tasks};
 pub use command::{AdmissionClass, advanced_wf_spec, continues_computation, properties};
 pub use effects::{
     Effects, HeartbeatAttempt, OutboxMessage, RefusedStart, Reply, RunEnd, TaskDispatch, ThrownEvent, TimerUpdate,

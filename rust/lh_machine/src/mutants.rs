@@ -19,6 +19,12 @@ pub enum Mutant {
     UnflushedTimerMissed,
     /// Timers that leave a full window are never read again.
     EvictedTimerForgotten,
+    /// Timeouts run while a full disk refuses reports.
+    FullDiskCharged,
+    /// Timeouts run while the frontend refuses reports.
+    RefusalCharged,
+    /// A clock that jumps forwards times out running attempts.
+    ClockStepCharged,
     /// Undelivered messages between shards are lost at a restart.
     OutboxLostAtRestart,
     /// Queued attempts in the store are lost at a restart.
@@ -186,7 +192,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants that the simulator finds.
-    pub const ALL: [Self; 67] = [
+    pub const ALL: [Self; 70] = [
         Self::AckBeforeSync,
         Self::FailedSyncIgnored,
         Self::TornTailAccepted,
@@ -194,6 +200,9 @@ impl Mutant {
         Self::TimersLostAtRestart,
         Self::UnflushedTimerMissed,
         Self::EvictedTimerForgotten,
+        Self::FullDiskCharged,
+        Self::RefusalCharged,
+        Self::ClockStepCharged,
         Self::OutboxLostAtRestart,
         Self::QueueLostAtRestart,
         Self::AppliedTwiceAfterRestart,
@@ -274,6 +283,9 @@ impl Mutant {
     /// Mutants that are tested with workers that lose contact.
     pub const OF_LATE_REPORTS: [Self; 3] =
         [Self::LateResultTakenForNeverBegun, Self::LateResultLostByRescue, Self::LateResultEndsRunningRetry];
+
+    /// The bugs that need long outages.
+    pub const OF_OUTAGES: [Self; 3] = [Self::FullDiskCharged, Self::RefusalCharged, Self::ClockStepCharged];
 
     /// Mutants that are tested with replicas that move between servers.
     pub const OF_MOVES: [Self; 3] = [Self::FormerLogKept, Self::OldMemberOutFirst, Self::DeletedOnSilence];

@@ -113,6 +113,13 @@ pub enum HistoryEvent {
         /// The run of the task.
         run: String,
     },
+    /// The function of an attempt has ended well before its timeout, and its worker reports until a server responds.
+    Finished {
+        /// The TaskRun, as in `Delivered`.
+        task: String,
+        /// Number of the attempt.
+        attempt: usize,
+    },
     /// A confirmed heartbeat still permits a worker to continue an attempt.
     Holding {
         /// The TaskRun, as in `Delivered`.

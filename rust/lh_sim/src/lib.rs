@@ -33,7 +33,7 @@ mod liveness;
 mod load;
 mod membership;
 mod network;
-mod plan;
+pub mod plan;
 mod random;
 mod replay;
 mod replicas;

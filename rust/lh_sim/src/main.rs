@@ -2,7 +2,8 @@
 //!
 //! `lh_sim --seed N` simulates one seed twice and prints its trace hash. `lh_sim --seeds N [--first N]` simulates many.
 //! Both take `--servers N` for a cluster, `--moves` for one in which three servers store each shard and replicas move,
-//! `--slots` for runs that move between shards, `--scripts` for resumable workflows, and `--late` for late reports.
+//! `--slots` for runs that move between shards, `--scripts` for resumable workflows, `--late` for late reports, and
+//! `--outages` for outages that exceed the timeouts of tasks.
 //!
 //! `lh_sim check FILE` checks a recorded history. With `--acknowledged N --ended N`, the history must show at least so
 //! many acknowledged calls and ended servers.
@@ -54,6 +55,7 @@ fn main() -> ExitCode {
         moves_slots: words.contains(&"--slots"),
         has_scripts: words.contains(&"--scripts"),
         has_late_reports: words.contains(&"--late"),
+        has_outages: words.contains(&"--outages"),
     };
     if scenario.moves_replicas && scenario.servers < 4 {
         eprintln!("--moves needs --servers 4 or more: three servers store each shard");

@@ -14,6 +14,26 @@ const FAULT_FREE_DELAY_MAX_MS: u64 = 4;
 /// Number of clocks with which a server can tell that one of them is wrong.
 const CLOCKS_MIN: u64 = 3;
 
+/// The cause of the outages of a simulation. Several causes at once excuse each other, and so hide bugs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OutageCause {
+    /// Disks are full.
+    FullDisk,
+    /// Frontends refuse reports.
+    Refusal,
+    /// The clock jumps.
+    ClockStep,
+    /// All of these, and crashes, pauses and slow disks.
+    Any,
+}
+
+impl OutageCause {
+    /// Returns the cause that a seed has.
+    pub fn of_seed(seed: u64) -> Self {
+        [Self::Any, Self::FullDisk, Self::Refusal, Self::ClockStep][(seed % 4) as usize]
+    }
+}
+
 /// Parameters of a simulation.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
@@ -31,6 +51,12 @@ pub struct Plan {
     pub has_scripts: bool,
     /// Number of further workers that lose contact with each task.
     pub late_workers: u64,
+    /// Number of further workers whose tasks end in time.
+    pub punctual_workers: u64,
+    /// Mean time between two periods in which frontends refuse reports, in ms.
+    pub refusal_ms: Option<u64>,
+    /// Shortest and longest time for which a disk is full or reports are refused, in ms.
+    pub outage_ms: (u64, u64),
     /// Mean time between two pauses of a server, in ms.
     pub pause_ms: Option<u64>,
     /// Largest initial offset of a server's clock, in ms.
@@ -87,6 +113,8 @@ pub struct Plan {
     pub full_ms: Option<u64>,
     /// Mean time between two changes of the wall clock, in ms.
     pub jump_ms: Option<u64>,
+    /// Whether each of these changes advances the clock by more than a timeout.
+    pub jumps_forward: bool,
     /// Percentage of crashes after which the effect of a flipped bit is checked.
     pub bit_flip_percent: u64,
     /// Duration of the phase with faults, in ms.
@@ -111,6 +139,9 @@ impl Plan {
             moves_slots: false,
             has_scripts: false,
             late_workers: 0,
+            punctual_workers: 0,
+            refusal_ms: None,
+            outage_ms: (100, 3_000),
             pause_ms: None,
             skew_ms: 0,
             drift_ppm: 0,
@@ -150,6 +181,7 @@ impl Plan {
             error_percent: *random.pick(&[0, 0, 30, 60]),
             full_ms: sometimes(random, 25, 4_000..20_000),
             jump_ms: sometimes(random, 40, 2_000..10_000),
+            jumps_forward: false,
             bit_flip_percent: *random.pick(&[0, 30]),
             faults_ms,
         }
@@ -160,6 +192,12 @@ impl Plan {
         // A clock is off by its offset, and by its drift in up to a thousand seconds.
         let error_ms = 2 * (self.skew_ms + self.drift_ppm) as i64;
         (self.jump_ms.is_none() && self.large_skew_ms.is_none()).then_some(error_ms)
+    }
+
+    /// Returns the length of an outage, in ms.
+    pub fn next_outage_ms(&self, random: &mut Random) -> u64 {
+        let (shortest_ms, longest_ms) = self.outage_ms;
+        random.within(shortest_ms..longest_ms)
     }
 
     /// Returns this plan with a disk that fails every process, and with short-lived processes.
@@ -178,6 +216,35 @@ impl Plan {
     pub fn with_scripts(self) -> Self {
         let log = LogConfig { segment_bytes: 4 * self.log.segment_bytes, ..self.log };
         Self { has_scripts: true, workers: self.workers + 2, log, ..self }
+    }
+
+    /// Returns this plan with punctual workers, and with outages that exceed the timeouts of their tasks.
+    pub fn with_outages(self, cause: OutageCause) -> Self {
+        let has = |wanted| cause == wanted || cause == OutageCause::Any;
+        // A report that the network loses is no fault of a server, and neither is a majority of wrong clocks.
+        let cut_every_ms = self.faults_ms * 1_000;
+        let network_faults = NetworkFaults { slow_percent: 0, lost_percent: 0, cut_every_ms, ..self.network_faults };
+        let plan = Self {
+            workers: 1,
+            punctual_workers: 4 * self.task_defs,
+            runs: 30,
+            start_every_ms: self.faults_ms / 40,
+            memory_bytes: 1 << 30,
+            outage_ms: (3_000, 10_000),
+            full_ms: has(OutageCause::FullDisk).then_some(6_000),
+            refusal_ms: has(OutageCause::Refusal).then_some(6_000),
+            jump_ms: (has(OutageCause::ClockStep) && self.servers == 1).then_some(3_000),
+            jumps_forward: cause == OutageCause::ClockStep,
+            deadline_ms: 200,
+            skew_ms: 0,
+            network_faults,
+            ..self
+        };
+        if cause == OutageCause::Any {
+            return Self { pause_ms: Some(15_000), ..plan };
+        }
+        let delays = JobDelays { slow_percent: 0, ..self.delays };
+        Self { life_ms: None, torn_percent: 0, error_percent: 0, pause_ms: None, delays, ..plan }
     }
 
     /// Returns this plan with replicas that move all the time.

@@ -30,10 +30,10 @@ use crate::{
     final_state,
     history::{HistoryEvent, HistoryRecord, RunView, is_final, is_final_attempt},
     liveness,
-    load::{clients, event_awaiters, run_operators, schedules, user_task_users, workers},
+    load::{clients, event_awaiters, punctual_workers, run_operators, schedules, user_task_users, workers},
     membership::MembershipDriver,
     network::Network,
-    plan::Plan,
+    plan::{OutageCause, Plan},
     random::Random,
     replicas, resync,
     server::{Devices, ServerProcess},
@@ -73,12 +73,21 @@ pub struct Scenario {
     pub has_scripts: bool,
     /// Whether most attempts end while their workers are out of contact.
     pub has_late_reports: bool,
+    /// Whether disks are full, reports are refused and clocks jump for longer than the timeouts of tasks.
+    pub has_outages: bool,
 }
 
 impl Scenario {
     /// Returns the scenario in which this number of servers store all shards, and no runs move.
     pub const fn of(servers: u64) -> Self {
-        Self { servers, moves_replicas: false, moves_slots: false, has_scripts: false, has_late_reports: false }
+        Self {
+            servers,
+            moves_replicas: false,
+            moves_slots: false,
+            has_scripts: false,
+            has_late_reports: false,
+            has_outages: false,
+        }
     }
 }
 
@@ -113,6 +122,8 @@ pub fn run_mutant(seed: u64, mutant: Mutant) -> Report {
         Scenario { has_scripts: true, ..Scenario::of(1) }
     } else if Mutant::OF_LATE_REPORTS.contains(&mutant) {
         Scenario { has_scripts: true, has_late_reports: true, ..Scenario::of(1) }
+    } else if Mutant::OF_OUTAGES.contains(&mutant) {
+        Scenario { has_outages: true, ..Scenario::of(1) }
     } else if Mutant::OF_MOVES.contains(&mutant) {
         Scenario { moves_replicas: true, ..Scenario::of(SERVERS_WITH_MOVES) }
     } else {
@@ -136,6 +147,7 @@ pub fn run(seed: u64, scenario: Scenario) -> Report {
     let plan = if scenario.has_late_reports { Plan { late_workers: 2 * plan.workers, ..plan } } else { plan };
     let plan = if scenario.servers > 1 { plan.with_servers(scenario.servers, &mut random) } else { plan };
     let plan = if scenario.moves_replicas { plan.with_moves(&mut random) } else { plan };
+    let plan = if scenario.has_outages { plan.with_outages(OutageCause::of_seed(seed)) } else { plan };
     run_on(&SimulatedDisk::default(), seed, plan, random)
 }
 
@@ -293,6 +305,12 @@ fn spawn_clients(
     for number in 1..=simulation.plan.late_workers {
         let number = simulation.plan.workers + number;
         clients.spawn(crate::load::late_workers::work(simulation.clone(), number, random.fork()));
+    }
+    for number in 0..simulation.plan.punctual_workers {
+        clients.spawn(punctual_workers::work(simulation.clone(), format!("punctual-{number}"), random.fork()));
+    }
+    if simulation.plan.refusal_ms.is_some() {
+        clients.spawn(punctual_workers::refuse_reports(simulation.clone(), random.fork()));
     }
     (clients, awaiters)
 }

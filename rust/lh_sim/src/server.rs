@@ -113,6 +113,8 @@ pub struct ServerProcess {
     pub segment_pins: SegmentPins,
     /// Its own status and what it knows of its peers, including their clocks.
     pub statuses: Arc<ServerStatuses>,
+    /// Counts the reports that its frontend refuses.
+    pub refused_reports: lh_core::ports::RefusedReports,
     /// Metadata that was last published to the server.
     known_metadata: Arc<Mutex<MetaSnapshot>>,
     /// Stores in the order of [`Devices::stores`]; `None` = the process has no replica of the shard.
@@ -144,6 +146,7 @@ pub fn open(
     let statuses = Arc::new(ServerStatuses::new(clock.clone(), metrics.clone()));
     let clock: Arc<dyn Clock> = statuses.clock.clone();
     let environment = environment(plan, devices, clock.clone(), &faults, &failure, random);
+    let refused_reports = metrics.refused_reports.clone();
     let config = shards_config(plan, context, &faults, metrics, failure.clone());
     let runner = Arc::new(EffectServices::new(clock, failure, usize::MAX, config.replication.machine_version.clone()));
     let known_metadata = track_metadata(&runner);
@@ -175,6 +178,7 @@ pub fn open(
         error,
         segment_pins,
         statuses,
+        refused_reports,
         known_metadata,
         stores: Mutex::new(own_stores),
         handles,

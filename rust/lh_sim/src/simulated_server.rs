@@ -364,7 +364,7 @@ impl SimulatedServer {
         while !self.simulation.is_fault_free() {
             sleep(Duration::from_millis(random.within(1..mean_ms * 2))).await;
             self.set_full(!self.simulation.is_fault_free());
-            sleep(Duration::from_millis(random.within(100..3_000))).await;
+            sleep(Duration::from_millis(self.simulation.plan.next_outage_ms(&mut random))).await;
             self.set_full(false);
         }
     }
@@ -399,13 +399,18 @@ impl SimulatedServer {
     /// Sets the wall clock at random intervals until the faults stop.
     pub async fn set_clocks(&self, mut random: Random) {
         let Some(mean_ms) = self.simulation.plan.jump_ms else { return };
+        let mut offset_ms = 0;
         loop {
             sleep(Duration::from_millis(random.within(1..mean_ms * 2))).await;
             if self.simulation.is_fault_free() {
                 return;
             }
-            // The range is smaller than the step that a server takes for a correction of its clock.
-            let offset_ms = random.within(0..8_000) as i64 - 4_000;
+            if self.simulation.plan.jumps_forward {
+                offset_ms += self.simulation.plan.next_outage_ms(&mut random) as i64;
+            } else {
+                // The range is smaller than the step that a server takes for a correction of its clock.
+                offset_ms = random.within(0..8_000) as i64 - 4_000;
+            }
             self.simulation.clock.set_offset(&self.clock, offset_ms);
             self.simulation.fault_counters.count(FaultKind::ClockSet);
         }

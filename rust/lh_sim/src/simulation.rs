@@ -46,6 +46,7 @@ pub struct Simulation {
     /// Counts faults and recoveries.
     pub fault_counters: Arc<FaultCounters>,
     is_finished: AtomicBool,
+    is_refusing: AtomicBool,
     observed: Mutex<ObservedState>,
     row_cache: Mutex<RowCache>,
 }
@@ -70,6 +71,7 @@ impl Simulation {
             limit: Arc::default(),
             fault_counters: Arc::default(),
             is_finished: AtomicBool::new(false),
+            is_refusing: AtomicBool::new(false),
             observed: Mutex::default(),
             row_cache: Mutex::default(),
         }
@@ -147,6 +149,16 @@ impl Simulation {
                 None => tokio::time::sleep(RETRY_DELAY).await,
             }
         }
+    }
+
+    /// Lets the frontends of all servers refuse reports, or accept them again.
+    pub fn set_refusing(&self, is_refusing: bool) {
+        self.is_refusing.store(is_refusing, Ordering::SeqCst);
+    }
+
+    /// Returns whether frontends refuse reports.
+    pub fn is_refusing(&self) -> bool {
+        self.is_refusing.load(Ordering::SeqCst) && !self.is_fault_free()
     }
 
     /// Stops all faults.

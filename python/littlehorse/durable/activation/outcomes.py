@@ -348,6 +348,8 @@ class Delivery:
         elif operation.kind == kinds.START:
             operation.set_result(outcome.value.wf_run_id.id)
         elif operation.kind in (kinds.SLEEP, kinds.DEADLINE):
+            if outcome.set_back_ms:
+                self._set_back(operation, outcome.set_back_ms / 1000)
             if not self.needed_repairs().has_renewed(operation):
                 self._expire_until(operation)
         elif operation.kind == kinds.ASK:
@@ -399,6 +401,12 @@ class Delivery:
             if is_external:
                 vars(fault)[UNREADABLE] = operation.number
             raise
+
+    def _set_back(self, timer: Operation, seconds: float) -> None:
+        """Moves a timer as the server has moved it when its clock was corrected (03/E-6720)."""
+        due, began = timer.detail
+        touch(timer).detail = due - seconds, began - seconds
+        self._timers = None
 
     def _expire_until(self, last: Operation) -> None:
         """Expires all timers up to `last` in the order of their due times, and runs the workflow after each.

@@ -316,6 +316,7 @@ fn frontend_parts(
         machine_version,
         call_memory_bytes: settings.call_memory_bytes,
         disk_space: shards.disk_space.clone(),
+        refused_reports: shards.refused_reports.clone(),
         peer_hosts: cluster_peers,
         audit: settings.audit.clone(),
     }

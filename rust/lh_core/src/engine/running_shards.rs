@@ -22,6 +22,7 @@ const STOP_AFTER_FAILURE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct RunningShards {
     /// Free space on the disk.
     pub disk_space: SharedDiskSpace,
+    pub refused_reports: crate::ports::RefusedReports,
     pub run: RunShards,
     pub segment_pins: SegmentPins,
     /// Whether no other server had a replica of any shard at the start.
@@ -63,6 +64,7 @@ impl RunningShards {
         }
         let (run, meta) = shards.handles().split_at(config.run_shards as usize);
         let opened = Self {
+            refused_reports: config.metrics.refused_reports.clone(),
             disk_space: config.metrics.disk_space.clone(),
             run: run.to_vec().into(),
             segment_pins: shards.segment_pins(),

@@ -6,13 +6,17 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use crate::{frontend::limits, ports::ShardError};
+use crate::{
+    frontend::limits,
+    ports::{RefusedReports, ShardError},
+};
 
 /// Memory of all calls in progress.
 #[derive(Debug)]
 pub struct CallMemory {
     calls: MemoryPool,
     large: MemoryPool,
+    refusals: RefusedReports,
 }
 
 #[derive(Debug)]
@@ -46,17 +50,20 @@ impl MemoryPool {
 }
 
 impl CallMemory {
-    /// Creates a limit of `bytes`: half for calls, half for large messages.
-    pub fn new(bytes: usize) -> Arc<Self> {
+    /// Creates a limit of `bytes`: half for calls, half for large messages. Each refused request is counted in
+    /// `refusals`, because a report would have been refused like it.
+    pub fn new(bytes: usize, refusals: RefusedReports) -> Arc<Self> {
         Arc::new(Self {
             calls: MemoryPool::new(bytes / 2),
             large: MemoryPool::new((bytes / 2).max(limits::MAX_MESSAGE_BYTES)),
+            refusals,
         })
     }
 
     /// Reserves the fixed part of one call until the reservation is dropped. Errors: `Exhausted`.
     pub fn reserve_call(self: &Arc<Self>) -> Result<MemoryReservation, ShardError> {
         if !self.calls.try_acquire(limits::CALL_BYTES) {
+            self.refusals.count();
             return Err(ShardError::Exhausted("the server is overloaded: too many calls are in progress".to_owned()));
         }
         Ok(MemoryReservation { memory: self.clone(), call: limits::CALL_BYTES, large: 0 })
@@ -99,6 +106,7 @@ impl MemoryReservation {
             return Ok(());
         }
         if !self.memory.large.try_acquire(more) {
+            self.memory.refusals.count();
             return Err(too_many_large_messages());
         }
         self.large += more;
@@ -126,7 +134,7 @@ mod tests {
     #[test]
     fn calls_and_large_messages_have_separate_limits() {
         let half = 2 * limits::MAX_MESSAGE_BYTES;
-        let memory = CallMemory::new(2 * half);
+        let memory = CallMemory::new(2 * half, RefusedReports::default());
         let mut call = memory.reserve_call().unwrap();
         call.grow_to(limits::CALL_BYTES).unwrap();
         assert_eq!(memory.used(), limits::CALL_BYTES, "a small message is covered already");
@@ -139,6 +147,7 @@ mod tests {
             calls.push(reservation);
         }
         assert_eq!(calls.len() + 1, half / limits::CALL_BYTES);
+        assert_eq!(memory.refusals.own(), 2, "the two requests count, and the response does not");
         drop((call, forced, calls));
         assert_eq!(memory.used(), 0);
     }

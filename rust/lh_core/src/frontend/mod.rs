@@ -63,8 +63,8 @@ use crate::{
         test_clock::TestClock,
     },
     ports::{
-        Clock, ClusterMachineVersion, Entropy, EventWaitRegistry, PeerHosts, PollService, RunShards, ShardError,
-        ShardHandle, ShardMessage, SharedDiskSpace, SharedLeader, SharedSlotTable,
+        Clock, ClusterMachineVersion, Entropy, EventWaitRegistry, PeerHosts, PollService, RefusedReports, RunShards,
+        ShardError, ShardHandle, ShardMessage, SharedDiskSpace, SharedLeader, SharedSlotTable,
     },
     traces::Tracer,
 };
@@ -101,6 +101,8 @@ pub struct FrontendParts {
     pub call_memory_bytes: usize,
     /// Free space on the disk.
     pub disk_space: SharedDiskSpace,
+    /// Counts the refused calls that may have been reports.
+    pub refused_reports: RefusedReports,
     /// Hosts of the other servers, where workers can poll, too.
     pub peer_hosts: Arc<dyn PeerHosts>,
     /// Queue of administrative calls and refusals for the audit log; `None` = there is no audit log.
@@ -130,7 +132,7 @@ impl Frontend {
     /// Creates a frontend; `parts` must have at least one run shard.
     pub fn new(parts: FrontendParts) -> Self {
         assert!(parts.run_shards.count() > 0, "a server has at least one run shard");
-        let call_memory = CallMemory::new(parts.call_memory_bytes);
+        let call_memory = CallMemory::new(parts.call_memory_bytes, parts.refused_reports.clone());
         let outgoing_responses = Arc::new(OutgoingResponses::new(call_memory.clone()));
         let refused_request_permits = Arc::new(Semaphore::new(limits::MAX_REFUSED_REQUESTS));
         let stopping = AtomicBool::new(false);

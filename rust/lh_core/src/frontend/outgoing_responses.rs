@@ -148,7 +148,7 @@ mod tests {
     /// Only large messages reserve memory. Beyond the limit they are refused unless their request has taken effect.
     #[tokio::test]
     async fn large_messages_are_counted() {
-        let call_memory = CallMemory::new(0);
+        let call_memory = CallMemory::new(0, Default::default());
         let outgoing = Arc::new(OutgoingResponses::new(call_memory.clone()));
         let sender = ResponseSender::new(outgoing.clone(), Arc::default());
         let small = sender.send(message(10), false).unwrap();
@@ -166,7 +166,7 @@ mod tests {
     /// A connection is closed when its oldest large message has waited too long, and not before.
     #[tokio::test(start_paused = true)]
     async fn clients_that_do_not_read_are_disconnected() {
-        let outgoing = Arc::new(OutgoingResponses::new(CallMemory::new(usize::MAX)));
+        let outgoing = Arc::new(OutgoingResponses::new(CallMemory::new(usize::MAX, Default::default())));
         let (slow, quick) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let unread = ResponseSender::new(outgoing.clone(), slow.clone())
             .send(message(limits::LARGE_MESSAGE_BYTES), false)

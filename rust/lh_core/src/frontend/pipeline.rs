@@ -168,6 +168,10 @@ impl Pipeline {
         refusal: Status,
         request: Request<Incoming>,
     ) -> ResponseFuture {
+        let carries_reports = route.is_task_report() || route.handler == Handler::Session;
+        if carries_reports && matches!(refusal.code(), Code::Unavailable | Code::ResourceExhausted) {
+            self.frontend.parts.refused_reports.count();
+        }
         if let Some(audit) = &self.frontend.parts.audit {
             let mut caller =
                 self.frontend.parts.identities.audit_caller(id, request.headers(), self.connection.address);

@@ -42,6 +42,7 @@ struct RemoteStatus {
     /// `None` if its release does not report it.
     disk_space: Option<DiskSpace>,
     pending_write_ns: u64,
+    refused_reports: u64,
 }
 
 impl ServerStatuses {
@@ -83,7 +84,8 @@ impl ServerStatuses {
                 leaders: self.leaders.all(),
             });
             let (leaders, pending_write_ns) = (self.local_leaders(), self.metrics.log_writes.current_write_ns());
-            let report = internal::StatusReport { wall_us, space, leaders, summary, pending_write_ns };
+            let refused_reports = self.metrics.refused_reports.own();
+            let report = internal::StatusReport { wall_us, space, leaders, summary, pending_write_ns, refused_reports };
             internal::PeerReply { outcome: Some(Outcome::Status(report)) }.encode_to_vec()
         })
     }
@@ -94,14 +96,18 @@ impl ServerStatuses {
         let response = internal::PeerReply::decode(response).ok().and_then(|response| response.outcome);
         let mut status = RemoteStatus { last_response_ns: self.now_ns(), ..RemoteStatus::default() };
         if let Some(Outcome::Status(report)) = response {
-            let internal::StatusReport { wall_us, space, leaders, summary, pending_write_ns } = report;
+            let internal::StatusReport { wall_us, space, leaders, summary, pending_write_ns, refused_reports } = report;
             leaders.into_iter().for_each(|leader| self.leaders.record(leader));
             self.clock.record_sample(server, requested_ns, wall_us);
             status.disk_space = Some(to_disk_space(space));
             status.pending_write_ns = pending_write_ns;
+            status.refused_reports = refused_reports;
             summary.into_iter().for_each(|summary| self.record_summary(summary));
         }
-        self.lock().insert(server, status);
+        let previous = self.lock().insert(server, status);
+        if previous.is_some_and(|previous| previous.refused_reports < status.refused_reports) {
+            self.metrics.refused_reports.count_remote();
+        }
     }
 
     fn record_summary(&self, summary: internal::ClusterSummary) {

@@ -33,6 +33,8 @@ pub struct ServerMetrics {
     pub log_writes: LogWriteMetrics,
     /// Free space on the disk.
     pub disk_space: SharedDiskSpace,
+    /// Calls that were refused before they reached a shard.
+    pub refused_reports: super::RefusedReports,
     /// Factor of the memory that runs may use.
     pub memory: RunMemoryLimit,
     /// When any shard has closed its latest batch, in ns of the monotonic clock.
@@ -50,6 +52,7 @@ impl ServerMetrics {
         Self {
             log_writes: LogWriteMetrics::new(clock),
             disk_space: SharedDiskSpace::default(),
+            refused_reports: super::RefusedReports::default(),
             memory: RunMemoryLimit::default(),
             latest_batch_ns: Arc::default(),
             ended_runs: Arc::default(),

@@ -16,6 +16,7 @@ mod memory;
 mod metrics;
 mod peers;
 mod polls;
+mod refusals;
 mod run_shards;
 mod shard;
 mod slots;
@@ -35,6 +36,7 @@ pub use peers::{
     ServerCallHandler, SharedLeader, supported_machine_version,
 };
 pub use polls::{ClaimSource, Delivery, ForwardedPoll, ForwardedPollResult, PollDemand, PollService, TaskBacklog};
+pub use refusals::RefusedReports;
 pub use run_shards::RunShards;
 pub use shard::{
     CommitReplica, GroupRequest, MetaSnapshot, NewRunGate, ReplySender, ShardActivity, ShardError, ShardHandle,

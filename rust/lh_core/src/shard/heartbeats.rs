@@ -63,6 +63,11 @@ impl Heartbeats {
         self.awake_ms + (now_ns.saturating_sub(self.last_tick_ns) / 1_000_000).min(limits::COUNTED_PAUSE_MAX_MS)
     }
 
+    /// Leaves out the time since the last tick, in which heartbeats may have been refused or delayed.
+    pub fn skip_to(&mut self, now_ns: u64) {
+        self.last_tick_ns = now_ns;
+    }
+
     /// Begins to count for an attempt that the machine has listed in its effects. A new attempt gets a full heartbeat
     /// timeout, and a known attempt keeps its deadline.
     pub fn on_reminder(&mut self, tenant: &str, attempt: HeartbeatAttempt, now_ns: u64) {

@@ -39,7 +39,10 @@ use crate::ports::{ForwardedPoll, PollDemand, ReplySender, ShardActivity, ShardE
 use crate::shard::{
     batching::{
         accompanying_polls::{AccompanyingPoll, AccompanyingPolls},
-        admission::{CALLER_DISCONNECTED, PendingCommand, QueueLoad, admission_class, check_admission},
+        admission::{
+            AdmissionLevel, CALLER_DISCONNECTED, PendingCommand, QueueLoad, admission_class, check_admission,
+            is_from_worker,
+        },
         batch_pacer::BatchPacer,
         claims::{ClaimPlanner, QueueKey},
         expected_reports::ExpectedReports,
@@ -159,15 +162,14 @@ impl Leader {
         leader
     }
 
-    /// Returns whether the clock was far ahead when the latest batch was stamped, and has been set back since. The
-    /// first call that detects it begins a check of all timers (decision 018).
-    pub fn detect_clock_set_back<C>(&mut self, core: &ReplicaCore<C>) -> bool {
+    /// Begins a check of all timers if the clock was far ahead when the latest batch was stamped, and has been set back
+    /// since (decision 018).
+    pub fn detect_clock_set_back<C>(&mut self, core: &ReplicaCore<C>) {
         let latest_ms = core.parts.state.applied().last_stamp_ms;
         let is_set_back = latest_ms.saturating_sub(core.parts.clock.wall_ms()) > limits::CLOCK_SET_BACK_MIN_MS;
         if is_set_back && std::mem::replace(&mut self.ahead_clock_ms, latest_ms) != latest_ms {
             self.timers.recheck_all();
         }
-        is_set_back
     }
 
     /// Ends the leadership: timers and outbox messages of this shard are dropped on this server. Returns the batch in
@@ -241,6 +243,9 @@ impl Leader {
 
     /// Proposes the timeouts of attempts whose heartbeats have stopped.
     pub fn expire_silent_attempts<C: Consensus>(&mut self, core: &mut ReplicaCore<C>) {
+        if core.outage_log.is_in_outage() {
+            self.heartbeats.skip_to(core.parts.clock.monotonic_ns());
+        }
         for proposal in self.heartbeats.on_tick(core.parts.clock.monotonic_ns()) {
             self.handle_message(core, proposal);
         }
@@ -338,6 +343,16 @@ impl Leader {
             || !self.missed_definitions.is_empty()
             || !self.unfetched.is_empty()
             || !self.fetching.is_empty()
+    }
+
+    /// Returns the commands that were admitted and have not joined a batch.
+    pub(super) fn queued_commands(&self) -> impl Iterator<Item = &PendingCommand> {
+        let fetching = self.fetching.values().filter_map(|fetch| match &fetch.purpose {
+            FetchPurpose::Command(pending) => Some(&**pending),
+            _ => None,
+        });
+        let queued = self.ready.iter().chain(&self.unfetched).chain(fetching);
+        queued.chain(self.heavy.iter()).chain(self.missed_definitions.iter())
     }
 
     /// Returns whether no batch relies on records that are in memory.
@@ -458,6 +473,7 @@ impl Leader {
         if let Some(error) = check_admission(&pending.command, class, level, core.parts.disk_space.get())
             && let Some(reply) = pending.reply.take()
         {
+            core.refusals += u64::from(level == AdmissionLevel::Nothing && is_from_worker(&pending.command));
             // The receiver may have been dropped.
             return drop(reply.send(Err(error)));
         }

@@ -356,3 +356,6 @@ pub const CLOCK_SET_BACK_MIN_MS: i64 = 10_000;
 /// Longest pause of heavy commands in ns. The pause is a multiple of the latest batch's duration, but the disk may have
 /// stalled, and a partly logged command delays flushes.
 pub const REST_MAX_NS: u64 = 20_000_000;
+
+/// Longest time between two readings of different clocks that count as one moment, in ns.
+pub const CLOCK_READING_MAX_NS: u64 = 20_000_000;

@@ -67,13 +67,17 @@ impl Leader {
         self.try_read(core, pending);
     }
 
-    fn try_read<C>(&mut self, core: &mut ReplicaCore<C>, pending: PendingRead) {
+    fn try_read<C>(&mut self, core: &mut ReplicaCore<C>, mut pending: PendingRead) {
         // The tree may have left since the request arrived.
         if core.parts.state.locate_read(&pending.tenant, &pending.read) != TreeLocation::Here {
             moving_trees::keep_or_send_on(core, pending.into_message());
             return;
         }
         let now_ms = core.parts.clock.wall_ms();
+        if let Read::TaskAttempt(id) = &mut pending.read {
+            // Otherwise a worker would end its function after a jump of the clock, before the run's timer has fired.
+            id.outages = core.note_leader().to_vec();
+        }
         match read(&core.parts.state, &pending.tenant, &pending.read, &pending.records, now_ms) {
             ReadOutcome::Done(mut outcome) => {
                 if let Read::TaskAttempt(id) = &pending.read

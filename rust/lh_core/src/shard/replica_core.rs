@@ -14,7 +14,7 @@ use std::{
 
 use lh_machine::{
     Command, Effects, MachineConfig, Stamp, State, apply,
-    internal::command::Kind,
+    internal::{Outage, command::Kind},
     key::MetaKind,
     mutants::{self, Mutant},
     properties,
@@ -31,15 +31,15 @@ use super::{
     log::{HardState, LogHandle},
 };
 use crate::ports::{
-    ClaimSource, Clock, ClusterMachineVersion, EffectExecutor, Entropy, FailureHandler, FailureKind, NewRunGate,
-    PeerNetwork, RunMemoryShare, ServerFailure, ShardMessage, ShardMetrics, SharedDiskSpace, SharedLeader,
-    TimerPrecision, shard_name,
+    ClaimSource, Clock, ClusterMachineVersion, DiskSpace, EffectExecutor, Entropy, FailureHandler, FailureKind,
+    NewRunGate, PeerNetwork, RefusedReports, RunMemoryShare, ServerFailure, ShardMessage, ShardMetrics,
+    SharedDiskSpace, SharedLeader, TimerPrecision, shard_name,
 };
 use crate::shard::{
     batching::chunks::ChunkAssembler,
     replication::{
         consensus::{Consensus, EntryId, RaftMessage, Ready},
-        outage_log::OutageLog,
+        outage_log::{OutageLog, ShardCondition},
         stored_commit::StoredCommit,
     },
 };
@@ -56,6 +56,8 @@ pub struct ReplicaParts<C> {
     pub log: LogHandle,
     /// Free space of the disk, in classes.
     pub disk_space: SharedDiskSpace,
+    /// Calls that were refused before they reached a shard.
+    pub refused_reports: RefusedReports,
     /// Clock of the server.
     pub clock: Arc<dyn Clock>,
     /// Precision of short waits.
@@ -124,7 +126,9 @@ pub struct ReplicaCore<C> {
     /// Number of each `Ready` whose records are being synced, with the messages that must not be sent before that.
     syncing: VecDeque<(u64, Vec<RaftMessage>)>,
     stored_commit: StoredCommit,
-    outage_log: OutageLog,
+    pub(super) outage_log: OutageLog,
+    /// Reports that this replica has refused because its queues were full.
+    pub(super) refusals: u64,
     last_ticket: u64,
     /// Fetches without a reply yet, whatever their purpose: the store must not be closed before they end.
     pub(super) open_fetches: usize,
@@ -153,6 +157,7 @@ impl<C> ReplicaCore<C> {
             flush_generation: 0,
             evictions: 0,
             outage_log: OutageLog::default(),
+            refusals: 0,
             is_amid_entry: false,
             syncing: VecDeque::new(),
             stored_commit: StoredCommit::new(parts.consensus.hard_state().commit),
@@ -167,10 +172,41 @@ impl<C> ReplicaCore<C> {
         }
     }
 
-    /// Records that the shard has a working leader now, and returns the latest periods in which it had none.
-    pub(super) fn note_leader(&mut self) -> &[lh_machine::internal::Outage] {
-        let last_batch_ms = self.parts.state.applied().last_stamp_ms;
-        self.outage_log.on_led(tokio::time::Instant::now(), self.parts.clock.wall_ms(), last_batch_ms)
+    /// Returns the time with which a batch would be stamped now. If the wall clock goes back a little, stamps keep the
+    /// latest time (I11). If the clock was far ahead and has been corrected, they follow it, as timers would otherwise
+    /// be late by the difference.
+    pub(super) fn stamp_ms(&self) -> i64 {
+        let (wall_ms, latest_ms) = (self.parts.clock.wall_ms(), self.parts.state.applied().last_stamp_ms);
+        let follows_clock =
+            latest_ms.saturating_sub(wall_ms) > limits::CLOCK_SET_BACK_MIN_MS || mutants::is_on(Mutant::StampGoesBack);
+        if follows_clock { wall_ms } else { wall_ms.max(latest_ms) }
+    }
+
+    /// Returns [`Self::stamp_ms`] and the monotonic time of the same moment, in ms. Time that passes between the two
+    /// readings, or that a test skips, would look like a step of the wall clock.
+    fn read_clocks(&self) -> (i64, i64) {
+        loop {
+            let (before_ns, now_ms) = (self.parts.clock.monotonic_ns(), self.stamp_ms());
+            if self.parts.clock.monotonic_ns() - before_ns < limits::CLOCK_READING_MAX_NS {
+                return (now_ms, (before_ns / 1_000_000) as i64);
+            }
+        }
+    }
+
+    /// Records that the shard has a leader now, and returns the latest periods in which it could not take reports.
+    pub(super) fn note_leader(&mut self) -> &[Outage] {
+        let parts = &self.parts;
+        let (now_ms, monotonic_ms) = self.read_clocks();
+        let condition = ShardCondition {
+            instant: tokio::time::Instant::now(),
+            now_ms,
+            monotonic_ms,
+            term: parts.metrics.term.load(Ordering::Relaxed),
+            is_refusing: parts.disk_space.get() >= DiskSpace::Full,
+            refusals: self.refusals + parts.refused_reports.total(),
+            stalled_ms: parts.metrics.stalled_ms.load(Ordering::Relaxed) as i64,
+        };
+        self.outage_log.observe(condition, parts.state.applied().last_stamp_ms)
     }
 
     /// Fails the shard: a bug, or a disk that cannot be trusted. Nothing is acknowledged after it.

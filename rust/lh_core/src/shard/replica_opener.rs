@@ -102,6 +102,7 @@ impl<C: Consensus> ReplicaOpener<C> {
             consensus,
             log: self.log.clone(),
             disk_space,
+            refused_reports: config.metrics.refused_reports.clone(),
             clock: environment.clock.clone(),
             timer_precision: environment.timer_precision,
             entropy: environment.entropy.clone(),

@@ -109,6 +109,7 @@ impl Bench {
             time_zone: "UTC".to_owned(),
             machine_version: lh_core::ports::ClusterMachineVersion::default(),
             call_memory_bytes,
+            refused_reports: Default::default(),
             disk_space: SharedDiskSpace::default(),
             peer_hosts: Arc::new(()),
             audit: None,

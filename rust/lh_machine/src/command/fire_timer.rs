@@ -81,7 +81,7 @@ impl CommandBehavior for internal::FireTimer {
             }
             return Ok(Reply::Done);
         }
-        if is_early(&run, self.due_ms, stamp) && clock_set_back::restart_waits(&mut run, stamp.now_ms) {
+        if is_early(&run, self.due_ms, stamp) && clock_set_back::restart_waits(&mut run, stamp) {
             let mut context = state.context(stamp, effects);
             deadline::cancel_timer(&mut run, &mut context);
             deadline::update_timer(&mut run, &mut context);
@@ -93,7 +93,7 @@ impl CommandBehavior for internal::FireTimer {
             return Ok(Reply::Done);
         }
         if MachineVersion::from_stamp(stamp).is_at_least(OUTAGE_TOLERANCE) {
-            outages::postpone_timeouts(&mut run, &self.outages);
+            outages::postpone_timeouts(&mut run, &self.outages, MachineVersion::from_stamp(stamp));
         }
         let stamp = &Stamp { now_ms: command_time(state, &run, stamp.now_ms), ..*stamp };
         let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);

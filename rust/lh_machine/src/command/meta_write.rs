@@ -13,10 +13,27 @@ use crate::{
     version::LIMITS,
 };
 
+/// Returns the class of a write by its purpose, which follows from the kind of its entry (08/E-6710).
+fn admission_class(write: &internal::meta_write::Write) -> AdmissionClass {
+    use MetaKind::*;
+    match write.key.first().copied().and_then(MetaKind::from_byte) {
+        _ if write.value.is_none() => AdmissionClass::Removal,
+        // These small entries delete runs, take rights away, let a server start or leave, and end an archive that keeps
+        // the log.
+        Some(BulkJob | Principal | Application | Quota | Server | Archive) => AdmissionClass::Removal,
+        // Repairs erase runs too, and a channel stores which problems it has sent, of which a full disk is one.
+        Some(Repair | RepairResults | NotificationChannel) => AdmissionClass::Removal,
+        Some(Limit | Webhook | Acknowledgement) => AdmissionClass::ExistingWork,
+        _ => AdmissionClass::Definition,
+    }
+}
+
 impl CommandBehavior for internal::MetaWrite {
     fn properties(&self) -> CommandProperties<'_> {
-        let is_removal = self.writes.iter().all(|write| write.value.is_none());
-        let class = if is_removal { AdmissionClass::Removal } else { AdmissionClass::Definition };
+        let has = |class| self.writes.iter().any(|write| admission_class(write) == class);
+        let strictest =
+            [AdmissionClass::Definition, AdmissionClass::ExistingWork].into_iter().find(|class| has(*class));
+        let class = strictest.unwrap_or(AdmissionClass::Removal);
         CommandProperties::new("MetaWrite", class)
     }
 

@@ -26,7 +26,7 @@ pub enum AdmissionClass {
     Definition,
     /// A run, now or by a schedule.
     Run,
-    /// Nothing: the command frees space, or continues work that another shard has accepted. It is admitted as long as
+    /// Nothing: the command frees space, revokes rights, or continues work that another shard has accepted. It is admitted as long as
     /// the log can be written.
     Removal,
 }

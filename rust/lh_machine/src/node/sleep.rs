@@ -3,8 +3,8 @@
 use super::{NodeProgress, instant};
 use crate::{
     internal::deadline,
-    pb::{self, node_run::NodeType, sleep_node::SleepLength, variable_value::Value},
-    run::{self, NodeRunRef, Run, failure, scope::RunScope},
+    pb::{self, node_run::NodeType, sleep_node::SleepLength, variable_assignment::Source, variable_value::Value},
+    run::{self, NodeRunRef, Run, activation, failure, scope::RunScope},
     state::Context,
     value::{self, VarSubError},
 };
@@ -71,6 +71,19 @@ pub fn is_duration(run: &Run, node_ref: NodeRunRef) -> bool {
         _ => None,
     });
     matches!(sleep, Some(SleepLength::RawSeconds(_)))
+}
+
+/// Returns by how much earlier than its step has requested a sleep ends, because the clock was corrected.
+pub(crate) fn set_back_ms(run: &Run, node_ref: NodeRunRef) -> Option<i64> {
+    let until_ms = run::milliseconds(sleep_run(run, node_ref)?.maturation_time.as_ref()?);
+    let pb::node::Node::Sleep(node) = activation::arguments::chosen_node(run, node_ref)? else { return None };
+    let SleepLength::Timestamp(requested) = node.sleep_length? else { return None };
+    match requested.source? {
+        Source::LiteralValue(pb::VariableValue { value: Some(Value::Int(requested_ms)), .. }) => {
+            Some(requested_ms.saturating_sub(until_ms).max(0))
+        }
+        _ => None,
+    }
 }
 
 fn sleep_run(run: &Run, node_ref: NodeRunRef) -> Option<&pb::SleepNodeRun> {

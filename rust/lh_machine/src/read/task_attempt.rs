@@ -5,6 +5,7 @@ use prost::Message;
 use super::{FetchedRecords, ReadInterrupt, get::record_in, view::with_run};
 use crate::{
     MachineVersion, Rejection, State,
+    claims::outages::AttemptTimeout,
     internal::{self, deadline::Kind},
     node::{
         task,
@@ -38,10 +39,15 @@ pub(super) fn task_attempt(
             (deadline.thread_run_number, deadline.position) == (at.node_run.thread, at.node_run.position)
                 && matches!(&deadline.kind, Some(Kind::TaskTimeout(timeout)) if timeout.reminder == at.reminder)
         };
-        let due_ms = view.deadlines.iter().filter(is_timeout).map(|deadline| deadline.due_ms).max();
+        let version = MachineVersion::from_number(state.applied().machine_version);
+        let postponed_ms = |deadline: &internal::Deadline| {
+            let postpone = |timeout: AttemptTimeout, outage| timeout.postponed(outage, version).unwrap_or(timeout);
+            let timeout = AttemptTimeout::new(deadline, task_run);
+            timeout.map_or(deadline.due_ms, |timeout| id.outages.iter().fold(timeout, postpone).due_ms)
+        };
+        let due_ms = view.deadlines.iter().filter(is_timeout).map(postponed_ms).max();
         // A worker is told about a stop only if it can hand the attempt back safely. Before machine version 7, a task
         // that was handed back failed. Before version 9, a reminder that was handed back was queued again at once.
-        let version = MachineVersion::from_number(state.applied().machine_version);
         let is_returnable =
             version.is_at_least(WITHDRAWN_ATTEMPTS) || at.reminder.is_none() && version.is_at_least(HANDED_BACK_TASKS);
         let is_stopped = || stopped_thread(at.node_run.thread, &|number| view.thread(number)).is_some();

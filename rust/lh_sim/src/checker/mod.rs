@@ -3,7 +3,7 @@
 //! [`check`] indexes the lines once (`HistoryIndex`), and gives that index to one module per subject:
 //!
 //! * Runs: `starts` (I1-I3), `deletions` (I1, I10), `searches` (I18), and `states` with `edges` (I13, and times).
-//! * Tasks: `tasks` (I4, I7, I9, I26), `heartbeats` (I25), `late_reports` (I28) and `limits` (I23).
+//! * Tasks: `tasks` (I4, I7, I9, I26), `heartbeats` (I25), `late_reports` (I28), `outages` (I29) and `limits` (I23).
 //! * What runs wait for: `events` (I15), `timers` (I10, I11) and `user_tasks`.
 //! * `threads` checks handlers, children and stopped runs, and `scripts` checks resumable workflows (I27).
 //! * `liveness` checks that everything finishes.
@@ -17,6 +17,7 @@ mod heartbeats;
 mod late_reports;
 mod limits;
 mod liveness;
+mod outages;
 mod scripts;
 mod searches;
 mod starts;
@@ -251,6 +252,7 @@ pub fn check(lines: &[HistoryRecord]) -> Vec<Violation> {
     heartbeats::check(&index, &mut violations);
     scripts::check(&index, &mut violations);
     late_reports::check(&index, &mut violations);
+    outages::check(&index, &mut violations);
     limits::check(&index, &mut violations);
     states::check(&index, &mut violations);
     threads::check(&index, &mut violations);

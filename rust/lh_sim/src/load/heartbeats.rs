@@ -24,7 +24,12 @@ const MARGIN: Duration = Duration::from_millis(10);
 pub async fn send(simulation: Arc<Simulation>, task: pb::ScheduledTask, duration: Duration) {
     let (name, end) = (task_name(task.task_run_id.as_ref()), Instant::now() + duration);
     let run = name.split('/').next().unwrap_or_default();
-    let id = TaskAttemptId { task_run_id: task.task_run_id, attempt_number: task.attempt_number, is_heartbeat: true };
+    let id = TaskAttemptId {
+        task_run_id: task.task_run_id,
+        attempt_number: task.attempt_number,
+        is_heartbeat: true,
+        outages: Vec::new(),
+    };
     let holding = HistoryEvent::Holding { task: name.clone(), attempt: task.attempt_number.max(0) as usize };
     while Instant::now() < end {
         let server = simulation.wait_for_server().await;

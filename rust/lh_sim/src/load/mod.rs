@@ -4,6 +4,7 @@ pub(super) mod clients;
 pub(super) mod event_awaiters;
 mod heartbeats;
 pub(super) mod late_workers;
+pub(super) mod punctual_workers;
 pub(super) mod reconciling_workers;
 pub(super) mod run_operators;
 pub(super) mod schedules;

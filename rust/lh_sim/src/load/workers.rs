@@ -215,6 +215,11 @@ impl TaskReporter {
         let kind = Kind::ReportTask(report);
         for _ in 0..ATTEMPTS_MAX {
             let server = self.simulation.wait_for_server().await;
+            if self.simulation.is_refusing() {
+                server.refused_reports.count();
+                sleep(Duration::from_millis(random.within(1..500))).await;
+                continue;
+            }
             let (task, status, token) = (task.clone(), status.as_str_name().to_owned(), token.clone());
             let event = |call| HistoryEvent::Report { call, task, attempt, status, token };
             let outcome = call(&self.simulation, &server, run, event, kind.clone()).await;

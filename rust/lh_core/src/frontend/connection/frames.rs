@@ -302,7 +302,7 @@ mod tests {
     }
 
     fn reader(chunks: &[&[u8]]) -> FrameReader<Chunks> {
-        let reservation = CallMemory::new(1 << 30).reserve_call().unwrap();
+        let reservation = CallMemory::new(1 << 30, Default::default()).reserve_call().unwrap();
         FrameReader::new(Chunks(chunks.iter().map(|chunk| Bytes::copy_from_slice(chunk)).collect()), reservation)
     }
 
@@ -345,7 +345,7 @@ mod tests {
     /// nothing.
     #[tokio::test]
     async fn messages_without_memory_are_refused() {
-        let memory = CallMemory::new(0);
+        let memory = CallMemory::new(0, Default::default());
         let frame = EncodedFrames::from_serialized(&vec![7; limits::MAX_MESSAGE_BYTES]).into_bytes();
         let reserved = memory.reserve_message(limits::MAX_MESSAGE_BYTES - 1_000, true).unwrap();
         let reader = |chunks: Vec<Bytes>, memory: &std::sync::Arc<CallMemory>| {

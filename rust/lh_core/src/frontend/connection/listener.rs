@@ -147,7 +147,8 @@ pub async fn accept(
         if stream.set_nodelay(true).is_err() {
             continue;
         }
-        if let Ok(permit) = shared.connection_permits.clone().try_acquire_owned() {
+        let permit = shared.connection_permits.clone().try_acquire_owned();
+        if let Ok(permit) = permit.inspect_err(|_| shared.frontend.parts.refused_reports.count()) {
             let (shared, stopping, context) = (shared.clone(), stopping.clone(), listener.context.clone());
             let (certificates, address) = (listener.certificates.clone(), peer.ip().to_canonical());
             let assignment = shared.balancer.assign();

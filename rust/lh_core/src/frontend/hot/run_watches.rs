@@ -96,7 +96,7 @@ async fn accept_progress(
     let id = TaskAttemptId {
         task_run_id: message.task_run_id.clone(),
         attempt_number: message.attempt_number,
-        is_heartbeat: false,
+        ..Default::default()
     };
     let key = (caller.tenant.clone(), id.encode_to_vec());
     let known = frontend.reporting_attempts.lock().get(&key).cloned();
@@ -190,7 +190,7 @@ pub(super) async fn await_attempt_state(
 ) -> Result<WatchTaskAttemptResponse, Status> {
     let WatchTaskAttemptRequest { task_run_id, attempt_number, wait_ms, is_heartbeat } = request;
     let wf_run_id = task_run_id.as_ref().and_then(|id| id.wf_run_id.clone());
-    let id = TaskAttemptId { task_run_id, attempt_number, is_heartbeat: false };
+    let id = TaskAttemptId { task_run_id, attempt_number, ..Default::default() };
     let (received, deadline) = (Instant::now(), wait_deadline(wait_ms));
     if is_heartbeat && caller.task_run_filter.is_some() {
         // The right is checked before the heartbeat has its effect.

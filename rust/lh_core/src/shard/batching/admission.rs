@@ -125,17 +125,27 @@ pub fn check_admission(
 /// workers must not be lost: they get a status that clients retry by themselves.
 fn disk_full(command: &Command, reason: &str) -> ShardError {
     let text = format!("{reason} until an operator frees space");
-    match command.kind {
-        Some(Kind::ReportTask(_) | Kind::PutCheckpoint(_) | Kind::StageRows(_) | Kind::CompleteTaskInputs(_)) => {
-            ShardError::Exhausted(text)
-        }
-        _ => ShardError::DiskFull(text),
-    }
+    if is_from_worker(command) { ShardError::Exhausted(text) } else { ShardError::DiskFull(text) }
+}
+
+/// Returns whether a command is the report of an attempt, or something that a worker must store before that report.
+pub fn is_from_worker(command: &Command) -> bool {
+    matches!(
+        command.kind,
+        Some(
+            Kind::ReportTask(_)
+                | Kind::DescribeFailure(_)
+                | Kind::DeclineTask(_)
+                | Kind::PutCheckpoint(_)
+                | Kind::StageRows(_)
+                | Kind::CompleteTaskInputs(_)
+        )
+    )
 }
 
 #[cfg(test)]
 mod tests {
-    use lh_machine::internal;
+    use lh_machine::{internal, key::MetaKind};
 
     use super::*;
 
@@ -190,6 +200,22 @@ mod tests {
         };
         assert_eq!(write(Some(Vec::new())), AdmissionClass::Definition);
         assert_eq!(write(None), AdmissionClass::Removal);
+    }
+
+    /// 08/E-6710: the purpose of a write decides, although each of these stores a value.
+    #[test]
+    fn a_full_disk_admits_the_writes_that_delete_and_revoke() {
+        let is_admitted = |kinds: &[MetaKind], disk_space| {
+            let write = |kind: &MetaKind| internal::meta_write::Write { key: vec![*kind as u8], value: Some(vec![1]) };
+            let writes = kinds.iter().map(write).collect();
+            let command = command(Kind::MetaWrite(internal::MetaWrite { writes, ..Default::default() }));
+            check_admission(&command, admission_class(&command), AdmissionLevel::All, disk_space).is_none()
+        };
+        assert!(is_admitted(&[MetaKind::BulkJob], DiskSpace::Full));
+        assert!(is_admitted(&[MetaKind::Principal], DiskSpace::Full));
+        assert!(is_admitted(&[MetaKind::Repair], DiskSpace::Low));
+        assert!(!is_admitted(&[MetaKind::WfSpec], DiskSpace::Low));
+        assert!(!is_admitted(&[MetaKind::Application, MetaKind::WfSpec], DiskSpace::Low));
     }
 
     /// Both the number and the size of queued commands are limited. Commands that joined a batch no longer count.

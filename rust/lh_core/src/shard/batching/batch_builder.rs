@@ -1,11 +1,10 @@
 //! Builds batches: selects commands and claims, adds the stamp and proposes the result.
 
 use lh_machine::{
-    Command, Stamp, add_outages,
+    Command, Stamp,
     command::scheduled_wf_run::add_leader_zone,
-    internal::{Batch, CommandChunk, command::Kind},
+    internal::{Batch, CommandChunk},
     missing_records,
-    mutants::{self, Mutant},
 };
 use prost::Message;
 
@@ -55,6 +54,7 @@ impl Leader {
             return;
         }
         let mut draft = self.select_commands(core, now_ns);
+        self.excuse_outages(core, &mut draft.commands);
         let count = draft.commands.len();
         self.offer_accompanying_polls(core, &draft.commands);
         self.append_claims(core, now_ns, &mut draft.commands);
@@ -95,7 +95,7 @@ impl Leader {
         }
         while let Some(mut pending) = self.heavy.large.take_to_split(now_ns) {
             if is_ready(core, &pending) {
-                complete_command(core, &mut pending.command);
+                add_leader_zone(&core.parts.state, &mut pending.command);
                 self.heavy.large.split(pending);
             } else {
                 self.unfetched.push_back(pending);
@@ -113,7 +113,7 @@ impl Leader {
             return 0;
         }
         let PendingCommand { mut command, reply, pins, bytes: length, .. } = pending;
-        complete_command(core, &mut command);
+        add_leader_zone(&core.parts.state, &mut command);
         self.load.remove(length);
         draft.commands.push(*command);
         draft.replies.push(reply);
@@ -136,14 +136,10 @@ impl Leader {
         }
     }
 
-    /// Stamps the batch and proposes it. If the wall clock goes back a little, the stamp keeps the latest time (I11).
-    /// If the clock was far ahead and has been corrected, the stamp follows it, as timers would otherwise be late by
-    /// the difference.
+    /// Stamps the batch and proposes it.
     fn propose<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, draft: BatchDraft, closed_ns: u64) {
-        let latest_ms =
-            if mutants::is_on(Mutant::StampGoesBack) { 0 } else { core.parts.state.applied().last_stamp_ms };
-        let wall_ms = core.parts.clock.wall_ms();
-        let now_ms = if self.detect_clock_set_back(core) { wall_ms } else { wall_ms.max(latest_ms) };
+        self.detect_clock_set_back(core);
+        let now_ms = core.stamp_ms();
         let (seed, machine_version) = (core.parts.entropy.next_u64(), core.parts.machine_version.number());
         let stamp = Stamp { now_ms, seed, machine_version, copy_number: core.parts.copy_number };
         let BatchDraft { commands, mut replies, mut pins, chunk } = draft;
@@ -168,17 +164,6 @@ impl Leader {
             // `can_propose` was true when the batch was closed.
             Err(error) => core.fail(&format!("a batch was not proposed: {error}")),
         }
-    }
-}
-
-/// Adds to a command what only the leader knows, so that all replicas get the same result: its time zone rules, and the
-/// periods in which the shard had no leader.
-fn complete_command<C>(core: &mut ReplicaCore<C>, command: &mut Command) {
-    add_leader_zone(&core.parts.state, command);
-    if matches!(command.kind, Some(Kind::FireTimer(_))) {
-        // After a pause of the process, a timer may come before the next tick, so the outage is noted here too.
-        let outages = core.note_leader().to_vec();
-        add_outages(&core.parts.state, command, &outages);
     }
 }
 

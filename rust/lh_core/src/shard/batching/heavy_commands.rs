@@ -123,6 +123,12 @@ impl HeavyCommands {
         self.large.is_empty() && self.looping_runs.pending.is_empty() && self.slices.pending.is_empty()
     }
 
+    /// Returns the commands that are queued or being split.
+    pub fn iter(&self) -> impl Iterator<Item = &PendingCommand> {
+        let queued = self.looping_runs.pending.iter().chain(&self.slices.pending);
+        queued.chain(self.large.iter())
+    }
+
     /// Removes and returns all queued commands that have not been started, because the shard stops.
     pub fn drain(&mut self) -> Vec<PendingCommand> {
         self.large

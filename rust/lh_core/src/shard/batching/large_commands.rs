@@ -194,6 +194,11 @@ impl LargeCommands {
         self.split.is_none() && self.pending.is_empty()
     }
 
+    /// Returns the commands that are queued or being split.
+    pub fn iter(&self) -> impl Iterator<Item = &PendingCommand> {
+        self.pending.iter().chain(self.split.iter().map(|split| &split.pending))
+    }
+
     /// Returns the commands that have not been started.
     pub fn queue_mut(&mut self) -> &mut VecDeque<PendingCommand> {
         &mut self.pending

@@ -44,6 +44,11 @@ impl MissedDefinitions {
         self.held.pop_front().map(|(_, pending)| pending)
     }
 
+    /// Returns the commands that wait.
+    pub fn iter(&self) -> impl Iterator<Item = &PendingCommand> {
+        self.held.iter().map(|(_, pending)| pending)
+    }
+
     /// Removes all commands.
     pub fn drain(&mut self) -> Vec<PendingCommand> {
         self.held.drain(..).map(|(_, pending)| pending).collect()

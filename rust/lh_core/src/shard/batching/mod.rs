@@ -13,3 +13,4 @@ pub(super) mod missed_definitions;
 pub(super) mod overload;
 mod poll_search;
 pub(super) mod remote_polls;
+mod timeouts;

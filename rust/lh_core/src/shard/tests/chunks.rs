@@ -1,13 +1,15 @@
 //! Tests that large commands are logged in chunks while others are active: no command is delayed by a complete one, and
 //! none is applied partly.
 
+use std::sync::atomic::Ordering;
+
 use lh_machine::{
     TaskDispatch,
-    internal::command::Kind,
-    pb::{VariableValue, variable_value::Value},
+    internal::{FireTimer, command::Kind},
+    pb::{LhStatus, VariableValue, variable_value::Value},
 };
 
-use super::server::{CHUNK_BYTES, Server, Setup, report};
+use super::server::{CHUNK_BYTES, Server, Setup, report, wf_run_id};
 use crate::{
     ports::{ShardError, Store},
     shard::limits,
@@ -17,7 +19,7 @@ use crate::{
 const CHUNKS: usize = 12;
 
 /// Starts a server with a claimed task and other active commands.
-async fn server() -> (Server, TaskDispatch) {
+pub(super) async fn server() -> (Server, TaskDispatch) {
     let mut setup = Setup::new(1);
     setup.log.segment_bytes = 256 << 10;
     let server = setup.start();
@@ -34,7 +36,7 @@ fn output() -> String {
     "0123456789".repeat(CHUNKS * limits::CHUNKS_BESIDE_OTHERS_MAX * CHUNK_BYTES / 10)
 }
 
-fn large_report(task: &TaskDispatch) -> Kind {
+pub(super) fn large_report(task: &TaskDispatch) -> Kind {
     let mut kind = report(task);
     if let Kind::ReportTask(report) = &mut kind {
         report.log_output = Some(VariableValue { value: Some(Value::Str(output())), type_notes: Vec::new() });
@@ -47,6 +49,23 @@ async fn has_output(server: &Server) -> bool {
     server.flush(0).await;
     let (content, output) = (server.setup.stores[0].content(), output());
     content.values().any(|value| value.windows(output.len()).any(|part| part == output.as_bytes()))
+}
+
+/// 04/E-6701: a large report waits while other commands pass, but the timeout of its attempt must not pass it.
+#[tokio::test]
+async fn a_timeout_does_not_overtake_a_large_report() {
+    let (server, task) = server().await;
+    let due_ms = server.effects.timer("a").await.due_ms;
+    // The time passes without an outage.
+    let clock = &server.setup.clock;
+    let passed_ms = due_ms - clock.wall_ms.swap(due_ms, Ordering::SeqCst);
+    clock.advance_ns(passed_ms as u64 * 1_000_000);
+    let report = server.send_command(0, large_report(&task));
+    let timer = FireTimer { wf_run_id: Some(wf_run_id("a")), due_ms, ..Default::default() };
+    server.propose(0, Kind::FireTimer(timer)).await.unwrap();
+    report.await.unwrap().unwrap();
+    assert_eq!(server.wf_run("a").await.status(), LhStatus::Running);
+    assert!(has_output(&server).await);
 }
 
 /// Other commands get replies between the chunks. The large one is applied as a whole, and can be recovered from the

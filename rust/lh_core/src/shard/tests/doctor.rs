@@ -10,6 +10,7 @@ use lh_machine::{
 use prost::Message;
 
 use super::{
+    chunks,
     server::{Server, Setup, wf_run_id},
     service::finish,
 };
@@ -117,6 +118,17 @@ async fn the_full_log_produces_the_records_of_the_store() {
         let text = format!("{:?}", examine_with_log(&setup, Some(log)));
         assert!(text.contains("1 records differ") && text.contains("differs between store and replay"), "{text}");
     }
+}
+
+/// The replay flushes between the chunks of the command.
+#[tokio::test]
+async fn a_large_command_in_the_full_log_is_sound() {
+    let (server, task) = chunks::server().await;
+    server.propose(0, chunks::large_report(&task)).await.unwrap();
+    let setup = server.stop().await;
+    let findings = examine_with_log(&setup, Some(Arc::new(setup.disk.clone())));
+    assert!(findings.iter().all(|finding| finding.is_sound), "{findings:?}");
+    assert_eq!(findings.iter().filter(|finding| finding.text.contains("byte for byte")).count(), 2);
 }
 
 #[tokio::test]

@@ -18,7 +18,10 @@ use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, operation_outcome::Kind},
     extensions::{self, GUARDED, RENEWING, REPEATED},
     internal::PendingOutcome,
-    node::user_task::{owners, signers},
+    node::{
+        sleep,
+        user_task::{owners, signers},
+    },
     operations::{cancel::cancellation::CANCELLED, migrate},
     pb::{self, TaskStatus, node::Node, node_run::NodeType, variable_value::Value},
     run::{NodeRunRef, Run, advance, cause, control::abandonment, edge, finish, scope::masking},
@@ -26,7 +29,7 @@ use crate::{
     value::{self, mask},
     version::{
         BLOCKED_TASKS, EVENT_ARRIVAL_ORDER, REPLAYED_FIXES, RETURNED_ANSWERS, STANDALONE_CHILD_FAILURES,
-        UNREAD_EVENT_RELEASE,
+        UNREAD_EVENT_RELEASE, WORKFLOW_TIMERS_RESTART,
     },
 };
 
@@ -122,6 +125,11 @@ fn add(run: &mut Run, node_ref: NodeRunRef, mut pending: PendingOutcome, context
         && let Some(outcome) = &mut pending.outcome
     {
         lag::record(run, node_ref, outcome, context.now_ms);
+    }
+    if context.machine_version.is_at_least(WORKFLOW_TIMERS_RESTART)
+        && let Some(outcome) = pending.outcome.as_mut().filter(|outcome| outcome.value.is_none())
+    {
+        outcome.set_back_ms = sleep::set_back_ms(run, node_ref).unwrap_or(0);
     }
     let kind = pending.outcome.as_ref().map_or(0, |outcome| outcome.kind);
     order::insert(run, node_ref, pending);
