@@ -49,7 +49,7 @@ from littlehorse.server.errors import EngineFailed, EngineStopped, FailureKind, 
 from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest
 from littlehorse.server.job_thread import JobThread
 from littlehorse.server.jobs.erased_data import ErasedDataRemover
-from littlehorse.server.jobs.reclaimed_space import reclaim_space, reserve_space
+from littlehorse.server.jobs.reclaimed_space import manage_reserve, reclaim_space, reserve_space
 from littlehorse.server.jobs.webhooks import WebhookSender
 from littlehorse.server.monitoring import access_notice, open_files
 from littlehorse.server.monitoring.audit import AuditLog
@@ -73,6 +73,7 @@ from littlehorse.server.settings.config import ServerConfig, default_threads
 from littlehorse.server.settings.listeners import Listener, listeners_of, unused_settings
 from littlehorse.server.settings.web_process import check_web_settings, link_url, web_settings_of
 from littlehorse.server.storage import atomic_replace, data_copy, orphan_tables
+from littlehorse.server.storage._reserve import free_for_start
 from littlehorse.server.storage.data_dir import create, require_shard_count, resolve_data_dir, unclean_holder
 from littlehorse.server.storage.doctor import COPIED_IN_USE
 from littlehorse.server.storage.shard_stores import ShardStores
@@ -205,6 +206,7 @@ class Server:
         create(self._config.data_dir, joins=has_configured_servers)
         require_no_expulsion(self._config.data_dir)
         try:
+            free_for_start(self._config.data_dir)
             replace_if_damaged(self._config, self._listeners, self.lifecycle.sources)
             if has_configured_servers:
                 self._peers.listen_address("")  # raises for unusable peer settings before the server joins
@@ -369,7 +371,9 @@ class Server:
         return reserve_space(self._engine, self._open_stores, self._store_threads)
 
     def _reclaim_space(self) -> float:
-        return reclaim_space(MetricSamples(self._engine.member_metrics()), self._open_stores)
+        samples = MetricSamples(self._engine.member_metrics())
+        manage_reserve(samples, self._open_stores, self._config.data_dir)
+        return reclaim_space(samples, self._open_stores)
 
     def _has_disk_space(self) -> bool:
         return self.lifecycle.status().samples.total("lh_disk_space") == 0

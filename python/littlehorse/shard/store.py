@@ -34,6 +34,7 @@ from rocksdict import (
     WriteOptions,
 )
 
+from littlehorse.shard._scratch import scratch_directory
 from littlehorse.shard.close_guard import CloseGuard
 from littlehorse.shard.durable import empty_drive_cache, sync_file
 from littlehorse.shard.store_errors import StoreDamaged, raise_store_error, write_stalled
@@ -444,6 +445,11 @@ class Store:
         compacted = sum(table["size"] for table in tables) - flushed
         return int(buffered + flushed + min(compacted, COMPACTION_BYTES_MAX))
 
+    def has_unflushed_deletions(self) -> bool:
+        """Returns whether the write buffer has deletions, which free space only after a flush and a compaction."""
+        with self._maintenance.use() as is_open:
+            return is_open and bool(self._rocks.property_int_value("rocksdb.num-deletes-active-mem-table"))
+
     def reclaim_space(self) -> None:
         """Flushes if that frees space: RocksDB has no other reason to do so while the server refuses writes.
 
@@ -552,7 +558,7 @@ def repair(path: Path, memory: StoreMemory) -> None:
 
 def _links_to(path: Path) -> TemporaryDirectory[str]:
     """Creates a directory of links to the files of a store, because rocksdict writes a file even when it only reads."""
-    links = TemporaryDirectory(prefix="lh-store-")
+    links = scratch_directory("store", beside=path)
     if path.is_dir():
         for file in path.iterdir():
             if file.name.startswith(WRITTEN_BY_READERS):

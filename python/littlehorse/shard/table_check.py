@@ -5,10 +5,10 @@ from __future__ import annotations
 import shutil
 from contextlib import closing
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from rocksdict import IngestExternalFileOptions, Options, Rdict
 
+from littlehorse.shard._scratch import scratch_directory
 from littlehorse.shard.store_errors import raise_store_error
 
 # What precedes the reason in RocksDB's text log.
@@ -25,7 +25,7 @@ def verify_table(path: Path) -> None:
     if path.suffix != ".sst":
         return
     # rocksdict cannot open a single table. A repair reads all tables of a directory, and moves the unreadable ones.
-    with TemporaryDirectory(prefix="lh-table-") as folder:
+    with scratch_directory("table", beside=path.parent) as folder:
         link = Path(folder, path.name)
         link.symlink_to(path.absolute())
         try:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import shutil
 from dataclasses import dataclass
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from littlehorse.server import engine
 from littlehorse.server.backup.bucket import Bucket
 from littlehorse.server.backup.repository import Repository, find_backup
 from littlehorse.server.storage import data_copy
 from littlehorse.server.storage.data_dir import DataDir
+from littlehorse.shard._scratch import scratch_directory
 from littlehorse.shard.durable import sync
 
 
@@ -37,7 +37,7 @@ def back_up(data_dir: Path, address: str, created_ms: int, kept_until_ms: int) -
     repository = Repository(Bucket(address))
     # The listing fails before the long copy if the bucket cannot be used.
     repository.names()
-    with data_copy.as_copy_errors(), TemporaryDirectory(prefix="lh-backup-") as folder:
+    with data_copy.as_copy_errors(), scratch_directory("backup", beside=data_dir / "shards") as folder:
         backup = Path(folder, "backup")
         data_copy.back_up(data_dir, backup)
         # No other backup of this server may be uploaded meanwhile, neither by a command nor by the server.

@@ -28,7 +28,6 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import asdict
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any, TypeVar
 
 from littlehorse.server.backup import bucket_copy
@@ -46,6 +45,7 @@ from littlehorse.server.storage import backup_pieces
 from littlehorse.server.storage.backup_pieces import Piece, PieceIndex
 from littlehorse.server.storage.data_copy import as_copy_errors, size_of, staging_directory
 from littlehorse.server.storage.shard_stores import ShardStores
+from littlehorse.shard._scratch import scratch_directory
 
 logger = logging.getLogger(__name__)
 
@@ -105,7 +105,7 @@ class ShardBackups:
         target = f"{repository.address}/{backup_pieces.BUCKET_FOLDER}"
         index = None
         try:
-            with self._calls.open(PIECE) as ask, TemporaryDirectory(prefix="lh-backup-") as folder:
+            with self._calls.open(PIECE) as ask, scratch_directory("backup", beside=data_dir / "shards") as folder:
                 index = self._collect(ask, writers, {"target": target, "times": [created_ms, kept_until_ms]})
                 backup_pieces.write(Path(folder), index)
                 backup = bucket_copy.upload(Path(folder), data_dir, repository, created_ms, kept_until_ms)

@@ -7,9 +7,11 @@ import logging
 import math
 import shutil
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Protocol
 
 from littlehorse.server.monitoring.metric_samples import MetricSamples
+from littlehorse.server.storage._reserve import free_for_deletions, renew_reserve
 from littlehorse.shard.store import Store
 from littlehorse.shard.store_options import set_compaction_threads
 
@@ -22,6 +24,8 @@ GROWTH_BYTES_MAX = 1 << 30
 """Bytes by which the data and the reserve may grow within the usual interval."""
 REFUSING_LEVEL = 2
 """Value of `lh_disk_space` from which the server refuses new runs."""
+READING_LEVEL = 4
+"""Value from which it refuses even deletions."""
 
 
 class SpaceEngine(Protocol):
@@ -45,6 +49,18 @@ def reserve_space(engine: SpaceEngine, stores: Iterable[Store], compaction_threa
     concurrent_need = sum(heapq.nlargest(compaction_threads, needs.values()))
     set_compaction_threads(compaction_threads if spare > concurrent_need else 1)
     return INTERVAL_SECONDS if spare > reserved else SHORT_INTERVAL_SECONDS
+
+
+def manage_reserve(samples: MetricSamples, stores: Iterable[Store], data_dir: Path) -> None:
+    """Renews the reserve while there is room, and draws on it once deletions or the log need it."""
+    level = samples.total("lh_disk_space")
+    try:
+        if level == 0:
+            renew_reserve(data_dir)
+        elif level >= READING_LEVEL or any(store.has_unflushed_deletions() for store in stores):
+            free_for_deletions(data_dir)
+    except OSError as error:
+        logger.debug("the reserve cannot be changed yet: %s", error)  # the next step tries again
 
 
 def reclaim_space(samples: MetricSamples, stores: Iterable[Store]) -> float:

@@ -16,9 +16,9 @@ from pathlib import Path
 
 from littlehorse.server import engine
 from littlehorse.server.errors import CopyError, DamagedCopy
-from littlehorse.server.storage.data_dir import RESTORING, DataDir
+from littlehorse.server.storage.data_dir import RESTORING, DataDir, is_bystander
 from littlehorse.server.storage.doctor import examine, problems
-from littlehorse.server.storage.file_permissions import LOST_AND_FOUND, ROOT, hide_directory, private_files
+from littlehorse.server.storage.file_permissions import ROOT, hide_directory, private_files
 from littlehorse.shard.durable import sync, sync_file
 from littlehorse.shard.store import ERASED_MARKER, Store, StoreMemory
 from littlehorse.shard.store_errors import DataDamaged
@@ -113,8 +113,8 @@ def _create_parents(path: Path) -> None:
 
 
 def _parts(data_dir: Path) -> list[Path]:
-    """Returns the content of a directory, except what every new ext4 disk contains."""
-    return [part for part in data_dir.iterdir() if part.name != LOST_AND_FOUND]
+    """Returns the content of a directory that is in the way of new data."""
+    return [part for part in data_dir.iterdir() if not is_bystander(part.name)]
 
 
 def _copy(source: Path, target: Path, *, as_backup: bool) -> None:

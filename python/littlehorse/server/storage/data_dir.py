@@ -9,7 +9,8 @@ from pathlib import Path
 
 from littlehorse.server import engine
 from littlehorse.server.errors import CopyError, FailureKind, StartError
-from littlehorse.server.storage.file_permissions import hide_directory
+from littlehorse.server.storage._reserve import RESERVE
+from littlehorse.server.storage.file_permissions import LOST_AND_FOUND, hide_directory
 from littlehorse.shard.store_errors import DataDamaged
 
 # Temporary directory of `lh backups restore`; its content moves to the data directory once it is complete.
@@ -51,6 +52,14 @@ class DataDir:
                 f"{self.path} has no data of shard {', '.join(missing)}: other servers of the cluster store them. "
                 "A backup needs a server that stores every shard."
             )
+
+
+def is_bystander(name: str) -> bool:
+    """Returns whether a directory with this entry can still take new data.
+
+    Every new ext4 disk has `lost+found`, and hidden entries belong to a user whose home the directory is or was.
+    """
+    return name in (LOST_AND_FOUND, RESERVE) or name.startswith(".")
 
 
 def require_shard_count(directory: DataDir) -> None:

@@ -14,16 +14,13 @@ from littlehorse.connection.admin.admin_pb2 import CopyForMemberRequest, JoinReq
 from littlehorse.server import engine
 from littlehorse.server.cluster.transfer.copy_client import CopySource, fetch
 from littlehorse.server.errors import StartError
-from littlehorse.server.storage.data_dir import DATA_PARTS, JOINING, SETTING_ASIDE
-from littlehorse.server.storage.file_permissions import LOST_AND_FOUND
+from littlehorse.server.storage.data_dir import DATA_PARTS, JOINING, SETTING_ASIDE, is_bystander
 from littlehorse.shard.durable import sync
 
 logger = logging.getLogger(__name__)
 
 CONNECT_TIMEOUT = 30.0
 """How long an existing member may take to start: the servers of a cluster may start in any order."""
-KEPT_FILES = (LOST_AND_FOUND, "LOCK")
-"""Files that an otherwise empty directory may contain."""
 
 
 def is_new(data_dir: Path) -> bool:
@@ -33,7 +30,7 @@ def is_new(data_dir: Path) -> bool:
         with contextlib.suppress(FileNotFoundError):
             (data_dir / JOINING).rmdir()
         return False
-    parts = [path.name for path in data_dir.iterdir() if path.name not in KEPT_FILES]
+    parts = [path.name for path in data_dir.iterdir() if path.name != "LOCK" and not is_bystander(path.name)]
     if parts and not {JOINING, SETTING_ASIDE} & set(parts):
         raise StartError(
             f"{data_dir} already contains other data ({', '.join(sorted(parts)[:3])}): a server needs a new "
