@@ -30,6 +30,8 @@ def memory_limits(membership: Path = MEMBERSHIP, cgroups: Path = CGROUPS) -> Ite
     for group in _groups("memory", membership, cgroups):
         # No limit is `max` in version 2, and a number larger than any memory in version 1.
         words = _words(group / "memory.max") or _words(group / "memory.limit_in_bytes")
+        # The kernel throttles a group above this one, which systemd's `MemoryHigh=` sets.
+        words += _words(group / "memory.high")
         yield from (int(word) for word in words if word.isdigit())
 
 

@@ -7,7 +7,7 @@ import uuid
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, overload
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, overload
 
 import grpc
 import grpc.aio
@@ -70,6 +70,12 @@ def read_binary(file_path: str | Path) -> bytes:
     return Path(file_path).read_bytes()
 
 
+class _TlsFiles(NamedTuple):
+    authority: bytes | None
+    key: bytes | None
+    certificate: bytes | None
+
+
 class ChannelId:
     """Key of a cached channel. Instances are equal if their values are."""
 
@@ -108,6 +114,7 @@ class LHConfig:
             self._settings.load_program_defaults()
         self._choice = ServerChoice(order=order_of_process)
         self._channels = ChannelCache()
+        self._valid_tls_files: dict[tuple[str | None, ...], _TlsFiles] = {}
         self._tls_pauses: dict[str, float] = {}
         """Times of the monotonic clock until which the extension leaves a server to gRPC (09/E-1871)."""
 
@@ -276,9 +283,24 @@ class LHConfig:
         return self.get_or_set_default(TASK_WORKER_VERSION, "")
 
     def _tls_credentials(self) -> grpc.ChannelCredentials:
-        files = self.ca_cert, self.client_key, self.client_cert
-        check_certificates(*files)
-        return grpc.ssl_channel_credentials(*files)
+        return grpc.ssl_channel_credentials(*self._tls_files())
+
+    def _tls_files(self) -> _TlsFiles:
+        """Returns the content of the certificate files. Raises ValueError or OSError if they have never been usable.
+
+        A renewal replaces one file after the other, and the last files that matched are used meanwhile (09/E-6730).
+        """
+        paths = tuple(map(self.get, (CA_CERT, CLIENT_KEY, CLIENT_CERT)))
+        try:
+            files = _TlsFiles(self.ca_cert, self.client_key, self.client_cert)
+            check_certificates(*files)
+        except (ValueError, OSError) as error:
+            if paths not in self._valid_tls_files:
+                raise
+            self._log.warning("The former certificates stay in use, because the new ones are unusable: %s", error)
+            return self._valid_tls_files[paths]
+        self._valid_tls_files[paths] = files
+        return files
 
     def _credentials(self) -> grpc.ChannelCredentials:
         """Returns the credentials of a TLS channel, with a call credential if OAuth is configured."""

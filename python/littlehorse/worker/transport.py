@@ -65,8 +65,8 @@ def leave_to_grpc(server: str, config: LHConfig, reason: str) -> None:
 def _certificates(config: LHConfig) -> tuple[bytes, tuple[bytes, bytes] | None]:
     if has_own_credentials(config):
         raise ValueError("the program creates its credentials itself")
-    key, certificate = config.client_key, config.client_cert
-    return trusted_roots(config.ca_cert), (key or b"", certificate or b"") if key or certificate else None
+    authority, key, certificate = config._tls_files()
+    return trusted_roots(authority), (key or b"", certificate or b"") if key or certificate else None
 
 
 def extension_settings(config: LHConfig) -> dict[str, Any]:

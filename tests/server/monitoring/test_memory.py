@@ -28,6 +28,8 @@ def files(root: Path, **contents: str) -> None:
         ("0::/\n", {"memory_dot_max": "536870912\n"}, 512 * MIB),
         ("0::/\n", {"memory_dot_max": "max\n"}, None),
         ("0::/\n", {}, None),
+        ("0::/\n", {"memory_dot_max": "max\n", "memory_dot_high": str(400 * MIB)}, 400 * MIB),
+        ("0::/\n", {"memory_dot_max": str(300 * MIB), "memory_dot_high": str(400 * MIB)}, 300 * MIB),
         ("0::/a/b\n", {"a__b__memory_dot_max": "max\n", "a__memory_dot_max": str(300 * MIB)}, 300 * MIB),
         ("0::/a/b\n", {"a__b__memory_dot_max": str(200 * MIB), "a__memory_dot_max": str(300 * MIB)}, 200 * MIB),
         # Version 1: the container's own group is mounted as the root, under another path than the process sees.

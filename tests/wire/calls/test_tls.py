@@ -8,7 +8,7 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.config import LHConfig
-from littlehorse.model import Principal
+from littlehorse.model import Principal, PutPrincipalRequest
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
@@ -135,3 +135,20 @@ def test_workers_use_renewed_certificates(
         client.stub = client.config.stub()
         eventually(client.is_reached, "the connection is renewed after the restart")
         client.run(wf_spec)
+
+
+@pytest.mark.once
+def test_a_client_keeps_its_last_pair_during_a_renewal(fresh_server: ServerProcess, authority: Authority) -> None:
+    """09/E-6730: the certificate is replaced before its key, which is missing for a moment."""
+    server = encrypted(fresh_server, authority, "--client-ca", str(authority.certificate))
+    certificate, key = authority.issue("client", "former")
+    new_certificate, new_key = authority.issue("renewed", "renewed")
+    with LHConfig() as config:
+        config.load(settings(server, authority, (certificate, key)))
+        for name in ("renewed", "former"):
+            config.stub().PutPrincipal(PutPrincipalRequest(id=name))
+        names = []
+        for step in (lambda: new_certificate.replace(certificate), key.unlink, lambda: new_key.replace(key)):
+            step()
+            names.append(config.stub().Whoami(Empty()).id.id)
+    assert names == ["former", "former", "renewed"]
