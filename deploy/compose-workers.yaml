@@ -8,6 +8,8 @@ include: [compose.yaml]
 services:
   deploy: &program
     image: registry.example.com/shop
+    # An image that is built FROM littlehorse-engine would start a server.
+    entrypoint: []
     command: [lh, deploy, shop]
     network_mode: host
     depends_on: [littlehorse]

@@ -30,10 +30,18 @@ cpu: "1"
 memoryRequest: 1Gi
 # The server uses up to half of it by default.
 memoryLimit: 2Gi
-# Fixed once the volumes exist. An empty class is the default one of the cluster.
+# Fixed once the volumes exist, so an upgrade keeps them. An empty class is the default one of the cluster.
 storageClass: ""
 dataSize: 20Gi
 backupSize: 60Gi
+# As in a pod's spec. The dashboard's pod gets them too.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+# Of the servers. Empty = they prefer separate nodes.
+affinity: {}
+# Further settings of the servers, e.g. [{name: LHS_LOG_FORMAT, value: json}]. An item may have `valueFrom` instead.
+extraEnv: []
 # The dashboard, the inbox and the HTTP API behind an Ingress: docs/operating/web.md.
 web:
   # The address in browsers, such as https://flows.example.com/. Empty = no Ingress.

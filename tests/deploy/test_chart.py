@@ -8,6 +8,7 @@ import runpy
 import shutil
 import subprocess
 import threading
+import tomllib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -84,6 +85,26 @@ def test_values_arrive_where_they_belong(helm: Helm) -> None:
     data, backups = (claim["spec"] for claim in found["spec"]["volumeClaimTemplates"])
     assert data["storageClassName"] == backups["storageClassName"] == "fast"
     assert data["resources"]["requests"]["storage"] == "1Ti"
+
+
+def test_scheduling_and_further_settings_reach_the_pods(repository: Path, helm: Helm) -> None:
+    """The dashboard runs on the same nodes as the servers. The chart names the release that it belongs to."""
+    import kubernetes_validate  # slow to load
+
+    near = {"topologyKey": "rack", "labelSelector": {}}
+    nodes = {"nodeSelector": {"pool": "lh"}, "tolerations": [{"key": "lh"}], "priorityClassName": "high"}
+    affinity = {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [near]}}
+    web = {"url": "https://flows.example.com/", "issuer": "https://id.example.com", "clientId": "flows"}
+    values = nodes | {"affinity": affinity, "extraEnv": [{"name": "LHS_LOG_FORMAT", "value": "json"}], "web": web}
+    manifest = helm("template", "orders", "--set-json", json.dumps(values))
+    servers, variables = workload(manifest)
+    for found in (servers, objects(manifest)["Deployment", "orders-web"]):
+        kubernetes_validate.validate(found, kubernetes_validate.latest_version(), strict=True)
+        assert {field: found["spec"]["template"]["spec"][field] for field in nodes} == nodes
+    assert servers["spec"]["template"]["spec"]["affinity"] == affinity
+    assert variables["LHS_LOG_FORMAT"] == "json"
+    release = tomllib.loads((repository / "pyproject.toml").read_text())["project"]["version"].partition("+")[0]
+    assert yaml.safe_load((repository / "deploy/helm/Chart.yaml").read_text())["appVersion"] == release
 
 
 def test_copies_shards_and_zones_reach_the_servers(helm: Helm) -> None:

@@ -174,3 +174,33 @@ def test_helm_adds_servers_and_removes_none(restricted: Kubernetes) -> None:
     restricted.run("kubectl", "scale", "statefulset", "orders", "--replicas=5")
     restricted.run("helm", "upgrade", *chart, "--set", "replicas=5")
     assert restricted.replicas() == 5
+
+
+@pytest.mark.parametrize("applies_on_server", ["true", "false"])
+def test_a_rollback_removes_no_server(restricted: Kubernetes, applies_on_server: str) -> None:
+    """Helm refuses the revision with three servers, and remains usable for revisions with five."""
+    flag = f"--server-side={applies_on_server}"
+    chart = ("orders", DEPLOY / "helm", flag)
+    restricted.run("helm", "install", *chart)
+    restricted.run("helm", "upgrade", *chart, "--set", "replicas=5,image=engine:2")
+    refusal = restricted.attempt("helm", "rollback", "orders", 1, flag).stderr
+    assert "orders-has-more-than-3-servers" in refusal
+    assert restricted.replicas() == 5
+    restricted.run("helm", "rollback", "orders", flag)  # as the refusal says
+    restricted.run("helm", "upgrade", *chart, "--set", "image=engine:3")
+    restricted.run("helm", "rollback", "orders", 2, flag)
+    assert restricted.replicas() == 5
+    assert pods_of(restricted)[0]["spec"]["containers"][0]["image"] == "engine:2"
+
+
+def test_an_upgrade_keeps_the_volumes(restricted: Kubernetes) -> None:
+    """Kubernetes would refuse another template of claims with a list of all fields that may change."""
+    chart = ("orders", DEPLOY / "helm")
+    values = "dataSize=1024Gi,backupSize=1.5T,storageClass=fast"
+    restricted.run("helm", "install", *chart, "--set", values)
+    restricted.run("helm", "upgrade", *chart, "--set", values)
+    restricted.run("helm", "upgrade", *chart, "--set", "image=engine:2")
+    assert "kubectl edit pvc" in restricted.attempt("helm", "upgrade", *chart, "--set", "dataSize=2Ti").stderr
+    assert "cannot become" in restricted.attempt("helm", "upgrade", *chart, "--set", "storageClass=slow").stderr
+    sizes = "--output=jsonpath={.spec.volumeClaimTemplates[*].spec.resources.requests.storage}"
+    assert restricted.run("kubectl", "get", "statefulset", "orders", sizes) == "1Ti 1500G"

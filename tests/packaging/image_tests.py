@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from tests.packaging import compose
 from tests.packaging.environment import CAFE, read_line
 from tests.packaging.image import PROGRAMS, Container, Image, build
 from tests.support.driver import eventually
@@ -36,6 +39,17 @@ server.socket = context.wrap_socket(server.socket, server_side=True)
 print(f"https://127.0.0.1:{server.server_port}/", flush=True)
 server.serve_forever()
 """
+SHOP = """
+from littlehorse.durable import task, workflow
+
+@task
+async def brew(drink: str) -> str:
+    return f"a cup of {drink}"
+
+@workflow
+async def order(drink: str) -> str:
+    return await brew(drink)
+"""
 COUNT_ROOTS = "import ssl; print(ssl.create_default_context().cert_store_stats()['x509_ca'])"
 
 
@@ -43,7 +57,9 @@ COUNT_ROOTS = "import ssl; print(ssl.create_default_context().cert_store_stats()
 def image(repository: Path, wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Image]:
     """The image, with `/cafe.py`."""
     assert os.geteuid() == 0, "chroot and namespaces need root"
-    assert [name for name in (*PROGRAMS, "openssl") if shutil.which(name) is None] == [], "programs are missing"
+    assert [name for name in (*PROGRAMS, *compose.PROGRAMS, "openssl") if shutil.which(name) is None] == [], (
+        "programs are missing"
+    )
     folder = tmp_path_factory.mktemp("image")
     try:
         built = build(repository / "deploy" / "Containerfile", wheel, folder)
@@ -116,3 +132,61 @@ def test_a_webhook_over_tls_needs_the_root_certificates(image: Image, tmp_path: 
         finally:
             hidden.rename(roots)
         read_line(receiver, '"over-tls"')
+
+
+@pytest.fixture(scope="module")
+def project(image: Image, repository: Path) -> Iterator[compose.Project]:
+    """The server of `compose.yaml`. The path of the engine's socket must be short, so it is not below `tmp_path`."""
+    with tempfile.TemporaryDirectory() as folder, compose.project(repository, image, Path(folder)) as started:
+        started.run("docker compose -f deploy/compose.yaml up --detach --no-build")
+        wait_for_server(started)
+        yield started
+
+
+def in_server(project: compose.Project, command: str) -> str:
+    """Runs a command in the server's container; returns its output."""
+    return project.run(f"docker compose -f deploy/compose.yaml exec -T littlehorse {command}")
+
+
+def wait_for_server(project: compose.Project) -> None:
+    """Waits until the server responds. A failure shows its log."""
+    compose = "docker compose -f deploy/compose.yaml"
+    tries = f"for try in $(seq 60); do {compose} exec -T littlehorse lh whoami && exit; sleep 1; done"
+    project.run(f"{tries}; {compose} logs; false")
+
+
+def block_of_manual(repository: Path, page: str, containing: str) -> str:
+    """Returns the only block of code on a page that contains this text."""
+    blocks = re.findall(r"```\w+\n(.*?)```", (repository / "docs/operating" / page).read_text(), re.DOTALL)
+    [block] = (block for block in blocks if containing in block)
+    return str(block)
+
+
+def test_the_recipes_for_compose_work_as_printed(project: compose.Project, repository: Path) -> None:
+    """A worker whose image is built from ours, a backup, and two restores of a volume that was once a home."""
+    (project.folder / "shop").mkdir()
+    (project.folder / "shop/shop.py").write_text(SHOP)
+    (project.folder / "shop/Containerfile").write_text(block_of_manual(repository, "workers.md", "FROM "))
+    project.run("docker build --network host --tag registry.example.com/shop shop")
+    project.run('echo "LHC_CODE_KEY=$(openssl rand -hex 32)" >> deploy/.env')
+    project.run("docker compose -f deploy/compose-workers.yaml up --detach --no-build")
+    in_server(project, "sh -c 'mkdir /data/lh/.config && echo 0123 > /data/lh/.config/littlehorse.code-key'")
+    assert "Read-only file system" in in_server(project, "sh -c 'touch /new; true'")
+    assert "a cup of tea" in in_server(project, "lh run order --id first --var drink=tea --wait")
+    assert "sound" in in_server(project, "lh backups create /backups/2026-05-01")
+    for drink in ("cocoa", "coffee"):
+        assert f"a cup of {drink}" in in_server(project, f"lh run order --id later --var drink={drink} --wait")
+        project.run(block_of_manual(repository, "backup.md", "docker compose"))
+        wait_for_server(project)
+        assert "a cup of tea" in in_server(project, "lh runs describe first")
+    assert "0123" in in_server(
+        project, "python -c 'from littlehorse.durable.serving import trust; print(trust._user_keys())'"
+    )
+
+
+def test_a_restore_needs_only_its_volumes(project: compose.Project) -> None:
+    """The pod of the manual's steps for Kubernetes has a read-only root, and no temporary folder."""
+    assert "sound" in in_server(project, "lh backups create /backups/for-a-pod")
+    options = "--rm --network host --read-only --read-only-tmpfs=false --volume deploy_backups:/backups:ro"
+    script = "! touch /tmp/new && lh backups restore /backups/for-a-pod /data/lh && lh doctor /data/lh"
+    project.run(f"docker run {options} --entrypoint sh littlehorse-engine -c '{script}'")

@@ -59,6 +59,7 @@ spec:
         app: {{ .name }}-web
     spec:
       automountServiceAccountToken: false
+      {{- include "littlehorse.scheduling" .Values }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001

@@ -4,11 +4,13 @@ certificate may lack other DNS names. Earlier charts called every release `littl
 */ -}}
 {{- $name := .Values.name | default .Release.Name -}}
 {{- $installed := dict -}}
+{{- $statefulSet := dict -}}
 {{- $replicas := int .Values.replicas -}}
 {{- range list $name (.Values.name | default "littlehorse") -}}
   {{- $found := lookup "apps/v1" "StatefulSet" $.Release.Namespace . -}}
   {{- if and (not $installed) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $found) $.Release.Name) -}}
     {{- $name = . -}}
+    {{- $statefulSet = $found -}}
     {{- /*
     `kubectl scale` may have changed the size. An upgrade keeps it unless the value `replicas` is new. The default may
     only mean that the earlier values were not repeated.
@@ -146,7 +148,11 @@ spec:
     spec:
       # Longer than LHS_DRAIN_SECONDS and the last flush.
       terminationGracePeriodSeconds: 60
+      {{- include "littlehorse.scheduling" .Values }}
       affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
@@ -155,6 +161,7 @@ spec:
                 labelSelector:
                   matchLabels:
                     app: {{ quote $name }}
+        {{- end }}
       {{- if .Values.zones }}
       # Only a preference, because a pod must stay in the zone of its volume.
       topologySpreadConstraints:
@@ -282,6 +289,9 @@ spec:
               value: /tls/ca.crt
             - name: LHS_DATA_DIR
               value: /data/lh
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - name: grpc
               containerPort: 2023
@@ -344,26 +354,31 @@ spec:
           secret:
             secretName: {{ quote .Values.tlsSecret }}
   volumeClaimTemplates:
-    - metadata:
-        name: data
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.storageClass }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests:
-            storage: {{ .Values.dataSize }}
-    - metadata:
-        name: backups
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.storageClass }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests:
-            storage: {{ .Values.backupSize }}
+    {{- $claim := dict "Values" .Values "installed" $statefulSet }}
+    {{- include "littlehorse.claim" (merge (dict "name" "data" "sizeValue" "dataSize" "default" "20Gi") $claim) | nindent 4 }}
+    {{- include "littlehorse.claim" (merge (dict "name" "backups" "sizeValue" "backupSize" "default" "60Gi") $claim) | nindent 4 }}
+{{- /*
+`helm rollback` applies an old manifest as it is, with its number of servers. So each revision has an immutable ConfigMap
+for every smaller size, and a hook that a rollback to this revision can create only if the cluster has not outgrown it.
+Helm prints nothing but the name. `helm template` reaches no cluster and has no rollback, so its output lacks them.
+*/}}
+{{- if lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}
+{{- range $size := untilStep 3 (add1 $replicas | int) 1 }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-has-more-than-{{ $size }}-servers.to-continue-run-helm-rollback-without-a-revision
+  {{- if eq $size $replicas }}
+  annotations:
+    helm.sh/hook: pre-rollback
+    helm.sh/hook-delete-policy: hook-succeeded
+  {{- end }}
+immutable: true
+data:
+  isOutgrown: {{ lt $size $replicas | quote }}
+{{- end }}
+{{- end }}
 {{- if $web.url }}
 ---
 {{ include "littlehorse.web" (dict "name" $name "Values" .Values) }}

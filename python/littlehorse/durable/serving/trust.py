@@ -136,9 +136,11 @@ def _key_file() -> Path:
 
 
 def _user_keys() -> tuple[str, ...]:
-    """Returns the key in the user's file, if there is one."""
+    """Returns the key in the user's file, if there is one, or else in a folder of `XDG_CONFIG_DIRS`."""
     try:
-        return tuple(_key_file().read_text("ascii").split())
+        folders = filter(None, os.environ.get("XDG_CONFIG_DIRS", "").split(os.pathsep))
+        files = [_key_file(), *(Path(folder, KEY_FILE) for folder in folders)]
+        return tuple(next(filter(os.path.exists, files), files[0]).read_text("ascii").split())
     except (OSError, RuntimeError, UnicodeError) as error:  # containers often have no home folder
         _log.debug("There is no key in %s: %s", KEY_FILE, error)
         return ()
