@@ -70,8 +70,10 @@ pub fn check(simulation: &Simulation, servers: &[Arc<SimulatedServer>]) -> Vec<V
     }
     let latest = |final_state: &ShardFinalState| final_state.stores.iter().max_by_key(|(applied, _)| *applied).cloned();
     let latest: Vec<SimulatedStore> = shards.values().filter_map(|final_state| Some(latest(final_state)?.1)).collect();
+    let end_ms =
+        if simulation.plan.jumps_forward { simulation.clock.latest_wall_ms() } else { simulation.clock.wall_ms() };
     for (shard, final_state) in shards {
-        violations.extend(final_state.compare(MachineConfig { shard, run_shards }, simulation.clock.wall_ms()));
+        violations.extend(final_state.compare(MachineConfig { shard, run_shards }, end_ms));
     }
     violations.extend(check_contents(simulation, &latest));
     violations

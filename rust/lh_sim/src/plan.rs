@@ -49,6 +49,8 @@ pub struct Plan {
     pub moves_slots: bool,
     /// Whether most WfSpecs are scripted workflows, which workers execute in activations.
     pub has_scripts: bool,
+    /// Whether WfSpecs have only tasks and sleeps, and keep their runs.
+    pub has_only_tasks: bool,
     /// Number of further workers that lose contact with each task.
     pub late_workers: u64,
     /// Number of further workers whose tasks end in time.
@@ -81,6 +83,8 @@ pub struct Plan {
     pub workers: u64,
     /// Time between two starts, in ms.
     pub start_every_ms: u64,
+    /// Longest time after which a worker repeats a report, in ms.
+    pub repeat_report_ms: u64,
     /// Deadline of a call, in ms.
     pub deadline_ms: u64,
     /// Percentage of clients that retry when the outcome is unknown.
@@ -138,6 +142,7 @@ impl Plan {
             moves_replicas: false,
             moves_slots: false,
             has_scripts: false,
+            has_only_tasks: false,
             late_workers: 0,
             punctual_workers: 0,
             refusal_ms: None,
@@ -160,6 +165,7 @@ impl Plan {
             runs,
             workers: random.within(1..6),
             start_every_ms: faults_ms * 2 / 3 / runs,
+            repeat_report_ms: 500,
             deadline_ms: *random.pick(&[20, 200, 2_000]),
             retrying_percent: *random.pick(&[50, 90, 100]),
             misbehaving_percent: *random.pick(&[5, 20, 40]),
@@ -227,7 +233,7 @@ impl Plan {
         let plan = Self {
             workers: 1,
             punctual_workers: 4 * self.task_defs,
-            runs: 30,
+            runs: 20,
             start_every_ms: self.faults_ms / 40,
             memory_bytes: 1 << 30,
             outage_ms: (3_000, 10_000),
@@ -235,6 +241,7 @@ impl Plan {
             refusal_ms: has(OutageCause::Refusal).then_some(6_000),
             jump_ms: (has(OutageCause::ClockStep) && self.servers == 1).then_some(3_000),
             jumps_forward: cause == OutageCause::ClockStep,
+            repeat_report_ms: 1_500,
             deadline_ms: 200,
             skew_ms: 0,
             network_faults,
@@ -244,7 +251,16 @@ impl Plan {
             return Self { pause_ms: Some(15_000), ..plan };
         }
         let delays = JobDelays { slow_percent: 0, ..self.delays };
-        Self { life_ms: None, torn_percent: 0, error_percent: 0, pause_ms: None, delays, ..plan }
+        Self {
+            specs: 1,
+            has_only_tasks: true,
+            life_ms: None,
+            torn_percent: 0,
+            error_percent: 0,
+            pause_ms: None,
+            delays,
+            ..plan
+        }
     }
 
     /// Returns this plan with replicas that move all the time.

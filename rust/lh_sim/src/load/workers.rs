@@ -217,7 +217,7 @@ impl TaskReporter {
             let server = self.simulation.wait_for_server().await;
             if self.simulation.is_refusing() {
                 server.refused_reports.count();
-                sleep(Duration::from_millis(random.within(1..500))).await;
+                sleep(Duration::from_millis(random.within(1..self.simulation.plan.repeat_report_ms))).await;
                 continue;
             }
             let (task, status, token) = (task.clone(), status.as_str_name().to_owned(), token.clone());
@@ -226,7 +226,7 @@ impl TaskReporter {
             if !matches!(outcome, CallOutcome::Unknown | CallOutcome::Refused) {
                 return outcome;
             }
-            sleep(Duration::from_millis(random.within(1..500))).await;
+            sleep(Duration::from_millis(random.within(1..self.simulation.plan.repeat_report_ms))).await;
         }
         CallOutcome::Unknown
     }

@@ -116,7 +116,14 @@ pub fn definitions(number: u64, plan: &Plan, random: &mut Random) -> (Kind, Opti
     let name = spec_name(number);
     let retention_s = random.chance(15).then(|| random.within(1..6) as i64);
     let is_scripted = plan.has_scripts && random.chance(75);
-    let wf_spec = if is_scripted { scripted(number, random) } else { wf_spec(number, plan.task_defs, random) };
+    let wf_spec = if is_scripted {
+        scripted(number, random)
+    } else if plan.has_only_tasks {
+        tasks_and_sleeps(number, plan.task_defs, random)
+    } else {
+        wf_spec(number, plan.task_defs, random)
+    };
+    let retention_s = retention_s.filter(|_| !plan.has_only_tasks);
     let wf_spec = pb::WfSpec { retention_policy: retention_s.map(builders::retention), ..wf_spec };
     write(MetaKind::WfSpec, &name, &[0, 0], wf_spec.encode_to_vec());
     (Kind::MetaWrite(internal::MetaWrite { writes, ..Default::default() }), retention_s.map(|seconds| seconds * 1_000))
@@ -172,6 +179,19 @@ fn variables() -> Vec<pb::ThreadVarDef> {
         builders::variable(OWN_KEY, pb::VariableType::Str, Value::Str("nobody".to_owned())),
         builders::variable(OWN_GROUP, pb::VariableType::Int, Value::Int(0)),
     ]
+}
+
+/// Returns a WfSpec whose runs wait for no client, so that they have a running task most of the time.
+fn tasks_and_sleeps(number: u64, task_defs: u64, random: &mut Random) -> pb::WfSpec {
+    let features =
+        SpecFeatures { task_defs, child: None, handler: None, child_runs: 0, has_events: false, has_user_tasks: false };
+    let thread = pb::ThreadSpec { variable_defs: variables(), ..body(features, 6..9, random) };
+    pb::WfSpec {
+        id: Some(pb::WfSpecId { name: spec_name(number), major_version: 0, revision: 0 }),
+        thread_specs: [(ENTRYPOINT.to_owned(), thread)].into(),
+        entrypoint_thread_name: ENTRYPOINT.to_owned(),
+        ..Default::default()
+    }
 }
 
 fn wf_spec(number: u64, task_defs: u64, random: &mut Random) -> pb::WfSpec {
