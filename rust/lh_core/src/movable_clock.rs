@@ -19,6 +19,8 @@ const OFFSET_FILE: &str = "CLOCK_AHEAD_US";
 pub struct OffsetClock {
     system: SystemClock,
     offset_us: AtomicI64,
+    /// The offset at the start, which may be negative.
+    first_offset_us: i64,
     file: PathBuf,
     /// Held while the clock is moved.
     move_lock: Mutex<()>,
@@ -30,10 +32,11 @@ impl OffsetClock {
     /// # Errors
     /// The directory cannot be read, or the file contains no number.
     pub fn open(directory: &Path) -> io::Result<Self> {
-        let offset_us = AtomicI64::new(stored_offset_us(directory)?);
+        let first_offset_us = stored_offset_us(directory)?;
         Ok(Self {
             system: SystemClock::new(),
-            offset_us,
+            offset_us: AtomicI64::new(first_offset_us),
+            first_offset_us,
             file: directory.join(OFFSET_FILE),
             move_lock: Mutex::default(),
         })
@@ -71,10 +74,10 @@ impl Clock for OffsetClock {
         self.system.wall_us().saturating_add(self.offset_us.load(Ordering::Relaxed))
     }
 
-    /// The offset applies here as well: a moved clock must not look like a wall clock that was set.
+    /// Moves apply here as well: a moved clock must not look like a wall clock that was set.
     fn monotonic_ns(&self) -> u64 {
-        let offset_us = u64::try_from(self.offset_us.load(Ordering::Relaxed)).unwrap_or_default();
-        self.system.monotonic_ns().saturating_add(offset_us.saturating_mul(1_000))
+        let moved_us = self.offset_us.load(Ordering::Relaxed).abs_diff(self.first_offset_us);
+        self.system.monotonic_ns().saturating_add(moved_us.saturating_mul(1_000))
     }
 
     fn thread_busy_ns(&self) -> u64 {
