@@ -26,17 +26,17 @@ fn check(seeds: impl Iterator<Item = u64>, servers: u64) {
 }
 
 #[test]
-fn a_single_server_charges_no_outage_to_a_task() {
+fn no_seed_charges_an_outage_to_a_task() {
     check(seeds(4), 1);
 }
 
 #[test]
-fn a_cluster_charges_no_outage_to_a_task() {
+fn no_seed_of_a_cluster_charges_an_outage_to_a_task() {
     check(seeds(1), 3);
 }
 
 #[test]
-fn each_charged_outage_is_found() {
+fn planted_charges_of_outages_are_found() {
     for (mutant, cause) in [
         (Mutant::FullDiskCharged, OutageCause::FullDisk),
         (Mutant::RefusalCharged, OutageCause::Refusal),
