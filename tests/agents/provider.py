@@ -25,6 +25,14 @@ class Request(NamedTuple):
     results: list[str]
 
 
+class Reply(NamedTuple):
+    """What the provider answers."""
+
+    text: str
+    calls: list[Call]
+    fault: str = ""
+
+
 class Provider(ThreadingHTTPServer):
     """Answers each turn with the calls in `script`, and finally with a text that has their results."""
 
@@ -33,7 +41,7 @@ class Provider(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}/v1"
         self.script: list[list[Call]] = [[("find_order", {"number": 7}), ("read_policy", {"topic": "loss"})], [MAIL]]
         self.faults: dict[int, str] = {}
-        """The fault of the next request of a turn: `429` or `broken`."""
+        """The fault of the next request of a turn: an HTTP status such as `429`, or `broken`."""
         self.retry_after = "0"
         self.requests: list[Request] = []
 
@@ -61,6 +69,13 @@ class Provider(ThreadingHTTPServer):
         self.requests.append(request)
         return request
 
+    def reply(self, body: Any) -> Reply:
+        """Returns the reply to a request."""
+        request = self.read(body)
+        calls = [*self.script, []][request.turn]
+        text = "" if calls else "Done: " + "; ".join(request.results[-3:] or request.prompts)
+        return Reply(text, calls, self.faults.pop(request.turn, ""))
+
 
 class Handler(BaseHTTPRequestHandler):
     """Answers one request. Ids differ each time, as those of a real provider do."""
@@ -73,16 +88,13 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         """Sends the response, or a fault."""
         body = json.loads(self.rfile.read(int(self.headers["content-length"])))
-        request = self.server.read(body)
-        fault = self.server.faults.pop(request.turn, "")
-        script = [*self.server.script, []]
-        calls = [{"name": name, "arguments": json.dumps(arguments)} for name, arguments in script[request.turn]]
-        text = "" if calls else "Done: " + "; ".join(request.results[-3:] or request.prompts)
+        text, planned, fault = self.server.reply(body)
+        calls = [{"name": name, "arguments": json.dumps(arguments)} for name, arguments in planned]
         whole, events = (response if self.path.endswith("/responses") else completion)(text, calls)
-        is_stream = body.get("stream") and fault != "429"
+        is_stream = body.get("stream") and not fault.isdigit()
         content = "".join(f"data: {json.dumps(each)}\n\n" for each in events) if is_stream else json.dumps(whole)
-        data = b'{"error": {"message": "Too many tokens"}}' if fault == "429" else content.encode()
-        self.send_response(429 if fault == "429" else 200)
+        data = b'{"error": {"message": "Too many tokens"}}' if fault.isdigit() else content.encode()
+        self.send_response(int(fault) if fault.isdigit() else 200)
         self.send_header("content-type", "text/event-stream" if is_stream else "application/json")
         self.send_header("content-length", str(len(data)))
         self.send_header("x-should-retry", "false")  # the client library leaves the retry to the engine

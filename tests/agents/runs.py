@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Mapping
 from contextlib import asynccontextmanager
 from functools import wraps
 from types import SimpleNamespace
@@ -35,10 +35,12 @@ def in_event_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..
 class Crashes:
     """Cuts each attempt off from the server after one checkpoint, apart from those that announce a tool call.
 
-    With `loses_results`, the first result of each tool call does not arrive, as after a kill during the tool.
+    With `loses_results`, the first result of each tool call does not arrive, as after a kill during the tool. The
+    tools in `within` are also cut off between their inner steps.
     """
 
-    def __init__(self, loses_results: bool = False) -> None:
+    def __init__(self, loses_results: bool = False, within: Collection[str] = ()) -> None:
+        self._within = within
         self.count = 0
         self._loses_results = loses_results
         self._lost: set[str] = set()
@@ -56,9 +58,10 @@ class Crashes:
                 is_cut = True
             if not is_cut:
                 response = await client.PutCheckpoint(request, **options)
-                running.update(entry["begin"] for entry in entries if "begin" in entry)
+                begun = [entry["begin"] for entry in entries if "begin" in entry]
+                running.update(key for key in begun if key.split("/")[2] not in self._within)
                 running.difference_update(ended, (entry.get("forget") for entry in entries))
-                if running or "forget" in entries[-1]:
+                if running or begun or "forget" in entries[-1]:
                     return response
                 self.count += 1
                 is_cut = True

@@ -73,7 +73,7 @@ async def test_handoffs_guardrails_and_the_context(provider: Provider) -> None:
 
 
 def test_unsupported_features_are_refused() -> None:
-    """11/E-5611: also behind a handoff."""
+    """11/E-5611: also behind a handoff, and in an agent that serves as a tool."""
     from agents import Agent, LocalShellTool, function_tool
 
     from littlehorse.openai_agents import DurableAgent
@@ -82,7 +82,7 @@ def test_unsupported_features_are_refused() -> None:
     features = {
         "MCP servers": {"mcp_servers": [object()]},
         "LocalShellTool": {"tools": [LocalShellTool(executor=str)]},
-        "use a handoff": {"tools": [clerk.as_tool("clerk", "Sends mail.")]},
+        "MCP servers of clerk": {"tools": [clerk.clone(mcp_servers=[object()]).as_tool("clerk", "Sends mail.")]},
     }
     for text, options in features.items():
         with pytest.raises(ValueError, match=text):

@@ -18,13 +18,15 @@ from typing import Any
 
 from pydantic_core import to_jsonable_python
 
+from littlehorse.agents._kept_passes import KeptPasses
 from littlehorse.agents.agent_workflow import AgentOptions, LoopState
 from littlehorse.agents.approvals import Review
 from littlehorse.agents.dependencies import Dependencies
 from littlehorse.agents.failures import PromptChanged, after_crash, failure_of
-from littlehorse.agents.journal import ConversationTooLarge, Journal, StepsMissing, replaced_tasks
+from littlehorse.agents.journal import ConversationTooLarge, Journal, StepsMissing, TaskCheckpoints, replaced_tasks
 from littlehorse.agents.steps import JournalUnavailable, Steps, Suspended
 from littlehorse.exceptions import LHTaskException
+from littlehorse.text.run_ids import run_name
 from littlehorse.utils import sendable
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.calling.masked_texts import MaskedTexts
@@ -60,9 +62,12 @@ class AgentTasks:
         self,
         settings: LoopSettings,
         create_pass: Callable[[Journal, WorkerContext, list[Review], StoredConversation], LoopPass],
+        keeps_passes: bool = True,
     ) -> None:
         self._settings = settings
         self._create_pass = create_pass
+        self._keeps_passes = keeps_passes
+        self._kept = KeptPasses()
 
     async def run_agent(
         self,
@@ -74,19 +79,48 @@ class AgentTasks:
         context: WorkerContext,
     ) -> dict[str, Any]:
         """Runs the agent until it ends, fails or must wait. Returns the conversation, and a LoopState as `state`."""
-        journal = Journal(context)
-        try:
-            await journal.load(earlier_tasks)
-        except StepsMissing as error:
-            return {
-                "conversation": _without_masked(history, context),
-                "state": _state(earlier_tasks, failure=failure_of(error)),
-            }
-        await after_crash(journal, self._settings.options)
-        loop = self._create_pass(journal, context, decisions, history)
+        inputs = run_name(context.wf_run_id), prompt, deps, history
+        loop = await self._kept_pass(earlier_tasks, inputs, decisions, context)
+        if loop is None:
+            journal = Journal(context)
+            try:
+                await journal.load(earlier_tasks)
+            except StepsMissing as error:
+                return {
+                    "conversation": _without_masked(history, context),
+                    "state": _state(earlier_tasks, failure=failure_of(error)),
+                }
+            await after_crash(journal, self._settings.options)
+            loop = self._create_pass(journal, context, decisions, history)
+        journal = loop.steps.journal
+        # Most runs wait only once, and their single replay costs less than the memory.
+        loop.steps.may_park = self._keeps_passes and bool(decisions)
         outcome = {} if journal.failure else await loop.run(prompt, deps.get("value"))
+        if loop.steps.is_parked:
+            journal.tasks[-1]["kept"] = self._kept.keep(loop, inputs, decisions)
         conversation = _without_masked(loop.conversation(), context)
-        return {"conversation": conversation, "state": _state(journal.tasks, failure=journal.failure, **outcome)}
+        return {"conversation": conversation, "state": _state(list(journal.tasks), failure=journal.failure, **outcome)}
+
+    def without_kept_passes(self) -> AgentTasks:
+        """Returns the same functions for a test world, whose faults must find each pass in its beginning."""
+        return AgentTasks(self._settings, self._create_pass, keeps_passes=False)
+
+    async def _kept_pass(
+        self, earlier: list[TaskCheckpoints], inputs: object, decisions: list[Review], context: WorkerContext
+    ) -> LoopPass | None:
+        """Returns the pass of the previous task, if this worker has kept it and it can continue."""
+        loop = self._kept.take(earlier[-1].get("kept", "") if earlier else "", inputs, decisions)
+        if loop is None:
+            return None
+        is_moved = False
+        try:
+            is_moved = await loop.steps.journal.move_to(context) and loop.steps.is_parked
+        finally:
+            if not is_moved:
+                loop.steps.abandon()
+        loop.steps.context = context
+        loop.take_answers(decisions)
+        return loop if is_moved else None
 
     async def report_failure(self, failure: dict[str, Any], context: WorkerContext) -> None:
         """Fails like the exception of `failure_of`, but succeeds after a rescue, so that the loop continues.
@@ -103,7 +137,7 @@ class LoopPass(ABC):
     """One pass through the loop of an agent. `history` is the conversation that the run continues, or empty."""
 
     def __init__(self, steps: Steps, history: StoredConversation) -> None:
-        self._steps = steps
+        self.steps = steps
         self._history = history
         self._history_size = _size(history)
 
@@ -114,6 +148,8 @@ class LoopPass(ABC):
         except (JournalUnavailable, LHTaskException):
             raise
         except Exception as error:  # any code of the agent may raise anything
+            if self.steps.is_parked:
+                self.steps.abandon()
             seconds, milliseconds = divmod(await self._after_error(error), 1000)
             await asyncio.sleep(milliseconds / 1000)  # the server sleeps for whole seconds only
             return {"delay_seconds": seconds}
@@ -125,14 +161,16 @@ class LoopPass(ABC):
 
     async def run_loop(self, prompt: str, deps: Any) -> object:
         """Returns the output of the agent. Raises Suspended, or the exception of the loop."""
-        if "run" not in self._steps.journal.records:
-            self._steps.journal.note("run", {"id": str(uuid.uuid4())})
+        if self.steps.is_parked:
+            return await self.steps.resume()
+        if "run" not in self.steps.journal.records:
+            self.steps.journal.note("run", {"id": str(uuid.uuid4()), "has_paths": True})
         self._require_same_prompt(prompt)
-        return await self._steps.run_loop(self._run_agent(prompt, deps))
+        return await self.steps.run_loop(self._run_agent(prompt, deps))
 
     def _require_same_prompt(self, prompt: str) -> None:
         """Raises PromptChanged if a replay would continue with the responses to another prompt (11/E-5606)."""
-        journal = self._steps.journal
+        journal = self.steps.journal
         if journal.is_prompt_masked:  # a digest would let readers of the run test their guesses
             return
         current = {"digest": hashlib.sha256(json.dumps(prompt).encode()).hexdigest()}
@@ -145,6 +183,10 @@ class LoopPass(ABC):
                 "the prompt and rescue this run"
             )
         journal.note("prompt", current)
+
+    @abstractmethod
+    def take_answers(self, reviews: list[Review]) -> None:
+        """Gives a parked pass all answers of its run."""
 
     @abstractmethod
     async def _run_agent(self, prompt: str, deps: Any) -> object:
@@ -169,7 +211,7 @@ class LoopPass(ABC):
 
     def _output(self, output: Any) -> Any:
         """Returns the output as JSON. A workflow that awaits it reads fields by their names, not by their aliases."""
-        is_child = self._steps.context.wf_run_id.HasField("parent_wf_run_id")
+        is_child = self.steps.context.wf_run_id.HasField("parent_wf_run_id")
         return _storable(to_jsonable_python(output, bytes_mode="base64", by_alias=not is_child, round_trip=is_child))
 
     def _stored(self) -> StoredConversation:

@@ -3,12 +3,23 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, NoReturn, NotRequired, TypedDict
 
+from pydantic import ValidationError
+
 from littlehorse.text.agent_notes import format_call
 from littlehorse.utils import sendable
+
+_JSON_TYPES = {
+    str: "text",
+    int: "a number",
+    float: "a number",
+    bool: "true or false",
+    list: "a list",
+    dict: "an object",
+}
 
 
 class FormAnswers(TypedDict, total=False):
@@ -89,6 +100,26 @@ def read_decision(answers: FormAnswers, arguments: Mapping[str, object]) -> Deci
         raise InvalidAnswer(f"the call has no argument {unknown[0][:100]!r}; it has: {', '.join(arguments) or 'none'}")
     edited = {**arguments, **changes}
     return Decision(True, edited, is_edited=json.dumps(edited) != json.dumps(dict(arguments)))
+
+
+def changed_names(decision: Decision, original: Mapping[str, object]) -> list[str]:
+    """Returns the names of the arguments that an approver has changed."""
+    return [name for name, value in decision.arguments.items() if json.dumps(value) != json.dumps(original[name])]
+
+
+def refuse_invalid_edit(error: ValidationError, changed: Collection[str]) -> None:
+    """Raises InvalidAnswer if a tool refuses a changed argument. The model's own mistakes go back to the model."""
+    for problem in error.errors():
+        if not problem["loc"] or problem["loc"][0] in changed:
+            raise InvalidAnswer(f"{'.'.join(map(str, problem['loc'])) or 'arguments'}: {problem['msg']}")
+
+
+def require_same_types(decision: Decision, original: Mapping[str, object]) -> None:
+    """Raises InvalidAnswer if an edit has changed the JSON type of an argument. It serves tools without a schema."""
+    for name in changed_names(decision, original):
+        old, new = original[name], decision.arguments[name]
+        if old is not None and new is not None and _JSON_TYPES[type(old)] != _JSON_TYPES[type(new)]:
+            raise InvalidAnswer(f"{name} must be {_JSON_TYPES[type(old)]}")
 
 
 def read_json(text: str) -> object:

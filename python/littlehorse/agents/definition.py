@@ -58,7 +58,7 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
     @cached_property
     def in_python(self) -> AnyWorkflow:
         """See `WorkflowDefinition`."""
-        return python_workflow(self._settings, self._tasks_in_memory, self._approvers)
+        return python_workflow(self._settings, self._tasks_in_memory.without_kept_passes(), self._approvers)
 
     @property
     def tasks(self) -> dict[str, Callable[..., Any]]:

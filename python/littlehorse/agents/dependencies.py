@@ -15,6 +15,7 @@ from typing import Any
 from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 from pydantic_core import to_jsonable_python
 
+from littlehorse.agents._built_deps import BuiltDeps
 from littlehorse.agents.recorded_values import SECRETS, attributes_of
 from littlehorse.model import VariableType
 
@@ -61,6 +62,10 @@ class Dependencies:
     def to_input(self, deps: object) -> object:
         """Returns the argument of a call as a run would get it."""
         return {} if deps is None and self.variable_type == VariableType.JSON_OBJ else to_jsonable_python(deps)
+
+    def state_of(self, deps: object, value: object) -> object:
+        """Returns what `StateChanges` observes of the dependencies that were created from the input `value`."""
+        return deps if self.are_own else BuiltDeps(deps, partial(self.create, value))
 
     def create(self, value: Any) -> Any:
         """Returns the dependencies of a run. Raises InvalidDeps."""

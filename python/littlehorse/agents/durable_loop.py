@@ -102,13 +102,23 @@ class FunctionPass(LoopPass):
         super().__init__(Steps(journal, context), history)
         self._function = function
         self._dependencies = settings.dependencies
-        self._loop = loop_type(self._steps, settings.options, reviews, settings.dependencies.are_own)
+        self._loop = loop_type(self.steps, settings.options, reviews, settings.dependencies.are_own)
         self._loop.messages = deepcopy(history.get("messages", []))
+        self._name = settings.name
+        carried = history.get("state")
+        if isinstance(carried, dict) and carried.get("workflow") == self._name:  # another agent gets only the messages
+            self._loop._carried = {key: part for key, part in carried.items() if key != "workflow"}
+
+    def take_answers(self, reviews: list[Review]) -> None:
+        """See `LoopPass`."""
+        self._loop._take_answers(reviews)
 
     async def _run_agent(self, prompt: str, deps: Any) -> object:
         if self._history and not isinstance(self._history.get("messages"), list):
             raise ValueError("The input conversation must be an object with the list `messages`")
-        self._loop.deps = self._dependencies.create(deps)
+        value = self._loop._choose_deps(deps)
+        self._loop.deps = self._dependencies.create(value)
+        self._loop._deps_state = self._dependencies.state_of(self._loop.deps, value)
 
         async def call() -> object:
             return await self._function(self._loop, prompt)
@@ -119,4 +129,6 @@ class FunctionPass(LoopPass):
         return await self._loop._after_error(error)
 
     def _current_conversation(self) -> StoredConversation:
-        return {"messages": to_jsonable_python(self._loop.messages, bytes_mode="base64", fallback=repr)}
+        messages = to_jsonable_python(self._loop.messages, bytes_mode="base64", fallback=repr)
+        state = {"state": {"workflow": self._name, **self._loop._carried}} if self._loop._carried else {}
+        return {"messages": messages, **state}

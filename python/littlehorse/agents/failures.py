@@ -4,18 +4,23 @@ from __future__ import annotations
 
 import re
 import traceback
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 import littlehorse.worker.settings as settings
+from littlehorse.agents._paths import is_inner
 from littlehorse.agents.agent_workflow import AgentOptions, StepOptions
 from littlehorse.agents.dependencies import InvalidDeps
 from littlehorse.agents.journal import ConversationTooLarge, Entry, Journal
+from littlehorse.agents.steps import Step
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.reports import truncate_text
 
 RETRY_AFTER_SECONDS_MAX = 3600
 """The longest delay that a provider can request."""
+
+PERMANENT_STATUSES = (400, 401, 403, 404, 413, 422)
+"""The HTTP statuses with which a provider would refuse the same request again."""
 
 
 class Diverged(Exception):
@@ -36,6 +41,10 @@ class PromptChanged(Exception):
     """A rerun or a correction has replaced the prompt to which the recorded steps belong."""
 
 
+class RetryDue(Exception):
+    """Ends a pass, so that the next one tries a step again. Its cause is the exception of that step."""
+
+
 NEVER_RETRIED = (ConversationTooLarge, InvalidDeps, Diverged, Unsupported, PromptChanged)
 
 
@@ -43,11 +52,24 @@ async def after_crash(journal: Journal, options: AgentOptions) -> None:
     """Counts a failed attempt for each tool that was called, but has no outcome. The run fails if it has no retry."""
     # In the key of a tool call, the third part is the name of the tool.
     if tools := {key: key.split("/")[2] for key in sorted(journal.begun)}:
-        error = TimeoutError(
+        text = (
             f"The worker has stopped responding during a call of {', '.join(sorted(set(tools.values())))}, which may "
             "have had its effect"
         )
-        await repeat(journal, {key: options.of_tool(name) for key, name in tools.items()}, [], error, is_final=False)
+        if any(map(is_inner, journal.records)):
+            text += ". Give retries to a tool that only runs another agent: its finished inner steps are not repeated"
+        failed = [Step(key, name, options.of_tool(name), is_tool=True) for key, name in tools.items()]
+        await repeat(journal, failed, [], TimeoutError(text), is_final=False)
+
+
+def is_permanent(step: Step, error: BaseException | None) -> bool:
+    """Returns whether a provider has refused a request for a reason that no retry changes (11/E-5605)."""
+    if isinstance(error, BaseExceptionGroup):  # the errors of a model and its fallbacks
+        return all(is_permanent(step, each) for each in error.exceptions)
+    if error is None or step.is_tool:
+        return False
+    status = getattr(error, "status_code", None) or getattr(getattr(error, "response", None), "status_code", None)
+    return status in PERMANENT_STATUSES if isinstance(status, int) else is_permanent(step, error.__cause__)
 
 
 def failure_of(error: BaseException) -> dict[str, str]:
@@ -56,25 +78,35 @@ def failure_of(error: BaseException) -> dict[str, str]:
     return {"traceback": text, "details": describe(error).hex()}
 
 
-async def repeat(
-    journal: Journal, failed: Mapping[str, StepOptions], others: list[str], error: Exception, *, is_final: bool
-) -> int:
+async def repeat(journal: Journal, failed: list[Step], others: list[str], error: Exception, *, is_final: bool) -> int:
     """Forgets steps, so that the next pass through the loop executes them again. Returns the delay in ms.
 
     Each step in `failed` uses up an attempt, and the steps in `others` do not. If the error `is_final`, or a step has
     no retry left, the failure of the run is recorded, and the result is 0.
     """
-    attempts = {key: journal.failed_attempts[key] for key in others}
-    attempts |= {key: journal.failed_attempts[key] + 1 for key in failed}
-    entries: list[Entry] = [{"forget": key, "attempt": attempt} for key, attempt in attempts.items()]
+    entries = forgetting(journal, failed, others)
+    attempts = {step.key: journal.failed_attempts[step.attempts_key] + 1 for step in failed}
     journal.discard_notes()  # they may be what is too large, and the next pass makes them again
     summary = traceback.format_exception_only(error)[0].partition("\n")[0]
-    if is_final or any(attempts[key] > options.retries for key, options in failed.items()):
+    if is_final or any(attempts[step.key] > step.options.retries for step in failed):
         await journal.write(f"failure: {summary}", *entries, {"failure": failure_of(error)})
         return 0
     await journal.write(f"retry after {summary}", *entries)
-    backoff_ms = max(_delay_ms(options, attempts[key]) for key, options in failed.items())
-    return max(backoff_ms, *map(_requested_delay_ms, causes_of(error)))
+    return max(retry_delay_ms(step, attempts[step.key], error) for step in failed)
+
+
+def forgetting(journal: Journal, failed: list[Step], others: Iterable[str] = ()) -> list[Entry]:
+    """Returns the entries that make steps new again. Only those in `failed` use up an attempt."""
+    # A tool that has failed right after an inner response may be unable to use it, so that request is repeated too.
+    responses = filter(None, (journal.records.get(step.key, {}).get("last_response") for step in failed))
+    attempts = {key: journal.failed_attempts[key] for key in (*others, *responses, *(step.key for step in failed))}
+    attempts |= {step.attempts_key: journal.failed_attempts[step.attempts_key] + 1 for step in failed}
+    return [{"forget": key, "attempt": attempt} for key, attempt in attempts.items()]
+
+
+def retry_delay_ms(step: Step, failed_attempts: int, error: Exception) -> int:
+    """Returns the backoff of a step, or the longer delay that a provider has requested."""
+    return max(_delay_ms(step.options, failed_attempts), *map(_requested_delay_ms, causes_of(error)))
 
 
 def _requested_delay_ms(error: BaseException) -> int:

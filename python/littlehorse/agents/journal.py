@@ -18,7 +18,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import Counter
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 import grpc
 
@@ -57,6 +57,8 @@ class TaskCheckpoints(TypedDict):
     run: str
     task: str
     checkpoints: int
+    kept: NotRequired[str]
+    """The token under which the worker of this task has kept its pass."""
 
 
 class ConversationTooLarge(Exception):
@@ -103,19 +105,32 @@ class Journal:
             if self.failure:  # the workflow has reported it, so this run was rescued
                 self.failure = {}
                 self.failed_attempts.clear()
-        # A task's guid begins with THREAD-POSITION. Replaced tasks can only come after the last finished task.
-        position = int(finished[-1]["task"].split("-")[1]) + 1 if finished else 1
-        for task in await replaced_tasks(self._context, position):
+        for task in await replaced_tasks(self._context, _position_after(finished)):
             await self._read(task)
         await self._read(
             _checkpoints_of(self._context.task_run_id, self._context._scheduled_task.total_observed_checkpoints)
         )
+
+    async def move_to(self, context: WorkerContext) -> bool:
+        """Continues in the next task of the run. Returns false if that needs checkpoints which this journal lacks."""
+        if context._scheduled_task.total_observed_checkpoints:
+            return False
+        if await replaced_tasks(context, _position_after(self.tasks)):
+            return False
+        self._context = context
+        self.tasks.append(_checkpoints_of(context.task_run_id, 0))
+        return True
 
     def note(self, key: str, record: Record) -> None:
         """Adds a record that is stored with the next checkpoint."""
         entry = {"end": key, "record": record}
         self._apply(entry)
         self._notes.append(entry)
+
+    @property
+    def has_paths(self) -> bool:
+        """Whether the run has begun after 0.4.0, which recorded neither inner steps nor all guardrails."""
+        return bool(self.records["run"].get("has_paths"))
 
     def discard_notes(self) -> None:
         """Omits the records of `note` from the next checkpoint."""
@@ -222,6 +237,11 @@ async def replaced_tasks(context: WorkerContext, first_position: int) -> list[Ta
     ]
     counts = await asyncio.gather(*(_count_checkpoints(context, id) for id in ids))
     return [_checkpoints_of(id, count) for id, count in zip(ids, counts, strict=True) if count]
+
+
+def _position_after(finished: list[TaskCheckpoints]) -> int:
+    """Returns the first position at which a rescue may have replaced a task. A guid begins with THREAD-POSITION."""
+    return int(finished[-1]["task"].split("-")[1]) + 1 if finished else 1
 
 
 async def _count_checkpoints(context: WorkerContext, id: TaskRunId) -> int:

@@ -10,6 +10,8 @@ from typing import Any
 from pydantic import BaseModel
 from pydantic_core import PydanticSerializationError
 
+from littlehorse.agents._built_deps import UNRECORDABLE, BuiltDeps
+from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.journal import Record
 from littlehorse.agents.recorded_values import attributes_of, decode, encode, encode_state
 
@@ -35,18 +37,16 @@ class StateChanges:
     @contextmanager
     def observing(self, targets: Mapping[str, object], record: Record, names: Iterable[str] = ()) -> Iterator[None]:
         """Adds to `record` what a block changes in the targets with these names; by default in all."""
-        before = {name: _snapshot(targets[name]) for name in names or targets}
+        before = {name: snapshot(targets[name]) for name in names or targets}
         try:
             yield
         finally:
             for name, old in before.items():
-                if (new := _snapshot(targets[name])) != old:
-                    changed = {key: value for key, value in new.items() if key not in old or old[key] != value}
-                    deleted = list(old.keys() - new.keys())
-                    record[name] = {"version": self.next_version(), "set": changed, "deleted": deleted}
+                if change := change_since(old, targets[name]):
+                    record[name] = {"version": self.next_version(), **change}
 
     def restore(self, targets: Mapping[str, object], record: Record) -> None:
-        """Applies the recorded changes of a step."""
+        """Applies the recorded changes of a step. Raises Unsupported if one of them could not be recorded."""
         for name, target in targets.items():
             if name in record:
                 self._restore(name, target, record[name])
@@ -61,10 +61,45 @@ class StateChanges:
         for key in [*change["set"], *change["deleted"]]:
             if not self.advance(name, key, change["version"]):
                 continue
-            if key in change["set"]:
+            if isinstance(target, BuiltDeps):
+                _restore_built(target, key, change)
+            elif key in change["set"]:
                 _assign(target, key, decode(change["set"][key]))
             else:
                 _holder(target, key).pop(key, None)
+
+
+def change_since(old: Mapping[str, object], target: object) -> Record:
+    """Returns how a value differs from an earlier snapshot; empty if it does not."""
+    new = snapshot(target)
+    changed = {key: value for key, value in new.items() if key not in old or old[key] != value}
+    deleted = sorted(old.keys() - new.keys())
+    if isinstance(target, BuiltDeps):
+        changed = {key: value for key, value in changed.items() if target.is_own(key)}
+        # A field that still exists has become a resource, such as a connection that is opened on first use.
+        deleted = [key for key in deleted if target.is_own(key) and key not in target.parts()]
+    return {"set": changed, "deleted": deleted} if changed or deleted else {}
+
+
+def _restore_built(deps: BuiltDeps, path: str, change: Record) -> None:
+    encoded = change["set"].get(path)
+    if isinstance(encoded, dict) and UNRECORDABLE in encoded:
+        raise Unsupported(
+            f"A step has changed {path} in the dependencies, whose objects cannot be recorded. Use JSON data, or "
+            "dataclasses and Pydantic models that are defined at the top level of a module"
+        )
+    if (part := deps.find(path)) is None:  # a release has removed the object
+        return
+    if path in change["set"]:
+        part.assign(_with_factory(decode(encoded), part.value))
+    elif isinstance(part.holder, dict):
+        part.holder.pop(part.name, None)
+
+
+def _with_factory(value: object, old: object) -> object:
+    if isinstance(value, defaultdict) and isinstance(old, defaultdict):
+        value.default_factory = value.default_factory or old.default_factory  # a function is not recorded
+    return value
 
 
 def _fields(target: Any) -> dict[str, Any]:
@@ -77,18 +112,21 @@ def _fields(target: Any) -> dict[str, Any]:
     return attributes_of(target)
 
 
-def _snapshot(target: Any) -> dict[str, Any]:
-    snapshot = {}
+def snapshot(target: Any) -> dict[str, Any]:
+    """Returns the JSON of each part of a value that can change."""
+    if isinstance(target, BuiltDeps):
+        return target.snapshot()
+    found = {}
     for key, value in _fields(target).items():
         if isinstance(value, Iterator):
             continue
         try:
-            snapshot[key] = encode_state(value)
+            found[key] = encode_state(value)
         # An attribute of the object cannot be recorded, but the object's own JSON may leave that attribute out.
         except _UNRECORDABLE:
             with suppress(*_UNRECORDABLE):  # a resource, such as a connection, is no state of the run
-                snapshot[key] = encode(value)
-    return snapshot
+                found[key] = encode(value)
+    return found
 
 
 def _holder(target: Any, key: str) -> dict[Any, Any]:
@@ -101,8 +139,7 @@ def _holder(target: Any, key: str) -> dict[Any, Any]:
 
 
 def _assign(target: Any, key: str, value: Any) -> None:
-    if isinstance(value, defaultdict) and isinstance(old := _fields(target).get(key), defaultdict):
-        value.default_factory = value.default_factory or old.default_factory  # a function is not recorded
+    value = _with_factory(value, _fields(target).get(key))
     if isinstance(target, list):
         target[:] = value
     elif isinstance(target, set):

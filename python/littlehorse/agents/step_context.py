@@ -16,8 +16,8 @@ from littlehorse.worker.calling.checkpoint_values import encode_checkpoint, rest
 
 current_context: ContextVar[WorkerContext] = ContextVar("context")
 
-context_of_node: ContextVar[Callable[[], WorkerContext]] = ContextVar("context_of_node")
-"""Finds the context of a graph's node, which is not a step."""
+context_of_node: ContextVar[Callable[[], WorkerContext | None]] = ContextVar("context_of_node", default=lambda: None)
+"""Finds the context of a graph's node, which is not a step, unless a tool is running within that node."""
 
 
 def worker_context() -> WorkerContext:
@@ -25,7 +25,7 @@ def worker_context() -> WorkerContext:
 
     Its `unique_idempotency_key` is the same for all attempts of a tool call, and `stream` shows progress.
     """
-    return current_context.get(None) or context_of_node.get()()
+    return context_of_node.get()() or current_context.get()
 
 
 class StepContext(WorkerContext):

@@ -9,6 +9,8 @@ A step ends with a result, with an exception, or by a cancellation. There are tw
   checkpoint has failed. The reason is kept in `_interruption`, and the loop is cancelled, because the agent's code
   could catch an ordinary exception. `run_loop` then raises the reason. The cancelled steps get no outcome, so the next
   pass executes them again.
+
+A pass that waits for people may be *parked* instead: its task ends, but its loop stays alive for the next task.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ import asyncio
 import traceback
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, NoReturn, TypeVar
 
@@ -28,6 +31,9 @@ from littlehorse.worker import WorkerContext
 from littlehorse.worker.attempt import Cancellation
 
 Result = TypeVar("Result")
+
+_is_in_thread = ContextVar("is_in_thread", default=False)
+"""Whether the caller is a tool without `async`, which cannot be stopped."""
 
 
 @dataclass(frozen=True)
@@ -42,6 +48,23 @@ class Step:
     is_tool: bool = False
     identity: str = ""
     """The same for all steps in which a library tries one call again. If it is empty, the key serves instead."""
+
+    has_effects: bool = True
+    """Whether a tool does more than its inner steps, so that the journal must know that it has begun."""
+
+    parent: str = ""
+    """The key of the tool call in which this step runs, if any."""
+
+    position: str = ""
+    """Counts the attempts instead of the key, for a request whose text may differ in each attempt."""
+
+    is_retried_first: Callable[[Exception], bool] = lambda _: False
+    """Whether another attempt follows an exception, before the library sees it."""
+
+    @property
+    def attempts_key(self) -> str:
+        """The key of this step in the failed attempts of the journal."""
+        return self.position or self.key
 
 
 @dataclass(frozen=True)
@@ -77,21 +100,61 @@ class Steps:
         self.journal = journal
         self.context = context
         self.errors: list[StepError] = []
-        self._running: set[asyncio.Future[None]] = set()
-        """A future for each step that is being executed. It is done once the outcome has been recorded."""
+        self._running: dict[asyncio.Future[None], Step] = {}
+        """The steps that are being executed. The future of each is done once the outcome has been recorded."""
         self._writes: set[asyncio.Task[None]] = set()
         self._loop: asyncio.Task[Any] | None = None
         self._interruption: BaseException | None = None
         self._has_executed = False
         """Whether this pass has executed a step. A stopping worker ends the pass only after it has made progress."""
+        self.may_park = False
+        self._parked: asyncio.Future[list[Review]] = asyncio.get_running_loop().create_future()
+        self._resumed = asyncio.Event()
         self.is_restart: Callable[[BaseException], bool] = lambda _: False
         """Whether the library calls a tool again after an exception, which is therefore not recorded."""
 
     async def run_loop(self, loop: Coroutine[Any, Any, Result]) -> Result:
-        """Runs the loop of the agent. Raises its exception, or that of `interrupt`."""
-        self._loop = task = asyncio.create_task(loop)
+        """Runs the loop of the agent. Raises its exception, that of `interrupt`, or Suspended."""
+        self._loop = asyncio.create_task(loop)
+        return await self._outcome_of(self._loop)
+
+    @property
+    def is_parked(self) -> bool:
+        """Whether the loop is alive, and waits for `resume`."""
+        return self._parked.done() and self._interruption is None and self._loop is not None and not self._loop.done()
+
+    def suspend(self, approvals: list[Review]) -> None:
+        """Ends the task of the pass, so that the workflow opens these forms."""
+        if self.may_park and not (self._parked.done() or self._running or self._writes):
+            self._parked.set_result(approvals)
+        else:
+            self.cancel_loop(Suspended(approvals))
+
+    async def wait_for_answers(self) -> None:
+        """Returns when a parked pass is resumed. Any other pass is cancelled here."""
+        await self._resumed.wait()
+
+    async def resume(self) -> Any:
+        """Continues a parked pass in the task of `context`. Returns and raises like `run_loop`."""
+        assert self._loop is not None
+        self._parked = asyncio.get_running_loop().create_future()
+        self._has_executed = False
+        self._resumed.set()
+        self._resumed = asyncio.Event()
+        return await self._outcome_of(self._loop)
+
+    def abandon(self) -> None:
+        """Ends the loop of a parked pass. The run is replayed instead, so the outcome of the loop does not matter."""
+        self.cancel_loop(Suspended([]))
+        if self._loop is not None:
+            self._loop.add_done_callback(lambda task: task.cancelled() or task.exception())
+
+    async def _outcome_of(self, task: asyncio.Task[Result]) -> Result:
         try:
-            await asyncio.wait([task])
+            ends: list[asyncio.Future[Any]] = [task, self._parked]
+            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+            if self._parked.done():
+                raise Suspended(self._parked.result())
         except asyncio.CancelledError as cancellation:
             self._interruption = cancellation
             task.cancel()
@@ -117,7 +180,9 @@ class Steps:
 
         A thread cannot be stopped. If its result were not recorded, the next pass would repeat the call.
         """
+        token = _is_in_thread.set(True)
         task = asyncio.create_task(call)
+        _is_in_thread.reset(token)
         try:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
@@ -158,10 +223,10 @@ class Steps:
         await self._before_step()
         record: Record = {}
         finished = asyncio.get_running_loop().create_future()
-        self._running.add(finished)
+        self._running[finished] = step
         try:
             try:
-                if step.is_tool:
+                if step.is_tool and step.has_effects:
                     await self.write("", {"begin": step.key, "attempt": self.journal.failed_attempts[step.key]})
                 yield record
             except BaseException as error:
@@ -171,7 +236,7 @@ class Steps:
                 await self._record(step, record, step.title)
             finally:
                 self._has_executed = True
-                self._running.remove(finished)
+                del self._running[finished]
                 finished.set_result(None)
         except BaseException as error:
             await self._on_error(step, error)
@@ -179,11 +244,19 @@ class Steps:
 
     async def write(self, log: str, *entries: Entry) -> None:
         """Stores entries, even if the caller is cancelled meanwhile. An error ends the loop."""
+        if self._parked.done():  # a branch has gone on without the answers, but there is no task to record it
+            self.abandon()
+            raise asyncio.CancelledError
         write = asyncio.create_task(self._write(log, entries))
         self._writes.add(write)
         write.add_done_callback(self._writes.discard)
         await asyncio.shield(write)
-        if self._interruption is not None:
+        self._raise_if_interrupted()
+
+    def _raise_if_interrupted(self) -> None:
+        """Lets only a tool in a thread go on with its inner steps, and only if the worker or the run is stopping."""
+        may_finish = _is_in_thread.get() and isinstance(self._interruption, asyncio.CancelledError)
+        if self._interruption is not None and not may_finish:
             raise asyncio.CancelledError
 
     async def _write(self, log: str, entries: tuple[Entry, ...]) -> None:
@@ -200,8 +273,9 @@ class Steps:
 
     async def _before_step(self) -> None:
         """Ends the loop between two steps if the worker is stopping, so that no running step has to be interrupted."""
-        if self._interruption is not None:
-            raise asyncio.CancelledError
+        if self._parked.done():
+            self.abandon()
+        self._raise_if_interrupted()
         if self.context._attempt.is_draining and self._has_executed and not self._running:
             await self.interrupt(Suspended([]))
 
@@ -217,6 +291,8 @@ class Steps:
         elif isinstance(error, Exception):
             summary = traceback.format_exception_only(error)[0].partition("\n")[0]
             details = "" if isinstance(error, self.answers) else "".join(traceback.format_exception(error))
+            if step.is_retried_first(error):
+                record["is_retried"] = True
             await self._record(step, record | {"error": encode(error)}, f"{step.title} raised {summary}\n{details}")
         elif self._interruption is None:
             await self._record(step, record, f"{step.title} was cancelled")
@@ -225,14 +301,15 @@ class Steps:
             await self.write(f"{step.title} was interrupted", restart)
 
     async def _on_error(self, step: Step, error: BaseException) -> None:
-        """Notes the error of a step, and waits for the other running steps.
+        """Notes the error of a step, and waits for the other running steps of the same parent.
 
         If the library got the error at once, it would cancel these steps, and a retry would repeat their effects.
         """
         if not (isinstance(error, self.deferrals) or self.is_restart(error)):
             self.errors.append(StepError(step, error, asyncio.current_task()))
-        while isinstance(error, Exception) and not isinstance(error, self.deferrals) and self._running:
-            await asyncio.wait(self._running)
+        if isinstance(error, Exception) and not isinstance(error, self.deferrals):
+            while siblings := [finished for finished, other in self._running.items() if other.parent == step.parent]:
+                await asyncio.wait(siblings)
 
 
 def deadline_of(step: Step) -> float:

@@ -10,11 +10,12 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
+from littlehorse.agents._paths import enclosing_step, is_inner, scope_of
 from littlehorse.agents.approvals import Review
 from littlehorse.agents.failures import Diverged
-from littlehorse.agents.steps import Steps, Suspended
+from littlehorse.agents.steps import Steps
 
 REPLAY_SECONDS = 10.0
 """How long a new step waits for a parallel branch to reach its next recorded step. A replay takes milliseconds."""
@@ -34,7 +35,11 @@ class Supervisor:
         self._idle_seconds = idle_seconds
         self._unvisited = defaultdict[str, set[str]](set)
         for key in recorded:
-            self._unvisited[_scope_of(key)].add(key)
+            self._unvisited[scope_of(key)].add(key)
+        for scope, keys in self._unvisited.items():
+            # A tool that is tried again may ask its model other questions, as long as no effect depends on them.
+            if is_inner(scope) and all(map(_is_request, keys)):
+                keys.clear()
         self._replayed = defaultdict[str, asyncio.Event](asyncio.Event)
         self._running: set[asyncio.Task[object]] = set()
         self._blocked: dict[asyncio.Task[object], str] = {}
@@ -44,16 +49,22 @@ class Supervisor:
 
     def visit(self, key: str) -> None:
         """Notes that the loop has reached a recorded step."""
-        scope = _scope_of(key)
+        scope = scope_of(key)
         self._unvisited[scope].discard(key)
         if not self._unvisited[scope]:
             self._replayed[scope].set()
 
     async def admit(self, key: str) -> None:
         """Holds a new step back until the loop has reached all recorded steps of its scope (11/E-5602)."""
-        scope = _scope_of(key)
+        scope = scope_of(key)
         if key in self._unvisited[scope] or not self._unvisited[scope]:
             self.visit(key)
+            return
+        if is_inner(key):  # the timer does not run, because the enclosing tool does
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._replayed[scope].wait(), REPLAY_SECONDS)
+            if self._unvisited[scope]:
+                await self._steps.interrupt(self._divergence(key))
             return
         with self._branch() as task:
             self._blocked[task] = key
@@ -62,23 +73,26 @@ class Supervisor:
 
     def require_visited(self, scope: str) -> None:
         """Raises Diverged if a loop has ended without one of its recorded tool calls or answers."""
-        if skipped := [key for key in self._unvisited[scope] if key.split("/")[1] != "model"]:
+        if skipped := [key for key in self._unvisited[scope] if not _is_request(key)]:
             raise Diverged(f"it has ended without {_describe(min(skipped))}")
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Keeps the pass alive during a step."""
+        """Keeps the pass alive during a step. An enclosing step already does so."""
+        if (outer := enclosing_step.get()) is not None and outer.records_steps:
+            yield
+            return
         with self._branch() as task:
             self._running.add(task)
             self.restart_timer()
             yield
 
     async def wait_for_person(self, review: Review) -> None:
-        """Blocks until the pass is cancelled. It raises nothing, because a library would hand that to its model."""
+        """Blocks until the pass is cancelled or resumed. A library would hand an exception to its model."""
         with self._branch() as task:
             self._reviews[task] = review
             self.restart_timer()
-            await asyncio.Event().wait()
+            await self._steps.wait_for_answers()
 
     async def close(self) -> None:
         """Ends the branches that have outlived the loop, such as background tasks of a library."""
@@ -100,13 +114,18 @@ class Supervisor:
         self._timer = asyncio.get_running_loop().call_later(min(seconds, self._idle_seconds), self._end_pass)
 
     def _end_pass(self) -> None:
+        if self._reviews and not self._blocked:
+            self._steps.suspend(list(self._reviews.values()))
+            return
         reason: Exception = TimeoutError(f"The agent has spent more than {self._idle_seconds} seconds between steps")
         for key in self._blocked.values():
-            if unvisited := self._unvisited[_scope_of(key)]:
-                reason = Diverged(f"{_describe(key)} is new, and it has not repeated {_describe(min(unvisited))}")
-        if self._reviews and not self._blocked:
-            reason = Suspended(list(self._reviews.values()))
+            if self._unvisited[scope_of(key)]:
+                reason = self._divergence(key)
         self._steps.cancel_loop(reason)
+
+    def _divergence(self, new: str) -> Diverged:
+        skipped = min(self._unvisited[scope_of(new)])
+        return Diverged(f"{_describe(new)} is new, and it has not repeated {_describe(skipped)}")
 
     @contextmanager
     def _branch(self) -> Iterator[asyncio.Task[object]]:
@@ -122,8 +141,8 @@ class Supervisor:
             self.restart_timer()
 
 
-def _scope_of(key: str) -> str:
-    return key.partition("/")[0]
+def _is_request(key: str) -> bool:
+    return key.split("/")[1] == "model"
 
 
 def _describe(key: str) -> str:

@@ -14,11 +14,12 @@ from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.base import WRITES_IDX_MAP, BaseCheckpointSaver, ChannelVersions, Checkpoint, CheckpointTuple
 from langgraph.checkpoint.serde.types import ERROR, INTERRUPT, RESUME
 
+from littlehorse.agents._paths import digest_of
 from littlehorse.agents.journal import Record
-from littlehorse.agents.loop import digest_of
 from littlehorse.langgraph.recorded_calls import GraphLoop
 
 _PREFIX = "graph/"
+_RESUMING = "__pregel_resuming"
 
 
 class JournalCheckpointer(BaseCheckpointSaver[int]):
@@ -43,6 +44,7 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         if (record := known.get(id)) is None:
             return None
         checkpoint, metadata = self._loop.values.decode(record["checkpoint"], self.serde)
+        _start_new_call(config, metadata)
         writes = [
             (task, channel, self._loop.values.decode(value, self.serde))
             for (task, _), (channel, value) in self._writes[id].items()
@@ -64,7 +66,7 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
             "parent": config["configurable"].get("checkpoint_id"),
             "checkpoint": self._loop.values.encode([checkpoint, metadata], self.serde),
         }
-        await self._loop.in_own_event_loop(self._store(record))
+        await self._loop._in_own_event_loop(self._store(record))
         return _config_of(config, checkpoint["id"])
 
     async def aput_writes(
@@ -74,7 +76,7 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         has_failed = any(channel == ERROR for channel, _ in writes)
         if not has_failed:
             # The node has used the latest response, and a person may see it. So a later error must not discard it.
-            self._loop._last_response = None
+            self._loop._positions.last_response = None
         kept = [(channel, value) for channel, value in writes if not (has_failed and channel == RESUME)]
         record = {
             "id": config["configurable"]["checkpoint_id"],
@@ -82,7 +84,8 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
             "writes": [[channel, self._loop.values.encode(value, self.serde)] for channel, value in kept],
             "interrupts": [each.id for channel, value in kept if channel == INTERRUPT for each in value],
         }
-        await self._loop.in_own_event_loop(self._store(record))
+        has_finished = not (has_failed or record["interrupts"])
+        await self._loop._in_own_event_loop(self._store(record, has_finished))
 
     def put(self, *arguments: Any, **options: Any) -> RunnableConfig:
         """See `aput`."""
@@ -92,10 +95,16 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         """See `aput_writes`."""
         self._loop.from_thread(self.aput_writes(*arguments, **options))
 
-    async def _store(self, record: Record) -> None:
+    def namespaces(self) -> list[str]:
+        """Returns the graph and the subgraphs that keep their state from one call to the next."""
+        return [name for name, known in self._checkpoints.items() if known and _keeps_state(name)]
+
+    async def _store(self, record: Record, has_finished_node: bool = False) -> None:
         key = _PREFIX + digest_of(record)
         if key in self._loop._steps.journal.records:  # a node has run again, with the same outcome
             return
+        if has_finished_node:
+            self._loop.note_context()
         with self._loop._supervisor.running():
             await self._loop._steps.write("", {"end": key, "record": record})
         self._index(record)
@@ -110,6 +119,21 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
             self.used_answers |= self._interrupts.get(record["task"], set())
             self.used_answers -= waiting
             self._interrupts[record["task"]] = waiting
+
+
+def _start_new_call(config: RunnableConfig, metadata: dict[str, Any]) -> None:
+    """Keeps a subgraph from resuming a checkpoint that an earlier call has left, as `checkpointer=True` lets it.
+
+    After a crash, LangGraph tells every subgraph to resume. It would then ignore its input, and return its old output.
+    """
+    options = config["configurable"]
+    if _keeps_state(options.get("checkpoint_ns", "")) and metadata["parents"] != options.get("checkpoint_map", {}):
+        options.pop(_RESUMING, None)
+
+
+def _keeps_state(namespace: str) -> bool:
+    """Returns whether a namespace serves all calls of its graph. Any other has the id of one call."""
+    return ":" not in namespace
 
 
 def _config_of(config: RunnableConfig, checkpoint_id: str) -> RunnableConfig:

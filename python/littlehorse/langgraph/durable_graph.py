@@ -16,6 +16,8 @@ from langgraph.types import Command
 from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Diverged, Unsupported
 from littlehorse.agents.step_context import context_of_node
+from littlehorse.langgraph._carried_state import CarriedState, is_carried
+from littlehorse.langgraph._plain_middleware import wrap_nodes
 from littlehorse.langgraph.checkpointer import JournalCheckpointer
 from littlehorse.langgraph.interrupts import answer
 from littlehorse.langgraph.recorded_calls import GraphLoop, current_loop, wrap_langchain
@@ -51,7 +53,8 @@ class DurableGraph(DurableLoop):
     ) -> None:
         if not isinstance(graph, Pregel):
             raise TypeError(f"DurableGraph takes the result of compile(), not a {type(graph).__name__}")
-        for each in (graph, *(subgraph for _, subgraph in graph.get_subgraphs(recurse=True))):
+        graphs = [graph, *(subgraph for _, subgraph in graph.get_subgraphs(recurse=True))]
+        for each in graphs:
             if getattr(each, "interrupt_before_nodes", ()) or getattr(each, "interrupt_after_nodes", ()):
                 raise Unsupported("A durable graph cannot have interrupt_before or interrupt_after: call interrupt()")
         if input is None and "messages" not in graph.channels:
@@ -61,26 +64,35 @@ class DurableGraph(DurableLoop):
         self._graph = graph
         self._input = input
         self._modes: Any = ["values", "messages"] if streams else ["values"]
+        nodes = [node.bound for each in graphs for node in getattr(each, "nodes", {}).values()]
+        self._tools = {name: tool for node in nodes for name, tool in getattr(node, "tools_by_name", {}).items()}
+        self._state = CarriedState(graphs)
         wrap_langchain()
+        wrap_nodes()
         super().__init__(self._run_graph, **options)
 
     async def _run_graph(self, loop: GraphLoop, prompt: str) -> Any:
         current_loop.set(loop)
         context_of_node.set(loop.node_context)
+        loop.tools = self._tools
+        await loop.restore_context()
         checkpointer = JournalCheckpointer(loop)
         graph = self._graph.copy({"checkpointer": checkpointer})
         config: RunnableConfig = {"configurable": {"thread_id": loop._steps.journal.records["run"]["id"]}}
         messages = [*loop.messages, {"role": "user", "content": prompt}]
         start = self._input(prompt, loop.deps) if self._input else {"messages": messages}
+        if (first := checkpointer.get_tuple(config)) is None or is_carried(first):
+            await self._state.restore(loop, checkpointer, config, has_messages=self._input is not None)
         has_run, output, problem = False, None, ""
         while True:
             loop._rewind()
-            if (saved := checkpointer.get_tuple(config)) is not None:
+            if (saved := checkpointer.get_tuple(config)) is not None and not is_carried(saved):
                 state = await graph.aget_state(config)
                 _keep_messages(loop, state.values)
                 if not state.tasks and any(each[1] in (INTERRUPT, ERROR) for each in saved.pending_writes or ()):
                     raise Diverged("the graph no longer has the node at which the run has stopped")
                 if not state.tasks and has_run:
+                    self._state.keep(loop, checkpointer, config, state.values)
                     output = state.values if output is None else output
                     return _declared_output(graph, output) if self._input else _final_answer(output)
                 waiting = [each for each in state.interrupts if each.id not in checkpointer.used_answers]
@@ -88,6 +100,7 @@ class DurableGraph(DurableLoop):
                     raise Unsupported("The graph has stopped at a breakpoint: call interrupt() instead")
                 answers = await asyncio.gather(*(answer(loop, each, problem) for each in waiting))
                 resume = {each.id: value for each, value in zip(waiting, answers, strict=True)}
+                loop.tool_paths.note_answers(resume)
                 start = Command(resume=resume) if resume else None
             has_run = True
             try:

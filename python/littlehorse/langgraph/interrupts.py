@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import NotRequired, TypedDict
 
 from langgraph.types import Interrupt
+from pydantic import BaseModel, ValidationError
 from pydantic_core import to_json
 
-from littlehorse.agents.approvals import Decision, InvalidAnswer
+from littlehorse.agents.approvals import Decision, InvalidAnswer, changed_names, refuse_invalid_edit, require_same_types
 from littlehorse.langgraph.recorded_calls import GraphLoop, current_interrupt
 
 _DEFAULT_DESCRIPTION = "Tool execution requires approval"
@@ -59,6 +60,16 @@ async def _review(loop: GraphLoop, action: Action, id: str, allowed: Collection[
             return {"type": kind, "edited_action": {"name": action["name"], "args": decision.arguments}}
         return {"type": kind} if decision.approved else {"type": kind, "message": decision.reason}
 
+    def check(decision: Decision, original: Mapping[str, object]) -> None:
+        schema = getattr(loop.tools.get(action["name"]), "tool_call_schema", None)
+        if not (isinstance(schema, type) and issubclass(schema, BaseModel)):
+            require_same_types(decision, original)
+            return
+        try:
+            schema.model_validate(decision.arguments)
+        except ValidationError as error:
+            refuse_invalid_edit(error, changed_names(decision, original))
+
     description = action.get("description", "")
     remark = "" if description.startswith(_DEFAULT_DESCRIPTION) else description
-    return await loop._approve(action["name"], action["args"], id, remark, convert)
+    return await loop._approve(action["name"], action["args"], id, remark, convert, check)

@@ -9,10 +9,10 @@ LangGraph's meaning here: one function of a graph.
 
 from __future__ import annotations
 
-import asyncio
 import threading
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
+from dataclasses import replace
 from functools import cache, partial, wraps
 from typing import Any
 
@@ -20,40 +20,65 @@ from langchain_core.language_models import BaseChatModel
 from langchain_core.messages import BaseMessage
 from langchain_core.outputs import ChatGeneration, LLMResult
 from langchain_core.runnables.config import var_child_runnable_config
-from langchain_core.tools import BaseTool
+from langchain_core.tools import BaseTool, ToolException
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
-from langgraph.errors import GraphBubbleUp, is_invalid_resume
+from langgraph.errors import GraphBubbleUp, GraphRecursionError, is_invalid_resume
+from pydantic import ValidationError
+from pydantic_core import to_jsonable_python
 
+from littlehorse.agents._paths import digest_of, enclosing_step
 from littlehorse.agents.failures import Diverged, Unsupported
-from littlehorse.agents.loop import Loop, Result, digest_of
+from littlehorse.agents.loop import Loop, Result
+from littlehorse.agents.state_changes import change_since, snapshot
 from littlehorse.agents.step_context import StepContext
 from littlehorse.agents.steps import Step
+from littlehorse.langgraph._tool_paths import ToolPaths
 from littlehorse.langgraph.stored_values import StoredValues
 
 current_loop: ContextVar[GraphLoop | None] = ContextVar("graph_loop", default=None)
 current_interrupt = ContextVar("interrupt", default="")
 
 _SERDE = JsonPlusSerializer()
+_CONTEXT = "context"
+_HOOKS = (".before_agent", ".before_model", ".after_model", ".after_agent")
 
 
 class GraphLoop(Loop):
     """A loop that replays the steps of each execution of a node separately, since only unfinished nodes run again."""
 
+    _final_errors = (GraphRecursionError,)
+    _answer_errors = (ValidationError, ToolException)
+
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._steps.is_restart = lambda error: isinstance(error, GraphBubbleUp) or is_invalid_resume(error)
-        self._owns_deps = False  # LangGraph does not store changes of its context either
-        self._event_loop = asyncio.get_running_loop()
-        self._thread = threading.current_thread()
         self._node_contexts: dict[str, StepContext] = {}
+        self._first_context: dict[str, object] = {}
         self.values = StoredValues(self._steps.journal)
+        self.tool_paths = ToolPaths(self._steps.journal, self.values)
+        self.tools: dict[str, BaseTool] = {}
+        """The tools that the graph shows, by their names."""
         self.decided_calls: list[tuple[str, object, bool]] = []
         """The calls of the latest response that an approver has seen, and whether each was approved as it was."""
 
-    def node_context(self) -> StepContext:
+    def node_context(self) -> StepContext | None:
         """Returns the context of the running node, whose idempotency key is the same in all attempts."""
+        if (outer := enclosing_step.get()) is not None and (outer.recorder is not self or outer.scope == self._scope()):
+            return None
         step = Step(self._scope(), "node", self._options.tool)
         return self._node_contexts.setdefault(step.key, StepContext(self._steps, step))
+
+    async def restore_context(self) -> None:
+        """Repeats what the finished nodes have changed in the context, because they do not run again."""
+        self._first_context = snapshot(self._deps_state)
+        await self._restore(self._steps.journal.records.get(_CONTEXT, {}))
+
+    def note_context(self) -> None:
+        """Stores all changes of the context so far with the next checkpoint."""
+        change = change_since(self._first_context, self._deps_state) or {"set": {}, "deleted": []}
+        noted = self._steps.journal.records.get(_CONTEXT, {}).get("deps", {"set": {}, "deleted": []})
+        if any(noted[part] != change[part] for part in change):
+            self._steps.journal.note(_CONTEXT, {"deps": {"version": self._changes.next_version(), **change}})
 
     def from_thread(self, call: Coroutine[Any, Any, Result]) -> Result:
         """Waits for a step in the thread of a node without `async`."""
@@ -62,13 +87,16 @@ class GraphLoop(Loop):
             error = Unsupported("An async node of a durable graph must use `await ...ainvoke()` instead of `invoke()`")
             self._steps.cancel_loop(error)
             raise error
-        return asyncio.run_coroutine_threadsafe(call, self._event_loop).result()
+        return self._from_thread(call)
 
-    async def in_own_event_loop(self, call: Coroutine[Any, Any, Result]) -> Result:
-        """Awaits a step, also for a node that has used `asyncio.run`."""
-        if threading.current_thread() is self._thread:
-            return await call
-        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, self._event_loop))
+    def _rewind(self) -> None:
+        super()._rewind()
+        self._node_contexts.clear()
+
+    def _may_discard_response(self) -> bool:
+        """A guardrail of LangChain is a hook of a middleware, whose exception is a verdict on the response."""
+        node = (var_child_runnable_config.get() or {}).get("metadata", {}).get("langgraph_node", "")
+        return not node.endswith(_HOOKS)
 
     def _scope(self) -> str:
         config = var_child_runnable_config.get() or {}
@@ -109,7 +137,7 @@ def _wrap(kind: type, name: str, step: Callable[..., Coroutine[Any, Any, object]
         if (loop := current_loop.get()) is None:
             return await asynchronous(*arguments, **options)
         original = partial(asynchronous, *arguments, **options)
-        return await loop.in_own_event_loop(step(loop, original, *arguments, **options))
+        return await loop._in_own_event_loop(step(loop, original, *arguments, **options))
 
     setattr(kind, name, call)
     setattr(kind, f"a{name}", call_async)
@@ -130,7 +158,10 @@ async def _request(
     variant = [getattr(model, "model_name", None) or getattr(model, "model", None), send.keywords.get("tool_choice")]
     variant.append(getattr(send.keywords.get("response_format"), "__name__", None))
     texts = [[each.type, each.content] for row in messages for each in row]
-    return await loop.model([[each for each in variant if isinstance(each, str | dict)], texts], send)
+    variant = [each for each in variant if isinstance(each, str | dict)]
+    dialogue = [each for each in texts if each[0] != "system"]
+    outline = digest_of(to_jsonable_python([variant, dialogue], bytes_mode="base64")) if dialogue else ""
+    return await loop._step(replace(loop._request([variant, texts], send), outline=outline))
 
 
 async def _tool_call(
@@ -142,4 +173,6 @@ async def _tool_call(
     # A release may have dropped the approval while its form was open. A call that was refused or edited must not run.
     if {is_approved for *decided, is_approved in loop.decided_calls if decided == [tool.name, arguments]} == {False}:
         await loop._steps.interrupt(Diverged(f"it calls {tool.name} with arguments that an approver has not accepted"))
-    return await loop.tool(tool.name, arguments, call, str(options.get("tool_call_id") or ""))
+    function = loop.tool_paths.isolate(call)
+    step = loop._tool_call(tool.name, arguments, function, str(options.get("tool_call_id") or ""))
+    return await loop._step(replace(step, is_retried_first=True))

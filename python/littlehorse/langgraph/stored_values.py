@@ -10,9 +10,10 @@ from typing import Any, NamedTuple
 import ormsgpack
 from langgraph.checkpoint.serde.base import SerializerProtocol
 
+from littlehorse.agents._paths import digest_of
 from littlehorse.agents.journal import Journal
-from littlehorse.agents.loop import digest_of
 from littlehorse.langgraph.masked_inputs import MaskedInputs
+from littlehorse.worker.calling.masked_texts import MASK
 
 _CHUNK_ITEMS = 8
 """Items of a list that are stored together. Each chunk refers to the preceding one, so a longer list reuses them."""
@@ -85,6 +86,26 @@ class StoredValues:
         if key not in self._journal.records:
             self._journal.note(key, {"value": content})
         return key
+
+
+class InlineValues(StoredValues):
+    """Converts values to JSON that another run can read. A masked text becomes asterisks, as in messages."""
+
+    def _fold(self, value: object) -> object:
+        match value:
+            case _Extension(code, data):
+                return {"inline": [code, self._from_bytes(data)]}
+            case str():
+                return MASK.join(self._masked.split(value)[::2])
+            case list():
+                return [self._fold(item) for item in value]
+        return super()._fold(value)
+
+    def _unfold(self, encoded: object) -> object:
+        match encoded:
+            case {"inline": [code, content]}:
+                return ormsgpack.Ext(code, ormsgpack.packb(self._unfold(content), option=_OPTIONS))
+        return super()._unfold(encoded)
 
 
 class _Extension(NamedTuple):

@@ -4,15 +4,63 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Unpack
 
+import agents
 from agents import Agent, AgentOutputSchemaBase, RunConfig, Runner, RunState, ToolApprovalItem
 from agents.result import RunResult, RunResultStreaming
 
+from littlehorse.agents._built_deps import BuiltDeps
 from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Unsupported
+from littlehorse.agents.journal import Record
 from littlehorse.agents.loop import Loop
-from littlehorse.openai_agents.recorded_agents import RecordedAgents, parse_arguments, supported_agents
+from littlehorse.openai_agents._carried_context import CarriedContext
+from littlehorse.openai_agents._guardrails import is_agent_verdict
+from littlehorse.openai_agents._inner_runs import wrap_runner
+from littlehorse.openai_agents._originals import original_of
+from littlehorse.openai_agents.recorded_agents import (
+    RecordedAgents,
+    current_agent_tool,
+    parse_arguments,
+    run_of,
+    supported_agents,
+)
+
+wrap_runner()
+
+
+class AgentLoop(Loop):
+    """A loop that knows the exceptions and the records of the SDK."""
+
+    _final_errors = (
+        agents.InputGuardrailTripwireTriggered,
+        agents.OutputGuardrailTripwireTriggered,
+        agents.ToolInputGuardrailTripwireTriggered,
+        agents.ToolOutputGuardrailTripwireTriggered,
+        agents.MaxTurnsExceeded,
+    )
+    _answer_errors = (agents.ModelBehaviorError,)
+
+    def carried_context(self) -> CarriedContext:
+        """Returns the part of the context that the conversation carries."""
+        state = self._deps_state if isinstance(self._deps_state, BuiltDeps) else BuiltDeps(self.deps, None)
+        return CarriedContext(state, shows_digests=not self._has_masked_input())
+
+    def _choose_deps(self, given: object) -> object:
+        """A run without `deps` has those of the conversation."""
+        chosen = self._carried.get("deps", given) if given in ({}, None) else given
+        self._carried.pop("deps", None)
+        if chosen not in ({}, None) and not self._has_masked_input():
+            self._carried["deps"] = chosen
+        return chosen
+
+    def _has_masked_input(self) -> bool:
+        return any(each.masked for each in self._steps.context._scheduled_task.variables)
+
+    def _is_verdict(self, record: Record) -> bool:
+        return is_agent_verdict(record)
 
 
 class DurableAgent(DurableLoop):
@@ -29,6 +77,8 @@ class DurableAgent(DurableLoop):
         options: The options of `littlehorse.agents.DurableLoop`.
     """
 
+    _loop_type = AgentLoop
+
     def __init__(
         self,
         agent: Agent[Any],
@@ -44,7 +94,7 @@ class DurableAgent(DurableLoop):
         self._streams = streams
         if self._config.sandbox is not None or self._config.input_queue is not None:
             raise Unsupported("A durable agent cannot have a sandbox or an input queue, which a replay would lose")
-        known = {tool.name for each in self._agents for tool in each.tools}
+        known = {tool.name for each in supported_agents(agent, with_tools=True) for tool in each.tools}
         if unknown := options.get("tools", {}).keys() - known:
             raise ValueError(f"tools names {sorted(unknown)}, but the agent has only {sorted(known)}")
         options.setdefault("name", agent.name)
@@ -54,19 +104,49 @@ class DurableAgent(DurableLoop):
         first, *others = [each.output_type or str for each in self._agents]
         return Any if isinstance(first, AgentOutputSchemaBase) or any(each != first for each in others) else first
 
-    async def _run_agent(self, loop: Loop, prompt: str) -> object:
+    async def _run_agent(self, loop: AgentLoop, prompt: str) -> object:
+        current_agent_tool.set(None)  # a tool of another agent may call this agent directly
+        context = loop.carried_context()
+        context.restore(loop._carried.get("context", {}))
         recorded = RecordedAgents(loop)
-        agent = recorded.agent(self._agents[0])
+        agent = self._starting_agent(recorded, loop._carried.get("agent"))
         config = recorded.config(self._config)
         loop.messages.append({"role": "user", "content": prompt})
         result = await self._continue(loop, agent, list(loop.messages), config, loop.deps)
         loop.messages = result.to_input_list()
         while result.interruptions:
             state = result.to_state()
-            await asyncio.gather(*(_decide(loop, recorded, state, call) for call in result.interruptions))
+            await asyncio.gather(
+                *(_decide(loop, run_of(call.agent) or recorded, state, call) for call in result.interruptions)
+            )
             result = await self._continue(loop, agent, state, config, None)
             loop.messages = result.to_input_list()
+        state_parts = {"agent": self._name_of(original_of(result.last_agent)), "context": context.changes()}
+        loop._carried = {key: part for key, part in (loop._carried | state_parts).items() if part or key == "deps"}
         return result.final_output
+
+    def _name_of(self, agent: Agent[Any]) -> str:
+        """Returns the name of an agent in a conversation: nothing for the first, and a number after a repeated name."""
+        namesakes = [each for each in self._agents if each.name == agent.name]
+        number = next(number for number, each in enumerate(namesakes, 1) if each is agent)
+        return "" if agent is self._agents[0] else agent.name if number == 1 else f"{agent.name}#{number}"
+
+    def _starting_agent(self, recorded: RecordedAgents, name: str | None) -> Agent[Any]:
+        """Returns the copy of the agent with which the conversation has ended. Raises Unsupported."""
+        first = recorded.agent(self._agents[0])
+        if not name:
+            return first
+        last = next((each for each in self._agents if self._name_of(each) == name), None)
+        if last is None:
+            raise Unsupported(
+                f"The conversation has ended with the agent {name}, which no handoff reaches any more. Remove `agent` "
+                f"from the conversation's `state` to go on with {first.name}"
+            )
+        # The SDK checks an input only with the guardrails of the agent that gets it, so a handoff would disable them.
+        own = recorded.agent(last)
+        present = list(map(original_of, own.input_guardrails))
+        own.input_guardrails += [each for each in first.input_guardrails if original_of(each) not in present]
+        return own
 
     async def _continue(
         self, loop: Loop, agent: Agent[Any], start: list[Any] | RunState[Any], config: RunConfig, context: object
@@ -88,7 +168,8 @@ async def _decide(loop: Loop, recorded: RecordedAgents, state: RunState[Any], ca
     if id in recorded.edited_calls:
         state.approve(call)
         return
-    decision = await loop.approve(call.name or "", parse_arguments(call.arguments or ""), id)
+    name, arguments = call.name or "", parse_arguments(call.arguments or "")
+    decision = await loop._approve(name, arguments, id, "", lambda it: it, partial(recorded.check_edit, name))
     if decision.is_edited:
         raise Unsupported(f"The call of {call.name} is not in the model's response, so its arguments cannot be changed")
     if decision.approved:

@@ -2,35 +2,58 @@
 
 A *step* is an operation whose outcome is recorded, so that it is replayed in each later *pass* through the agent's
 loop. A *turn* is one request to the model with the tool calls of its response.
+
+An agent from `as_tool` that has function tools is not a step itself. Its steps are those of its caller's loop, so that
+they can wait for approvals. Any other agent that a tool runs has inner steps (`_inner_runs.py`).
 """
 
 from __future__ import annotations
 
-import inspect
 import json
 import weakref
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from contextvars import ContextVar
 from copy import copy
 from dataclasses import replace
 from functools import partial, wraps
-from typing import Any, TypeVar
+from typing import Any, NamedTuple
 
 import agents
 from agents import Agent, FunctionTool, Handoff, Model, ModelProvider, ModelResponse, RunConfig
 from agents.items import TResponseOutputItem, TResponseStreamEvent
 from agents.tool_context import ToolContext
+from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
+from openai.types.responses import ResponseTextDeltaEvent
 
+from littlehorse.agents._paths import Call, EnclosingStep, enclosing_step
+from littlehorse.agents._recorder import StepRecorder
+from littlehorse.agents.approvals import Decision, InvalidAnswer, changed_names
 from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.loop import Loop
-
-Guardrail = TypeVar("Guardrail", agents.InputGuardrail[Any], agents.OutputGuardrail[Any])
+from littlehorse.agents.recorded_values import decode, encode_exactly
+from littlehorse.openai_agents._guardrails import RecordedGuardrails
+from littlehorse.openai_agents._originals import copy_of, original_of
+from littlehorse.utils import sendable
 
 _HOSTED_TOOLS = (agents.WebSearchTool, agents.FileSearchTool, agents.CodeInterpreterTool, agents.ImageGenerationTool)
 """Tools that the provider executes during a request, so that the response has their results."""
 
+_RUN = "_littlehorse_run"
 
-def supported_agents(first: Agent[Any]) -> list[Agent[Any]]:
-    """Returns an agent and all agents that it can hand off to. Raises Unsupported."""
+
+class AgentToolCall(NamedTuple):
+    """A call of an agent from `as_tool` that is not a step."""
+
+    caller: RecordedAgents
+    call_id: str
+    enclosing: EnclosingStep | None
+
+
+current_agent_tool: ContextVar[AgentToolCall | None] = ContextVar("agent_tool", default=None)
+
+
+def supported_agents(first: Agent[Any], *, with_tools: bool = False) -> list[Agent[Any]]:
+    """Returns an agent and those that it can hand off to, or also call `with_tools`. Raises Unsupported."""
     found = [first]
     for agent in found:
         if agent.mcp_servers:
@@ -38,11 +61,19 @@ def supported_agents(first: Agent[Any]) -> list[Agent[Any]]:
         for tool in agent.tools:
             if not isinstance(tool, (FunctionTool, *_HOSTED_TOOLS)):
                 raise Unsupported(f"The {type(tool).__name__} of {agent.name} cannot be recorded: use a function tool")
-            inner = getattr(tool, "_agent_instance", None)
-            if inner is not None and any(_has_function_tool(each) for each in supported_agents(inner)):
-                raise Unsupported(f"The tool {tool.name} is an agent whose tools cannot be recorded: use a handoff")
-        found += [target for target in map(_target_of, agent.handoffs) if not any(target is each for each in found)]
+        for each in agent.handoffs:
+            if isinstance(each, Handoff) and _target_of(each) is None:
+                raise Unsupported(f"The handoff {each.tool_name} has no fixed agent: create it with handoff(agent)")
+        for other in _next_agents(agent, with_tools):
+            if not any(other is each for each in found):
+                found.append(other)
     return found
+
+
+def run_of(agent: Agent[Any]) -> RecordedAgents | None:
+    """Returns the run to which the copy of an agent belongs."""
+    run: RecordedAgents | None = vars(agent).get(_RUN)
+    return run
 
 
 def parse_arguments(text: str) -> dict[str, object]:
@@ -54,17 +85,26 @@ def parse_arguments(text: str) -> dict[str, object]:
     return arguments if isinstance(arguments, dict) else {"invalid_json": text}
 
 
-def _has_function_tool(agent: Agent[Any]) -> bool:
-    return any(isinstance(tool, FunctionTool) for tool in agent.tools)
+def _next_agents(agent: Agent[Any], with_tools: bool) -> list[Agent[Any]]:
+    targets = [each if isinstance(each, Agent) else _target_of(each) for each in agent.handoffs]
+    called = [_agent_of(tool) for tool in agent.tools if with_tools]
+    return [each for each in (*targets, *called) if each is not None]
 
 
-def _target_of(handoff: Agent[Any] | Handoff[Any, Any]) -> Agent[Any]:
-    if isinstance(handoff, Agent):
-        return handoff
+def _has_function_tools(first: Agent[Any]) -> bool:
+    found = [first]
+    for agent in found:
+        found += [other for other in _next_agents(agent, False) if not any(other is each for each in found)]
+    return any(isinstance(tool, FunctionTool) for agent in found for tool in agent.tools)
+
+
+def _agent_of(tool: object) -> Agent[Any] | None:
+    return tool._agent_instance if isinstance(tool, FunctionTool) else None
+
+
+def _target_of(handoff: Handoff[Any, Any]) -> Agent[Any] | None:
     target = handoff._agent_ref() if handoff._agent_ref else None
-    if not isinstance(target, Agent):
-        raise Unsupported(f"The handoff {handoff.tool_name} has no fixed agent: create it with handoff(agent)")
-    return target
+    return target if isinstance(target, Agent) else None
 
 
 class _RecordedProvider(ModelProvider):
@@ -77,75 +117,129 @@ class _RecordedProvider(ModelProvider):
 
 
 class RecordedAgents:
-    """The copies for one pass through the loop."""
+    """The copies for one run of the SDK in one pass. `path` is empty for the outermost run."""
 
-    def __init__(self, loop: Loop) -> None:
-        self._loop = loop
-        self._copies: dict[int, Agent[Any]] = {}
-        self._turn = 0
+    def __init__(self, recorder: StepRecorder, path: str = "", caller: RecordedAgents | None = None) -> None:
+        self.recorder = recorder
+        self.path = path
         self.edited_calls: set[str] = set()
+        self._caller = caller
+        self._copies: dict[int, Agent[Any]] = {}
+        self._inner_runs: dict[str, RecordedAgents] = {}
+        self._guardrails = RecordedGuardrails(self)
+        self._turn = 0
 
     def unique_id(self, call_id: str) -> str:
         """Identifies a call of the latest response. Some models use the same ids in each turn."""
-        return f"{self._turn}/{call_id}"
+        return f"{self.path}{'/' if self.path else ''}{self._turn}/{call_id}"
+
+    def inner_run(self, path: str) -> RecordedAgents:
+        """Returns the run of an agent from `as_tool`. The SDK calls that tool again after an approval."""
+        if path not in self._inner_runs:
+            self._inner_runs[path] = RecordedAgents(self.recorder, path, self)
+        return self._inner_runs[path]
+
+    def is_past(self) -> bool:
+        """Returns whether an earlier pass has already got the next response of this run, or of its caller."""
+        next_request = self.recorder._content("model", "", self._request_identity())
+        return self.recorder._was_begun(next_request) or (self._caller is not None and self._caller.is_past())
+
+    def has_answers(self) -> bool:
+        """Returns whether a person has answered a form of the run."""
+        return isinstance(self.recorder, Loop) and bool(self.recorder._answers)
+
+    def was_called(self, tool: str, context: ToolContext[Any]) -> bool:
+        """Returns whether an earlier pass has begun a tool call."""
+        identity = [self.unique_id(context.tool_call_id), parse_arguments(context.tool_arguments)]
+        return self.recorder._was_begun(self.recorder._content("tool", tool, identity))
+
+    def check_edit(self, name: str, decision: Decision, original: Mapping[str, object]) -> None:
+        """Raises InvalidAnswer if the schema of a tool refuses a changed argument."""
+        tools = (tool for agent in self._copies.values() for tool in agent.tools if isinstance(tool, FunctionTool))
+        changed = changed_names(decision, original)
+        problems: list[Any] = []
+        for tool in (tool for tool in tools if tool.name == name):  # several agents may have a tool of this name
+            errors = Draft202012Validator(tool.params_json_schema).iter_errors(dict(decision.arguments))
+            problems.append(next((each for each in errors if each.path and each.path[0] in changed), None))
+        if problems and None not in problems:
+            raise InvalidAnswer(f"{problems[0].json_path.removeprefix('$.')}: {problems[0].message[:200]}")
 
     def config(self, config: RunConfig) -> RunConfig:
         """Returns a copy that records the models which agents name."""
+        provider = original_of(config.model_provider)
         return replace(
             config,
             model=self._model(config.model) if isinstance(config.model, Model) else config.model,
-            model_provider=_RecordedProvider(config.model_provider, self._model),
-            input_guardrails=[self._guardrail(each) for each in config.input_guardrails or ()],
-            output_guardrails=[self._guardrail(each) for each in config.output_guardrails or ()],
+            model_provider=copy_of(provider, _RecordedProvider(provider, self._model)),
+            input_guardrails=[self._guardrails.of_agent(each) for each in config.input_guardrails or ()],
+            output_guardrails=[self._guardrails.of_agent(each) for each in config.output_guardrails or ()],
         )
 
-    def agent(self, agent: Agent[Any]) -> Agent[Any]:
+    def agent(self, given: Agent[Any]) -> Agent[Any]:
         """Returns the copy of an agent. Handoffs may form a cycle."""
+        agent = original_of(given)
         if id(agent) not in self._copies:
             own = self._copies[id(agent)] = agent.clone(
-                tools=[self._tool(each) if isinstance(each, FunctionTool) else each for each in agent.tools],
-                input_guardrails=[self._guardrail(each) for each in agent.input_guardrails],
-                output_guardrails=[self._guardrail(each) for each in agent.output_guardrails],
+                tools=[self._tool(original_of(it)) if isinstance(it, FunctionTool) else it for it in agent.tools],
+                input_guardrails=[self._guardrails.of_agent(each) for each in agent.input_guardrails],
+                output_guardrails=[self._guardrails.of_agent(each) for each in agent.output_guardrails],
             )
+            vars(copy_of(agent, own))[_RUN] = self
             own.model = self._model(agent.model) if isinstance(agent.model, Model) else agent.model
             own.handoffs = [self.agent(it) if isinstance(it, Agent) else self._handoff(it) for it in agent.handoffs]
         return self._copies[id(agent)]
 
-    def _model(self, model: Model) -> Model:
+    def _request_identity(self) -> object:
+        return [self.path, self._turn] if self.path else self._turn
+
+    async def _step(self, call: Call, **options: Any) -> Any:
+        return await self.recorder._step(replace(call, encode=encode_exactly, decode=decode, **options))
+
+    async def _request(self, send: Callable[[], object]) -> Any:
+        # The SDK would hand the exception of an inner run to the model of the outer run.
+        return await self._step(
+            self.recorder._request(self._request_identity(), send), is_retried_first=bool(self.path)
+        )
+
+    def _model(self, given: Model) -> Model:
         """Returns a copy of the same class, because the SDK chooses settings and features by the class."""
+        model = original_of(given)
 
         async def get_response(*arguments: Any, **options: Any) -> ModelResponse:
-            response: ModelResponse = await self._loop.model(
-                self._turn, partial(model.get_response, *arguments, **options)
-            )
+            response: ModelResponse = await self._request(partial(model.get_response, *arguments, **options))
             self._begin_turn(response.output)
             return response
 
         async def stream_response(*arguments: Any, **options: Any) -> AsyncIterator[TResponseStreamEvent]:
-            send = partial(self._read_stream, partial(model.stream_response, *arguments, **options))
-            last: Any = await self._loop.model(self._turn, send)
+            events: list[TResponseStreamEvent] = []
+            send = partial(model.stream_response, *arguments, **options)
+            last = await self._request(partial(self._read_stream, send, events))
             self._begin_turn(last.response.output)
+            # A tool may read the events of its agent. It gets them only now, so that a retry repeats none.
+            for event in (events or _text_events(last.response.output)) if self.path else ():
+                yield event
             yield last
 
-        # This agent serves as a tool. The record of that tool call covers its requests.
-        if self._loop._is_in_step:
-            return model
         own = copy(model)
         vars(own).update(get_response=get_response, stream_response=stream_response)
-        return own
+        return copy_of(model, own)
 
-    async def _read_stream(self, send: Callable[[], AsyncIterator[TResponseStreamEvent]]) -> TResponseStreamEvent:
-        """Returns the event that has the whole response."""
-        items, last = [], None
+    async def _read_stream(
+        self, send: Callable[[], AsyncIterator[TResponseStreamEvent]], events: list[TResponseStreamEvent]
+    ) -> TResponseStreamEvent:
+        """Returns the event that has the whole response, and puts the others into `events`."""
+        events.clear()
+        last = None
         async for event in send():
-            if event.type == "response.output_text.delta":
-                self._loop.stream(event.delta)
-            elif event.type == "response.output_item.done":
-                items.append(event.item)
-            elif event.type == "response.completed":
+            if event.type == "response.completed":
                 last = event
+                continue
+            events.append(event)
+            if event.type == "response.output_text.delta" and event.delta and not self.path:
+                self.recorder._steps.context.stream(sendable(event.delta))
         if last is None:
             raise ConnectionAbortedError("The stream of the model has ended without a complete response")
+        items = [event.item for event in events if event.type == "response.output_item.done"]
         last.response.output = last.response.output or items
         # Providers repeat these parts of the request in each response. They are dropped to keep the record small.
         last.response.tools = []
@@ -154,60 +248,84 @@ class RecordedAgents:
 
     def _begin_turn(self, output: Iterable[TResponseOutputItem]) -> None:
         """Puts an approver's changes into the response, so that guardrails, the tool and the model all see them."""
-        if self._loop._is_in_step:
-            return
         self._turn += 1
+        if self.recorder._is_in_step or not isinstance(self.recorder, Loop):
+            return
         for item in output:
             if item.type == "function_call":
-                id = self.unique_id(item.call_id)
-                if (edited := self._loop._take_edit(item.name, parse_arguments(item.arguments), id)) is not None:
+                id, check = self.unique_id(item.call_id), partial(self.check_edit, item.name)
+                edited = self.recorder._take_edit(item.name, parse_arguments(item.arguments), id, check)
+                if edited is not None:
                     item.arguments = json.dumps(edited, ensure_ascii=False)
                     self.edited_calls.add(id)
 
     def _tool(self, tool: FunctionTool) -> FunctionTool:
         own = copy(tool)
+        of_tool = partial(self._guardrails.of_tool, tool.name)
+        own.tool_input_guardrails = of_tool(agents.ToolInputGuardrail, tool.tool_input_guardrails) or None
+        own.tool_output_guardrails = of_tool(agents.ToolOutputGuardrail, tool.tool_output_guardrails) or None
         invoker = own.on_invoke_tool
         # The invoker of `@function_tool` stays in place, because it prepares the arguments for `needs_approval`.
         holder, name = (
             (invoker, "_invoke_tool_impl") if hasattr(invoker, "_invoke_tool_impl") else (own, "on_invoke_tool")
         )
-        invoke = getattr(holder, name)
+        invoke, agent = getattr(holder, name), _agent_of(tool)
 
         @wraps(invoke, assigned=())
         async def recorded(context: ToolContext[Any], arguments: str) -> object:
             async def call() -> object:
                 if getattr(invoker, "__agents_sync_function_tool__", False):
-                    return await self._loop._steps.finish_despite_interruption(invoke(context, arguments))
+                    return await self.recorder._steps.finish_despite_interruption(invoke(context, arguments))
                 return await invoke(context, arguments)
 
             id = self.unique_id(getattr(context, "tool_call_id", ""))
-            return await self._loop.tool(tool.name, parse_arguments(arguments), call, id)
+            step = self.recorder._tool_call(tool.name, parse_arguments(arguments), call, id)
+            if agent is None or not _has_function_tools(agent) or self.recorder._was_begun(step.content):
+                options = {"has_effects": agent is None, "context": context.context}
+                return await self._step(step, is_retried_first=True, **options)
+            token = current_agent_tool.set(AgentToolCall(self, id, enclosing_step.get()))
+            try:
+                return await invoke(context, arguments)
+            finally:
+                current_agent_tool.reset(token)
 
         setattr(holder, name, recorded)
-        return own
+        return copy_of(tool, own)
 
-    def _handoff(self, handoff: Handoff[Any, Any]) -> Handoff[Any, Any]:
-        target = self.agent(_target_of(handoff))
+    def _handoff(self, given: Handoff[Any, Any]) -> Handoff[Any, Any]:
+        handoff = original_of(given)
+        fixed = _target_of(handoff)
+        target = None if fixed is None else self.agent(fixed)
 
         async def invoke(context: agents.RunContextWrapper[Any], arguments: str) -> Agent[Any]:
             async def call() -> None:
                 await handoff.on_invoke_handoff(context, arguments)
 
-            await self._loop.tool(handoff.tool_name, parse_arguments(arguments), call, self.unique_id(""))
+            if target is None:  # only an inner agent may have such a handoff, which a replay cannot skip
+                return self.agent(await handoff.on_invoke_handoff(context, arguments))
+            step = self.recorder._tool_call(handoff.tool_name, parse_arguments(arguments), call, self.unique_id(""))
+            await self._step(step, context=context.context)
             return target
 
         own = replace(handoff, on_invoke_handoff=invoke)
-        own._agent_ref = weakref.ref(target)
-        return own
+        own._agent_ref = None if target is None else weakref.ref(target)
+        return copy_of(handoff, own)
 
-    def _guardrail(self, guardrail: Guardrail) -> Guardrail:
-        """Records a guardrail like a request, because it often asks a model."""
 
-        async def check(*arguments: Any) -> Any:
-            async def call() -> object:
-                result = guardrail.guardrail_function(*arguments)
-                return await result if inspect.isawaitable(result) else result
-
-            return await self._loop.model([type(guardrail).__name__, guardrail.get_name()], call)
-
-        return replace(guardrail, guardrail_function=check, name=guardrail.get_name())
+def _text_events(output: Iterable[TResponseOutputItem]) -> list[TResponseStreamEvent]:
+    """Returns an event for each text of a recorded response."""
+    return [
+        ResponseTextDeltaEvent(
+            type="response.output_text.delta",
+            delta=part.text,
+            item_id=item.id,
+            output_index=item_index,
+            content_index=part_index,
+            sequence_number=0,
+            logprobs=[],
+        )
+        for item_index, item in enumerate(output)
+        if item.type == "message"
+        for part_index, part in enumerate(item.content)
+        if part.type == "output_text"
+    ]

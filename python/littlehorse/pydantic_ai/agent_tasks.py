@@ -43,7 +43,7 @@ class AgentSettings(LoopSettings):
 class AgentPass(LoopPass):
     """One pass through the loop of Pydantic AI."""
 
-    _steps: TurnSteps
+    steps: TurnSteps
 
     def __init__(
         self,
@@ -58,13 +58,18 @@ class AgentPass(LoopPass):
         self._decisions = Decisions(reviews)
         self._latest: Conversation | None = None
 
+    def take_answers(self, reviews: list[Review]) -> None:
+        """See `LoopPass`."""
+        self._decisions.replace(reviews)
+
     async def _run_agent(self, prompt: str, deps: Any) -> object:
         await self._import_provider()
         settings = self._settings
-        run_id = self._steps.journal.records["run"]["id"]
-        changes = RunChanges(settings.dependencies.are_own)
+        run_id = self.steps.journal.records["run"]["id"]
+        own_deps = settings.dependencies.create(deps)
+        changes = RunChanges(settings.dependencies.state_of(own_deps, deps))
         capabilities: list[AbstractCapability[Any]] = [
-            Durability(settings.name, self._steps, settings.options, self._decisions, changes, self._on_turn)
+            Durability(settings.name, self.steps, settings.options, self._decisions, changes, self._on_turn)
         ]
         if settings.streams:
             capabilities.append(Streaming(self._stream))
@@ -73,7 +78,7 @@ class AgentPass(LoopPass):
             conversation=ConversationTypeAdapter.validate_python(self._history) if self._history else None,
             conversation_id=None if self._history else conversation_id_from_run_id(run_id),
             run_id=run_id,
-            deps=settings.dependencies.create(deps),
+            deps=own_deps,
             usage_limits=settings.usage_limits,
             capabilities=capabilities,
         )
@@ -89,18 +94,18 @@ class AgentPass(LoopPass):
                 await asyncio.to_thread(infer_provider_class, model.partition(":")[0])
 
     async def _after_error(self, error: Exception) -> int:
-        return await after_error(self._steps, error, self._settings.options)
+        return await after_error(self.steps, error, self._settings.options)
 
     def _stream(self, text: str) -> None:
-        if self._steps.is_streaming:
-            self._steps.context.stream(text)
+        if self.steps.is_streaming:
+            self.steps.context.stream(text)
 
     def _on_turn(self, ctx: RunContext[Any], *requests: ModelRequest) -> None:
         self._latest = Conversation(
             messages=[*ctx.messages, *requests], usage=copy(ctx.usage), conversation_id=str(ctx.conversation_id)
         )
         # The checkpoints contain all messages but the history, so a short conversation need not be measured.
-        if not self._steps.is_past and not self._fits(self._history_size + self._steps.journal.size):
+        if not self.steps.is_past and not self._fits(self._history_size + self.steps.journal.size):
             self._check_size(0)
 
     def _current_conversation(self) -> StoredConversation:

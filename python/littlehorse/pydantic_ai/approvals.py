@@ -5,10 +5,12 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Mapping
+from typing import Any
 
-from pydantic_ai import ToolApproved, ToolCallPart, ToolDenied
+from pydantic import ValidationError
+from pydantic_ai import RunContext, ToolApproved, ToolCallPart, ToolDenied
 
-from littlehorse.agents.approvals import Review, approval_notes, latest_reviews, read_decision
+from littlehorse.agents.approvals import Review, approval_notes, latest_reviews, read_decision, refuse_invalid_edit
 
 
 def approval_request(turn: int, call: ToolCallPart, remark: str) -> Review:
@@ -29,6 +31,10 @@ class Decisions:
     """The completed user tasks of a run. Each is an `approval_request`, with the answers in `decision`."""
 
     def __init__(self, approvals: list[Review]) -> None:
+        self.replace(approvals)
+
+    def replace(self, approvals: list[Review]) -> None:
+        """Takes the decisions of a later task."""
         self._approvals = latest_reviews(approvals)
 
     def tools_of(self, turn: int) -> set[str]:
@@ -61,6 +67,17 @@ class Decisions:
         """Returns whether an approver has given other arguments for a call."""
         review = self._approvals.get((turn, call_id or ""))
         return review is not None and bool(review["decision"].get("arguments"))
+
+
+def check_edit(call: ToolCallPart, approval: ToolApproved, ctx: RunContext[Any]) -> None:
+    """Raises InvalidAnswer if the tool's schema refuses an argument that an approver has changed."""
+    tool = ((ctx.tool_manager and ctx.tool_manager.tools) or {}).get(call.tool_name)
+    if tool is None or approval.override_args is None:
+        return
+    try:
+        tool.args_validator.validate_python(approval.override_args, context=ctx.validation_context)
+    except ValidationError as error:
+        refuse_invalid_edit(error, approval.override_args)
 
 
 def _digest(call: ToolCallPart) -> str:

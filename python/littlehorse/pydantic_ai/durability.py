@@ -24,6 +24,7 @@ from pydantic_ai import (
     RunContext,
     TextPart,
     TextPartDelta,
+    ToolApproved,
     ToolDenied,
 )
 from pydantic_ai.agent import AbstractAgent
@@ -39,10 +40,10 @@ from pydantic_ai.models import Model, ModelRequestContext
 from pydantic_ai.output import OutputContext
 
 from littlehorse.agents.agent_workflow import AgentOptions
-from littlehorse.agents.approvals import InvalidAnswer, refusal_text
+from littlehorse.agents.approvals import InvalidAnswer, Review, refusal_text
 from littlehorse.agents.recorded_values import decode
-from littlehorse.agents.steps import Suspended
-from littlehorse.pydantic_ai.approvals import Decisions, approval_request
+from littlehorse.pydantic_ai._inner_agents import InnerSteps
+from littlehorse.pydantic_ai.approvals import Decisions, approval_request, check_edit
 from littlehorse.pydantic_ai.recorded_calls import RecordedModel, RecordedToolset, encode_result
 from littlehorse.pydantic_ai.recorded_requests import RecordedRequests
 from littlehorse.pydantic_ai.run_changes import RunChanges
@@ -104,6 +105,7 @@ class Durability(BaseDurabilityCapability[Any]):
         self._changes = changes
         self._on_turn = on_turn
         self._requests = RecordedRequests(steps)
+        self._inner_steps = InnerSteps(steps, options, changes)
 
     @property
     def in_durable_context(self) -> bool:
@@ -119,7 +121,7 @@ class Durability(BaseDurabilityCapability[Any]):
 
     def get_wrapper_toolset(self, toolset: AbstractToolset[Any]) -> AbstractToolset[Any]:
         """Records the calls of all tools."""
-        return RecordedToolset(toolset, self._steps, self._options, self._decisions, self._changes)
+        return RecordedToolset(toolset, self._steps, self._options, self._decisions, self._changes, self._inner_steps)
 
     def get_wrapper_model(self, model: Model) -> Model:
         """Records the responses of whichever model serves a request."""
@@ -168,10 +170,22 @@ class Durability(BaseDurabilityCapability[Any]):
         self, ctx: RunContext[Any], *, requests: DeferredToolRequests
     ) -> DeferredToolResults | None:
         """Returns the decisions of approvers, or suspends the loop until every call has a decision."""
+        while True:
+            results, missing = self._decide(ctx, requests)
+            if not missing:
+                return results
+            self._on_turn(ctx)
+            self._steps.suspend(missing)
+            await self._steps.wait_for_answers()
+
+    def _decide(self, ctx: RunContext[Any], requests: DeferredToolRequests) -> tuple[DeferredToolResults, list[Review]]:
+        """Returns the decisions so far, and the forms for the other calls."""
         results, missing = DeferredToolResults(), []
         for call in requests.approvals:
             try:
                 decision, remark = self._decisions.on(self._steps.turn, call), ""
+                if isinstance(decision, ToolApproved) and not self._steps.is_past:
+                    check_edit(call, decision, ctx)
             except InvalidAnswer as problem:
                 decision, remark = None, refusal_text(problem)
             # A turn that has already ended must not open a form. A call without a decision is denied there.
@@ -180,10 +194,7 @@ class Durability(BaseDurabilityCapability[Any]):
             results.approvals[call.tool_call_id] = ToolDenied() if decision is None else decision
             if call.tool_call_id in requests.metadata:
                 results.metadata[call.tool_call_id] = requests.metadata[call.tool_call_id]
-        if missing:
-            self._on_turn(ctx)
-            await self._steps.interrupt(Suspended(missing))
-        return results
+        return results, missing
 
 
 class Streaming(AbstractCapability[Any]):

@@ -21,9 +21,12 @@ from littlehorse.agents.agent_workflow import (
 )
 from littlehorse.agents.definition import AgentDefinition, require_name
 from littlehorse.agents.dependencies import Dependencies
+from littlehorse.pydantic_ai._inner_agents import wrap_agents
 from littlehorse.pydantic_ai.agent_function import agent_function
 from littlehorse.pydantic_ai.agent_tasks import AgentPass, AgentSettings
 from littlehorse.pydantic_ai.compat.agent_steps import AgentSteps
+
+wrap_agents()
 
 UNSUPPORTED = {
     RequestInput: "it waits in the memory of one process. Use tools with requires_approval, which wait for a user task",

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pydantic_ai import RunCancelled, UnexpectedModelBehavior, UsageLimitExceeded, UserError
 
 from littlehorse.agents.agent_workflow import AgentOptions
-from littlehorse.agents.failures import NEVER_RETRIED, causes_of, repeat
-from littlehorse.agents.journal import ConversationTooLarge, Journal
-from littlehorse.agents.steps import StepError
+from littlehorse.agents.failures import NEVER_RETRIED, causes_of, is_permanent, repeat
+from littlehorse.agents.journal import Journal
+from littlehorse.agents.steps import Step, StepError
 from littlehorse.pydantic_ai.recorded_calls import UnrecordableResult
 from littlehorse.pydantic_ai.steps import TurnSteps
 
@@ -22,20 +22,21 @@ async def after_error(steps: TurnSteps, error: Exception, options: AgentOptions)
     """
     causes = list(causes_of(error))
     unhandled = [each for each in steps.errors if _is_unhandled(each, causes)]
-    failed = {each.step.key: each.step.options for each in unhandled if _is_attempt(each, steps.journal)}
-    cancelled = [each.step.key for each in unhandled if each.step.key not in failed]
+    failed = [each for each in unhandled if _is_attempt(each, steps.journal)]
+    cancelled = [each.step.key for each in unhandled if each not in failed]
     is_of_step = any(each.error is error for each in unhandled)
     is_final = isinstance(error, (*NEVER_RETRIED, UnrecordableResult)) or (
         isinstance(error, DECISIONS_OF_THE_LOOP) and not is_of_step
     )
+    is_final |= bool(failed) and all(is_permanent(each.step, each.error) for each in failed)
     cancelled += _useless_responses(steps, are_rejected=isinstance(error, UnexpectedModelBehavior))
-    if isinstance(error, ConversationTooLarge):
+    if isinstance(error, NEVER_RETRIED):
         cancelled += steps.journal.begun
     if isinstance(error, RunCancelled):
         cancelled += [key for key, record in steps.journal.records.items() if record.get("cancels")]
     # An exception of a hook or of the dependencies has the retries of a request.
-    failed = failed or {f"{steps.turn}/loop": options.model}
-    return await repeat(steps.journal, failed, cancelled, error, is_final=is_final)
+    attempted = [each.step for each in failed] or [Step(f"{steps.turn}/loop", "the loop", options.model)]
+    return await repeat(steps.journal, attempted, cancelled, error, is_final=is_final)
 
 
 def _is_unhandled(raised: StepError, causes: list[BaseException]) -> bool:
@@ -45,7 +46,8 @@ def _is_unhandled(raised: StepError, causes: list[BaseException]) -> bool:
     asyncio task has ended.
     """
     task = raised.receiver
-    if raised.step.is_tool and not isinstance(raised.error, TurnSteps.answers) and task is not None and task.done():
+    is_outer_tool = raised.step.is_tool and not raised.step.parent
+    if is_outer_tool and not isinstance(raised.error, TurnSteps.answers) and task is not None and task.done():
         return task.cancelled() or task.exception() is not None
     return any(raised.error is cause for cause in causes)
 

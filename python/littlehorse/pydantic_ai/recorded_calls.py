@@ -39,8 +39,8 @@ from pydantic_core import PydanticSerializationError, SchemaValidator, core_sche
 
 from littlehorse.agents.agent_workflow import AgentOptions, StepOptions
 from littlehorse.agents.recorded_values import decode, encode
-from littlehorse.agents.step_context import StepContext, current_context
 from littlehorse.agents.steps import Step, deadline_of, time_limit
+from littlehorse.pydantic_ai._inner_agents import InnerSteps, runs_in_thread
 from littlehorse.pydantic_ai.approvals import Decisions
 from littlehorse.pydantic_ai.recorded_requests import RecordedRequests
 from littlehorse.pydantic_ai.run_changes import RunChanges
@@ -190,6 +190,7 @@ class RecordedToolset(WrapperToolset[Any]):
     options: AgentOptions
     decisions: Decisions
     changes: RunChanges
+    inner_steps: InnerSteps
 
     async def get_tools(self, ctx: RunContext[Any]) -> dict[str, ToolsetTool[Any]]:
         """Returns the tools, and stand-ins for those that were used in this turn but do not exist any more."""
@@ -223,20 +224,8 @@ class RecordedToolset(WrapperToolset[Any]):
             raise ApprovalRequired  # the decision has the arguments, even if a release has dropped the approval
         async with self.steps.execute(step) as record:
             record["tool"] = name
-            token = current_context.set(context := StepContext(self.steps, step))
-            try:
-                with self.changes.recording(ctx, record) as own:
-                    call = self.wrapped.call_tool(name, tool_args, own, tool)
-                    result = await (self.steps.finish_despite_interruption(call) if _runs_in_thread(tool) else call)
-            finally:
-                current_context.reset(token)
-                record["log"] = context.log_output
+            with self.inner_steps._inside(step, record), self.changes.recording(ctx, record) as own:
+                call = self.wrapped.call_tool(name, tool_args, own, tool)
+                result = await (self.steps.finish_despite_interruption(call) if runs_in_thread(tool) else call)
             record["result"] = encode_result(result, name)
         return result
-
-
-def _runs_in_thread(tool: Any) -> bool:
-    """Returns whether a tool is an ordinary function. A combined toolset keeps the original tool in `source_tool`."""
-    while hasattr(tool, "source_tool"):
-        tool = tool.source_tool
-    return not getattr(tool, "is_async", True)

@@ -6,7 +6,8 @@ and change `ctx.deps` and `ctx.metadata`.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections import ChainMap
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
 from dataclasses import replace
@@ -15,10 +16,13 @@ from typing import Any, NoReturn
 from pydantic_ai import RunContext, RunUsage, UserError
 from pydantic_ai.run import PendingMessage, PendingMessageQueue  # type: ignore[attr-defined]
 
+from littlehorse.agents._built_deps import BuiltDeps
 from littlehorse.agents.journal import Record
 from littlehorse.agents.recorded_values import decode, encode
 from littlehorse.agents.state_changes import StateChanges
 from littlehorse.pydantic_ai.compaction_requests import encode_compaction, pending_compaction, restore_compaction
+
+_CHANGING_FIELDS = ("deps", "metadata")
 
 
 class QueueRecorder(PendingMessageQueue):
@@ -75,12 +79,12 @@ class InFlightGuard:
 class RunChanges:
     """The changes of all tool calls in one pass through the loop.
 
-    Parameters: `owns_deps` is false if the dependencies may be shared with other runs, so that they must not be reset.
+    Parameters: `deps_state` is the part of the dependencies that belongs to the run.
     """
 
-    def __init__(self, owns_deps: bool) -> None:
-        self._names = ("deps", "metadata") if owns_deps else ("metadata",)
-        self._state = StateChanges()
+    def __init__(self, deps_state: object) -> None:
+        self.deps_state = deps_state
+        self.state = StateChanges()
 
     @contextmanager
     def recording(self, ctx: RunContext[Any], record: Record) -> Iterator[RunContext[Any]]:
@@ -105,7 +109,7 @@ class RunChanges:
         """Adds to `record` what a block changes in a context."""
         usage, compaction = copy(ctx.usage), pending_compaction(ctx)
         try:
-            with self._state.observing(vars(ctx), record, self._names):
+            with self.state.observing(self._targets(ctx), record, _CHANGING_FIELDS):
                 yield
         finally:
             if ctx.usage != usage:
@@ -113,7 +117,7 @@ class RunChanges:
             if ctx._cancellation is not None and ctx._cancellation.cancel_requested:
                 record["cancels"] = True
             if (pending := pending_compaction(ctx)) is not None and pending is not compaction:
-                record["compaction"] = {"version": self._state.next_version(), **encode_compaction(ctx)}
+                record["compaction"] = {"version": self.state.next_version(), **encode_compaction(ctx)}
 
     def repeat(self, ctx: RunContext[Any], record: Record) -> None:
         """Applies the recorded changes of a tool."""
@@ -122,8 +126,13 @@ class RunChanges:
             ctx.usage.incr(usage)
         for method, arguments in record.get("queue", ()):
             getattr(ctx.pending_messages, method)(*decode(arguments))
-        self._state.restore({name: getattr(ctx, name) for name in self._names}, record)
-        if "compaction" in record and self._state.advance("compaction", "", record["compaction"]["version"]):
+        self.state.restore({name: self._targets(ctx)[name] for name in _CHANGING_FIELDS}, record)
+        if "compaction" in record and self.state.advance("compaction", "", record["compaction"]["version"]):
             restore_compaction(ctx, record["compaction"])
         if "cancels" in record:
             ctx.cancel()
+
+    def _targets(self, ctx: RunContext[Any]) -> Mapping[str, object]:
+        """Follows the fields of the context, which a tool may also replace."""
+        is_built = isinstance(self.deps_state, BuiltDeps)
+        return ChainMap({"deps": self.deps_state} if is_built else {}, vars(ctx))
