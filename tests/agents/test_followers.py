@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from littlehorse.agents import DurableLoop, Loop
 from littlehorse.client import Client, Progress, StepChange
 from littlehorse.durable import CONTEXT, receive, task, workflow
 from littlehorse.testing import Server
@@ -77,3 +78,45 @@ def test_a_late_follower_gets_ten_thousand_words(lh_server: Server) -> None:
         run = client.start("essay")
         run.result()
         assert [each.number for each in run.follow() if isinstance(each, Progress)] == 5 * list(range(1, 2001))
+
+
+async def write_poem(loop: Loop, prompt: str) -> None:
+    """Streams the words of its prompt."""
+
+    async def send() -> None:
+        for word in prompt.split():
+            loop.stream(word)
+
+    await loop.model(prompt, send)
+
+
+poet = DurableLoop(write_poem)
+
+
+@workflow
+async def chapter(text: str) -> None:
+    """Awaits an agent, and a task whose progress is only for its own followers."""
+    await poet(text)
+    await reply("hidden", 1)
+
+
+@workflow
+async def book() -> None:
+    """Awaits an agent directly, and another through a child."""
+    await poet("a b")
+    await chapter("c d")
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["steady", "late"])
+def test_a_parent_shows_the_text_of_its_agents(lh_server: Server, is_late: bool) -> None:
+    """11/E-6608: each text comes before the end of the step that has waited for it."""
+    with lh_server.workers(book), Client() as client:
+        run = client.start("book")
+        if is_late:
+            run.result()
+        news = list(run.follow())
+    words = [(at, each) for at, each in enumerate(news) if isinstance(each, Progress)]
+    assert [each.value for _, each in words] == ["a", "b", "c", "d"]
+    for at, word in words:
+        steps = [each for each in news[at:] if isinstance(each, StepChange) and each.status == "COMPLETED"]
+        assert (word.thread, word.position) in [(each.thread, each.position) for each in steps]

@@ -1,7 +1,10 @@
 """Handoffs, guardrails and contexts of the OpenAI Agents SDK."""
 
+import sys
+import tomllib
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -89,3 +92,12 @@ def test_unsupported_features_are_refused() -> None:
             DurableAgent(Agent(name="first", handoffs=[Agent(name="second", **options)]))
     with pytest.raises(TypeError, match="no option 'session'"):
         DurableAgent(clerk, session=object())
+
+
+def test_another_release_of_the_sdk_fails_at_import(repository: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """11/E-5611: the error has the range of the extra."""
+    extras = tomllib.loads((repository / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    monkeypatch.setattr("importlib.metadata.version", lambda _: "0.31.0")
+    monkeypatch.delitem(sys.modules, "littlehorse.openai_agents", raising=False)
+    with pytest.raises(ImportError, match=f"supports {extras['openai-agents'][0]}, but 0.31.0 is installed"):
+        import littlehorse.openai_agents  # noqa: F401

@@ -9,6 +9,7 @@ from tests.released.compiled import make as compiled
 from tests.released.compiled.pins import forms_file
 from tests.released.configured import make as configured
 from tests.released.documents import make as documents
+from tests.released.inner_steps import make as inner_steps
 from tests.released.journals import make as journals
 from tests.released.long_texts import make as long_texts
 from tests.released.orders import make as orders
@@ -35,6 +36,7 @@ def main() -> None:
         signatures.ARCHIVES,
         documents.ARCHIVES,
         long_texts.ARCHIVES,
+        inner_steps.ARCHIVES,
     ):
         archives.save(commit)
     # The digests come last, because their file marks the release as pinned.

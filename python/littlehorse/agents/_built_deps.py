@@ -1,4 +1,4 @@
-"""Finds the state of a run in dependencies that a function has built (11/E-5607).
+"""Finds the state of a run in dependencies that a function has built (11/E-6601).
 
 Such dependencies mix three things: data of the run, such as a cart; resources, such as a connection or a token; and
 objects that all runs share, such as a cache. Only the first may be stored and restored.

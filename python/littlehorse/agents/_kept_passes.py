@@ -1,4 +1,4 @@
-"""Keeps the passes that wait for people in the memory of a worker for a while (11/E-5609).
+"""Keeps the passes that wait for people in the memory of a worker for a while (11/E-6603).
 
 A replay takes time in proportion to the steps so far, so a run that is replayed after each of many answers takes
 quadratic time. A kept pass continues instead. It is only a cache: any worker can still replay the run.

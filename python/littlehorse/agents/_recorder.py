@@ -245,7 +245,7 @@ class StepRecorder:
         return result
 
     async def _take_request(self, step: Step, call: Call) -> object:
-        """Gives a request its position, because its text may differ in each pass, such as by the time (11/E-5608)."""
+        """Gives a request its position, because its text may differ in each pass, such as by the time (11/E-6602)."""
         positions, scope = self._positions, scope_of(step.key)
         positions.requests[scope] += 1
         number = positions.requests[scope]

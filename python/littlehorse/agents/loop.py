@@ -101,8 +101,7 @@ class Loop(StepRecorder):
 
     def stream(self, text: str) -> None:
         """Shows a piece of the model's text to the followers of the run. Call it in `send`, which a replay skips."""
-        if text:
-            self._steps.context.stream(sendable(text))
+        self._steps.stream(text)
 
     # The adapters of this package use or override the following methods.
 

@@ -27,6 +27,7 @@ from littlehorse.agents.agent_workflow import StepOptions
 from littlehorse.agents.approvals import Review
 from littlehorse.agents.journal import ConversationTooLarge, Entry, Journal, Record
 from littlehorse.agents.recorded_values import decode, encode
+from littlehorse.utils import sendable
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.attempt import Cancellation
 
@@ -169,6 +170,11 @@ class Steps:
             # A hook may have turned the cancellation into an exception. Retrieving it keeps asyncio from logging it.
             task.exception()
         raise self._interruption
+
+    def stream(self, text: str) -> None:
+        """Shows the model's text to the followers of the run, and to those of the workflows that await it."""
+        if text and (progress := self.context._attempt.progress()) is not None:
+            progress.send(sendable(text), None, is_for_ancestors=True)
 
     async def interrupt(self, reason: BaseException) -> NoReturn:
         """Ends the loop by a cancellation, because hooks of the agent would handle an exception."""

@@ -19,7 +19,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.client.values import moment, read
 from littlehorse.client.waiting import Status
-from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, LHStatus, NodeRun, NodeRunId, WfRun
+from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, LHStatus, NodeRun, NodeRunId, WfRun, WfRunId
 from littlehorse.runs.fallback.names import is_internal, is_renewal, node_title, visible_kind, without_edges
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ class StepChange:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """What a running task has reported by `context.stream(value)`."""
+    """What a running task has reported by `context.stream(value)`, or the text of an agent that the run awaits."""
 
     task: str
     """Name of the task."""
@@ -96,16 +96,15 @@ class Progress:
     number: int
     """Number of the report within its attempt, starting at 1. Gaps mean that reports were lost."""
     thread: int
-    """Number of the thread of the task's step."""
+    """Number of the thread of the task's step. For an agent, that is the step which waits for its run."""
     position: int
     """Position of the task's step within its thread."""
     time: datetime
     """Time of the report."""
 
 
-def progress_of(message: TaskProgress) -> Progress:
-    """Converts a message."""
-    thread, position = step_key_of(message)
+def _progress_of(message: TaskProgress, step_key: StepKey) -> Progress:
+    thread, position = step_key
     return Progress(
         task=message.task_def_name,
         value=read(message.value, Any) if message.HasField("value") else None,
@@ -162,7 +161,8 @@ class StepTracker:
     Each `continue_as_new` begins a generation, whose steps are numbered from 0. The start of thread 0 identifies it.
     """
 
-    def __init__(self, summary: bytes = b"") -> None:
+    def __init__(self, wf_run_id: WfRunId, summary: bytes = b"") -> None:
+        self._wf_run_id = wf_run_id
         self.summary = summary
         """The input of `SeenSteps`."""
         self._is_python = False
@@ -172,6 +172,7 @@ class StepTracker:
         self._seen = seen
         """What an earlier follower has yielded. These steps are recorded here too, but are not yielded again."""
         self._statuses: dict[StepKey, int] = {}
+        self._steps_of_children: dict[str, StepKey] = {}
         self._first_open: dict[int, int] = {}
         """By thread, the position after its latest step that has ended. Earlier steps need not be fetched again."""
         self._thread_count = 0
@@ -181,9 +182,21 @@ class StepTracker:
         if generation != self._seen.generation:
             self._begin(SeenSteps(SeenSteps.HEAD.pack(generation, 0, 0)))
 
-    def knows(self, progress: Progress) -> bool:
-        """Returns whether the follower has seen the step of a task."""
-        return (progress.thread, progress.position) in self._statuses
+    def knows(self, message: TaskProgress) -> bool:
+        """Returns whether the follower has seen the step of a message."""
+        return self._step_of(message) in self._statuses
+
+    def progress(self, messages: Iterable[TaskProgress]) -> list[Progress]:
+        """Converts messages. It leaves out those of children that an earlier generation has started."""
+        return [_progress_of(each, step_key) for each in messages if (step_key := self._step_of(each)) is not None]
+
+    def _step_of(self, message: TaskProgress) -> StepKey | None:
+        run = message.task_run_id.wf_run_id
+        if run == self._wf_run_id:
+            return step_key_of(message)
+        while run.HasField("parent_wf_run_id") and run.parent_wf_run_id != self._wf_run_id:
+            run = run.parent_wf_run_id
+        return self._steps_of_children.get(run.id)
 
     def ids_to_fetch(self, run: WfRun) -> list[NodeRunId] | None:
         """Returns the steps that may have changed; None if all steps of the run must be listed."""
@@ -237,6 +250,9 @@ class StepTracker:
         self._is_python |= any(is_internal(node.node_name) for node in ordered)
         for node in ordered:
             step_key = node.id.thread_run_number, node.id.position
+            # The wait for a child comes after its start, and replaces it here.
+            if child := node.wait_for_child_wf.child_wf_run_id.id or node.run_child_wf.child_wf_run_id.id:
+                self._steps_of_children[child] = step_key
             if self._statuses.get(step_key) == node.status:
                 continue
             is_repeated = step_key not in self._statuses and self._seen.has(node)

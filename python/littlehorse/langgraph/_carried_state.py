@@ -1,4 +1,4 @@
-"""Carries the state of a graph from one run of a conversation to the next, as a thread of LangGraph does (11/E-5618).
+"""Carries the state of a graph from one run of a conversation to the next, as a thread of LangGraph does (11/E-6607).
 
 The conversation is an input, so its values must not be able to name arbitrary classes. They are read with LangGraph's
 strict serializer, which creates only its own safe types and the classes that the graph's state declares.

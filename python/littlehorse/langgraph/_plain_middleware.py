@@ -1,4 +1,4 @@
-"""Runs the nodes of middleware without `async` in threads, as LangChain's `invoke` does (11/E-5617).
+"""Runs the nodes of middleware without `async` in threads, as LangChain's `invoke` does (11/E-6606).
 
 A durable graph runs with `astream`. There, LangChain refuses a plain `wrap_model_call` or `wrap_tool_call`, and calls
 plain hooks in the event loop, where they cannot wait for a step. A compiled graph does not list its middleware, so the

@@ -1,4 +1,4 @@
-"""Gives each tool call its own interrupts and subgraphs, so that an answer reaches only its asker (11/E-5616).
+"""Gives each tool call its own interrupts and subgraphs, so that an answer reaches only its asker (11/E-6605).
 
 LangGraph numbers the interrupts and the subgraphs of a node in the order of their arrival, in the node's *scratchpad*.
 But parallel tools arrive in any order, and a replayed tool does not arrive at all. Each call therefore gets a

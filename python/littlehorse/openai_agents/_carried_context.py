@@ -1,4 +1,4 @@
-"""Carries what the tools have changed in the context from one run of a conversation to the next (11/E-5618).
+"""Carries what the tools have changed in the context from one run of a conversation to the next (11/E-6607).
 
 The conversation is an input, so its values name no classes. Each field is read as the type that the context declares.
 """

@@ -1,4 +1,4 @@
-"""Records the verdicts of guardrails, so that each is given once (11/E-5619).
+"""Records the verdicts of guardrails, so that each is given once (11/E-6604).
 
 A release may add or remove a guardrail while a run waits. A new guardrail does not judge what the run has already left
 behind. The verdicts of a removed one still hold.

@@ -1,4 +1,4 @@
-"""Makes steps of the requests and tool calls of an agent that a tool runs (11/E-5600).
+"""Makes steps of the requests and tool calls of an agent that a tool runs (11/E-6600).
 
 A tool does not show which agents it runs. The three methods of `Runner` are therefore wrapped for the whole process.
 Outside the tools of durable agents, they only call the original methods.

@@ -33,7 +33,6 @@ from littlehorse.agents.loop import Loop
 from littlehorse.agents.recorded_values import decode, encode_exactly
 from littlehorse.openai_agents._guardrails import RecordedGuardrails
 from littlehorse.openai_agents._originals import copy_of, original_of
-from littlehorse.utils import sendable
 
 _HOSTED_TOOLS = (agents.WebSearchTool, agents.FileSearchTool, agents.CodeInterpreterTool, agents.ImageGenerationTool)
 """Tools that the provider executes during a request, so that the response has their results."""
@@ -235,8 +234,8 @@ class RecordedAgents:
                 last = event
                 continue
             events.append(event)
-            if event.type == "response.output_text.delta" and event.delta and not self.path:
-                self.recorder._steps.context.stream(sendable(event.delta))
+            if event.type == "response.output_text.delta" and not self.path:
+                self.recorder._steps.stream(event.delta)
         if last is None:
             raise ConnectionAbortedError("The stream of the model has ended without a complete response")
         items = [event.item for event in events if event.type == "response.output_item.done"]

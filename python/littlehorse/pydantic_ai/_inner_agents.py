@@ -1,4 +1,4 @@
-"""Makes inner steps of the requests and tool calls of an agent that a tool runs (11/E-5600).
+"""Makes inner steps of the requests and tool calls of an agent that a tool runs (11/E-6600).
 
 A tool does not show which agents it runs. `Agent.iter`, through which all runs go, is therefore wrapped for the whole
 process. Outside the tools of durable agents, it only calls the original method.

@@ -98,7 +98,7 @@ class AgentPass(LoopPass):
 
     def _stream(self, text: str) -> None:
         if self.steps.is_streaming:
-            self.steps.context.stream(text)
+            self.steps.stream(text)
 
     def _on_turn(self, ctx: RunContext[Any], *requests: ModelRequest) -> None:
         self._latest = Conversation(

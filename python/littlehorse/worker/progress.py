@@ -179,7 +179,7 @@ class TaskProgressStream:
         """Whether the attempt has reported anything."""
         return self._last_number > 0
 
-    def send(self, value: Any, fraction: float | None) -> None:
+    def send(self, value: Any, fraction: float | None, *, is_for_ancestors: bool = False) -> None:
         """Queues a message. Raises ValueError for one without content, of more than 64 KiB or with a wrong fraction."""
         from littlehorse.connection.admin.admin_pb2 import TaskProgress
 
@@ -193,6 +193,7 @@ class TaskProgressStream:
             number=self._last_number + 1,
             value=None if value is None else send_for_display(value),
             fraction=fraction,
+            is_for_ancestors=is_for_ancestors,
         )
         message.time.FromNanoseconds(time.time_ns())
         if message.ByteSize() > settings.PROGRESS_MESSAGE_MAX_BYTES:

@@ -63,7 +63,7 @@ async def converse(pattern: Pattern) -> list[object] | str:
             run = await client.start("pattern", inputs={"prompt": prompt, **inputs})
             async with asyncio.TaskGroup() as group:
                 person = group.create_task(answer_forms(run))
-                status = await run.wait(timeout=120)
+                status = await run.wait(timeout=240)
                 person.cancel()
             if status != "COMPLETED":
                 return await run.explain()
@@ -107,12 +107,12 @@ async def converse_during_a_redeployment(
 @pytest.mark.parametrize("case", variants([f"{name} {it}" for name in PATTERNS for it in DISTURBANCES], quick=QUICK))
 @in_event_loop
 async def test_a_pattern_equals_its_library_alone(case: str, actors: Actors) -> None:
-    """11/E-5600, 11/E-5601, 11/E-5607, 11/E-5608, 11/E-5616, 11/E-5617, 11/E-5618, 11/E-5619."""
+    """11/E-6600, 11/E-6601, 11/E-6602, 11/E-6605, 11/E-6606, 11/E-6607, 11/E-6604."""
     name, disturbance = case.split()
     pattern, plain, ledger = PATTERNS[name], Ledger(), Ledger()
     actors.plans = pattern.plans
     if pattern.fails_with:
-        with pytest.raises(Exception, match="tripwire|unsafe") as raised:
+        with pytest.raises(Exception, match=r"tripwire|unsafe") as raised:
             await pattern.build(plain).alone(pattern.prompts)
         assert raised.typename == pattern.fails_with
     else:

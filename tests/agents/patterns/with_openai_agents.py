@@ -1,4 +1,4 @@
-"""The patterns of the examples and the manual of the OpenAI Agents SDK. The library is imported only when it is used."""
+"""The patterns of the examples and the manual of the OpenAI Agents SDK, which is imported only when it is used."""
 
 from __future__ import annotations
 

@@ -25,10 +25,9 @@ from littlehorse.client.following import (
     has_run_changed,
     in_order,
     next_channel,
-    progress_of,
 )
 from littlehorse.client.waiting import ENDS, POLL_SECONDS_MAX, Wait
-from littlehorse.connection.admin.admin_pb2 import FollowWfRunRequest
+from littlehorse.connection.admin.admin_pb2 import FollowWfRunRequest, TaskProgress
 from littlehorse.connection.reads import NOT_FOUND, UNIMPLEMENTED
 from littlehorse.model import ListNodeRunsRequest, NodeRun, WfRun, WfRunId
 
@@ -43,9 +42,9 @@ class AsyncRunFollower:
         self.position = position
         """Identifies the steps and progress up to the last batch. Another follower can continue from there."""
         self._server_position = position[:SERVER_POSITION_BYTES].ljust(SERVER_POSITION_BYTES, b"\0")
-        self._steps = StepTracker(position[SERVER_POSITION_BYTES:])
+        self._steps = StepTracker(wf_run_id, position[SERVER_POSITION_BYTES:])
         self._news: list[StepChange | Progress] = []
-        self._progress: list[Progress] = []
+        self._progress: list[TaskProgress] = []
         self._has_lost_steps = False
         """Whether `continue_as_new` has removed steps since the last fetch."""
         self._has_changed = True
@@ -69,7 +68,7 @@ class AsyncRunFollower:
             changes = await self._fetch_changes()
         if changes is None and self._progress:  # the start of its step must come first
             return []
-        news = [*self._news, *in_order(changes or [], self._progress)]
+        news = [*self._news, *in_order(changes or [], self._steps.progress(self._progress))]
         self._news, self._progress = [], []
         self.position = self._server_position + self._steps.summary
         return news
@@ -117,11 +116,12 @@ class AsyncRunFollower:
         self._has_changed |= has_run_changed(before, self._server_position)
         start = 0
         for (end, _), steps in groupby(page.removed_steps, attrgetter("progress_before", "generation_start")):
-            self._progress += map(progress_of, page.progress[start:end])
-            self._news += in_order(self._steps.last_changes(list(steps)), self._progress)
+            self._progress += page.progress[start:end]
+            changes = self._steps.last_changes(list(steps))
+            self._news += in_order(changes, self._steps.progress(self._progress))
             self._progress, start = [], end
             self._has_changed = self._has_lost_steps = True
-        self._progress += map(progress_of, page.progress[start:])
+        self._progress += page.progress[start:]
         return bool(page.has_more)
 
     async def _fetch_steps(self, run: WfRun) -> list[NodeRun]:

@@ -72,7 +72,7 @@ impl ProgressLog {
 
     /// Adds a message unless it is a repetition.
     pub fn push_progress(&mut self, message: TaskProgress) {
-        let TaskProgress { task_run_id, attempt_number, task_def_name, number, value, fraction, time } = message;
+        let TaskProgress { task_run_id, attempt_number, task_def_name, number, value, fraction, time, .. } = message;
         let guid = task_run_id.as_ref().map(|id| id.task_guid.clone()).unwrap_or_default();
         let attempt = self.attempts.entry((guid, attempt_number)).or_insert_with(|| {
             let header = TaskProgress { task_run_id, attempt_number, task_def_name, ..TaskProgress::default() };

@@ -188,6 +188,9 @@ pub const MAX_WATCH_TIME: Duration = Duration::from_secs(50);
 /// How long progress waits for a shard without a leader before its worker repeats it.
 pub const PROGRESS_DEADLINE: Duration = Duration::from_secs(5);
 
+/// Number of runs above its own that a progress message may reach. Each keeps a copy in memory.
+pub const PROGRESS_ANCESTORS_MAX: usize = 4;
+
 /// Maximum size of a progress message: a client that begins to follow a run gets as much recent progress.
 pub const MAX_PROGRESS_BYTES: usize = 64 * 1024;
 

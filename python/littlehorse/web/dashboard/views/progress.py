@@ -24,11 +24,13 @@ def fetch_progress(client: ServerClient, query: Query) -> dict[str, Any]:
     request = FollowWfRunRequest(wf_run_id=query.run_id(), position=position, wait_ms=WAIT_MS)
     found: FollowWfRunResponse = client.call_admin("FollowWfRun", request)
     start = found.removed_steps[-1].progress_before if found.removed_steps else 0
+    # The text of a child agent is on the page of that agent.
+    own = [each for each in found.progress[start:] if each.task_run_id.wf_run_id == request.wf_run_id]
     return {
         "position": found.position.hex(),
         "hasChanged": found.has_changed,
         "hasStartedOver": bool(found.removed_steps),
-        "progress": [_row(message) for message in found.progress[start:]],
+        "progress": [_row(message) for message in own],
     }
 
 

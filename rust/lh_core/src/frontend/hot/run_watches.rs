@@ -3,6 +3,7 @@
 
 use std::{
     collections::HashMap,
+    iter::successors,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -63,11 +64,16 @@ pub async fn report_progress(frontend: &Frontend, caller: &Caller, request: Byte
     let mut batches: Vec<(pb::WfRunId, Vec<Vec<u8>>)> = Vec::new();
     let mut refusal = None;
     for message in request.progress {
+        let ancestors = if message.is_for_ancestors { limits::PROGRESS_ANCESTORS_MAX } else { 0 };
         match accept_progress(frontend, caller, message).await {
-            Ok((wf_run_id, message)) => match batches.iter_mut().find(|(id, _)| *id == wf_run_id) {
-                Some((_, messages)) => messages.push(message),
-                None => batches.push((wf_run_id, vec![message])),
-            },
+            Ok((own_run, message)) => {
+                for run in successors(Some(&own_run), |id| id.parent_wf_run_id.as_deref()).take(1 + ancestors) {
+                    match batches.iter_mut().find(|(id, _)| id == run) {
+                        Some((_, messages)) => messages.push(message.clone()),
+                        None => batches.push((run.clone(), vec![message.clone()])),
+                    }
+                }
+            }
             Err(status) => refusal = Some(status),
         }
     }

@@ -1,0 +1,117 @@
+"""The verdicts of guardrails in the OpenAI Agents SDK, across retries, crashes and releases (11/E-6604)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from typing import Any
+
+import pytest
+
+from tests.agents.libraries import Shop
+from tests.agents.provider import MAIL, Provider
+from tests.agents.runs import PATIENT, Crashes, answer, failure, in_event_loop, open_form, started
+
+pytestmark = pytest.mark.usefixtures("lh_server")
+KINDS = ("input", "tool input", "tool output", "output")
+
+
+def guarded(shop: Shop, kinds: Collection[str], verdict: str, **options: Any) -> Any:
+    """Returns an agent with guardrails of these kinds. Each gives `verdict` at first, and allows from then on."""
+    import agents
+
+    from littlehorse.openai_agents import DurableAgent
+
+    def judge(kind: str) -> str:
+        return verdict if shop.effects.count(shop.note(kind)) == 1 else "allow"
+
+    def of_agent(kind: str, create: Any, **timing: bool) -> list[Any]:
+        def check(*_: object) -> Any:
+            return agents.GuardrailFunctionOutput(None, tripwire_triggered=judge(kind) == "trip")
+
+        return [create(check, **timing)] if kind in kinds else []
+
+    def of_tool(kind: str, create: Any) -> list[Any]:
+        output = agents.ToolGuardrailFunctionOutput
+        outputs = {"allow": output.allow(), "reject": output.reject_content("no"), "trip": output.raise_exception()}
+        return [create(lambda _: outputs[judge(kind)], "check")] if kind in kinds else []
+
+    find_order = agents.function_tool(
+        shop.find_order,
+        tool_input_guardrails=of_tool("tool input", agents.ToolInputGuardrail),
+        tool_output_guardrails=of_tool("tool output", agents.ToolOutputGuardrail),
+    )
+    agent = agents.Agent(
+        name="support",
+        model="fake",
+        tools=[find_order, agents.function_tool(shop.send_mail, needs_approval=shop.needs_approval)],
+        input_guardrails=of_agent("input", agents.InputGuardrail, run_in_parallel=False),
+        output_guardrails=of_agent("output", agents.OutputGuardrail),
+    )
+    return DurableAgent(agent, **options)
+
+
+@pytest.fixture(autouse=True)
+def script(provider: Provider) -> None:
+    """The model finds an order, and then sends a mail."""
+    provider.script = [[("find_order", {"number": 7})], [MAIL]]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@in_event_loop
+async def test_a_tripwire_is_final(kind: str, provider: Provider) -> None:
+    """Neither retries nor a rescue ask the guardrail or the model again."""
+    shop = Shop(needs_approval=False)
+    async with started(lambda: guarded(shop, [kind], "trip", model=PATIENT, tool=PATIENT)) as run:
+        assert "TripwireTriggered" in await failure(run)
+        before = list(shop.effects), len(provider.requests)
+        await run.rescue()
+        assert "TripwireTriggered" in await failure(run)
+    assert (shop.effects, len(provider.requests)) == before
+    assert (shop.effects.count(kind), shop.effects[-1]) == (1, kind)
+
+
+@in_event_loop
+async def test_new_guardrails_judge_only_what_is_ahead() -> None:
+    """They would trip on everything that the waiting run has already done."""
+    shop, kinds = Shop(), []
+    async with started(lambda: guarded(shop, kinds, "trip")) as run:
+        await open_form(run)
+        kinds += KINDS
+        await answer(run, {"approved": True})
+        assert "OutputGuardrailTripwireTriggered" in await failure(run)
+    assert [effect.split()[0] for effect in shop.effects] == ["order", "sent", "output"]
+
+
+@pytest.mark.parametrize("rejecting", ["tool input", "tool output"])
+@in_event_loop
+async def test_the_verdicts_of_removed_guardrails_hold(rejecting: str) -> None:
+    """The rejected call is not made, and the model never reads the rejected result."""
+    shop, kinds = Shop(), ["input", rejecting]
+    async with started(lambda: guarded(shop, kinds, "reject")) as run:
+        await open_form(run)
+        kinds.clear()
+        await answer(run, {"approved": True})
+        assert (await run.result()).startswith("Done: no; sent")
+    assert shop.effects.count("order 7 is lost") == (rejecting == "tool output")
+
+
+@in_event_loop
+async def test_a_crash_does_not_skip_a_guardrail_that_runs_beside_the_model(provider: Provider) -> None:
+    """The response is recorded, but the verdict is not."""
+    import agents
+
+    from littlehorse.openai_agents import DurableAgent
+
+    provider.script, crashes = [], Crashes()
+
+    @agents.input_guardrail
+    async def slow(*_: object) -> Any:
+        if not crashes.count:
+            await asyncio.Event().wait()
+        return agents.GuardrailFunctionOutput(None, tripwire_triggered=True)
+
+    agent = agents.Agent(name="support", model="fake", input_guardrails=[slow])
+    async with started(lambda: DurableAgent(agent, model=PATIENT), crashes) as run:
+        assert "InputGuardrailTripwireTriggered" in await failure(run)
+    assert len(provider.requests) == 1
