@@ -134,6 +134,31 @@ async def test_an_approval_per_call_checks_the_edit() -> None:
     assert [effect.split()[-1] for effect in shop.effects[2:]] == ["ada"]
 
 
+@pytest.mark.parametrize("asks", [False, True])
+@in_event_loop
+async def test_a_node_has_the_time_in_its_question(provider: Provider, asks: bool) -> None:
+    """11/E-6602: after a 429 it asks again, but it never replaces a draft that a person has seen."""
+    from langchain_openai import ChatOpenAI
+    from langgraph.types import interrupt
+
+    def write(_: State) -> None:
+        draft = ChatOpenAI(model="fake").invoke(f"It is {datetime.now(UTC)}")
+        if asks:
+            interrupt(draft.text, response_schema=bool)
+        if len(provider.requests) == 1:
+            provider.faults = {0: "429"}
+        ChatOpenAI(model="fake").invoke("Shorten it")
+
+    provider.script = []
+    async with started(partial(durable, chain(write).compile())) as run:
+        if asks:
+            await answer(run, {"answer": "true"})
+            assert "another path" in await failure(run)
+        else:
+            await run.result()
+    assert len(provider.requests) == (1 if asks else 4)
+
+
 @in_event_loop
 async def test_a_release_removes_the_waiting_node() -> None:
     """11/E-5602: LangGraph alone would end the graph as if it had finished."""

@@ -6,6 +6,7 @@ objects that all runs share, such as a cache. Only the first may be stored and r
 
 from __future__ import annotations
 
+import json
 import re
 import sys
 from collections import deque
@@ -23,10 +24,14 @@ from littlehorse.text.installed import is_in_library_folder
 DEPTH_MAX = 4
 """Levels of objects whose fields are searched for data. Deeper levels are the insides of services."""
 
+SHARED_BYTES_MAX = 64 * 1024
+"""Size beyond which a field is compared in each step only if it belongs to the run. A shared cache may be huge."""
+
 UNRECORDABLE = "unrecordable"
 """The only key of what stands for a collection of the application's objects that have no JSON form."""
 
 _CREDENTIAL = re.compile("token|secret|password|credential|api_?key", re.IGNORECASE)
+_ENCODING_ERRORS = (TypeError, ValueError, RuntimeError)  # the last also if another thread changes a shared object
 _COLLECTIONS = (list, set, dict, deque)
 
 
@@ -51,6 +56,7 @@ class BuiltDeps:
     def __init__(self, value: object, rebuild: Callable[[], object] | None) -> None:
         self.value = value
         self._rebuild = rebuild
+        self._ignored: set[str] | None = None
 
     def parts(self) -> dict[str, Part]:
         """Returns the fields that are neither private nor credentials."""
@@ -58,7 +64,11 @@ class BuiltDeps:
 
     def snapshot(self) -> dict[str, object]:
         """Returns the JSON of the fields that have data."""
-        return {path: data for path, _, data in self._walk(self.value, "", DEPTH_MAX) if data is not _RESOURCE}
+        found = {path: data for path, _, data in self._walk(self.value, "", DEPTH_MAX) if data is not _RESOURCE}
+        if self._ignored is None:
+            large = (path for path, data in found.items() if len(json.dumps(data)) > SHARED_BYTES_MAX)
+            self._ignored = {path for path in large if not self.is_own(path)}
+        return {path: data for path, data in found.items() if path not in self._ignored}
 
     def find(self, path: str) -> Part | None:
         """Returns a field, also one that a step has added to an object."""
@@ -101,12 +111,14 @@ class BuiltDeps:
             is_credential = isinstance(value, str | bytes) and _CREDENTIAL.search(name)
             if name.startswith("_") or "." in name or is_credential or isinstance(value, SECRETS):
                 continue
+            if prefix + name in (self._ignored or ()):
+                continue
             if not self._is_applications(value):
                 yield prefix + name, Part(holder, name, value), self._data_of(value)
                 continue
             try:
                 data = encode_exactly(value)
-            except (TypeError, ValueError, RecursionError):  # it may have data beside its resources
+            except _ENCODING_ERRORS:  # it may have data beside its resources
                 yield from self._walk(value, f"{prefix}{name}.", depth - 1) if depth else ()
             else:
                 yield prefix + name, Part(holder, name, value), data
@@ -114,7 +126,7 @@ class BuiltDeps:
     def _data_of(self, value: object) -> object:
         try:
             return encode_exactly(value)
-        except (TypeError, ValueError, RecursionError):
+        except _ENCODING_ERRORS:
             items = _items_of(value) if isinstance(value, _COLLECTIONS) else []
             return {UNRECORDABLE: len(items)} if any(map(self._is_applications, items)) else _RESOURCE
 

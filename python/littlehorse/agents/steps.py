@@ -133,6 +133,7 @@ class Steps:
 
     async def wait_for_answers(self) -> None:
         """Returns when a parked pass is resumed. Any other pass is cancelled here."""
+        self._raise_if_interrupted()
         await self._resumed.wait()
 
     async def resume(self) -> Any:

@@ -36,10 +36,9 @@ class Supervisor:
         self._unvisited = defaultdict[str, set[str]](set)
         for key in recorded:
             self._unvisited[scope_of(key)].add(key)
-        for scope, keys in self._unvisited.items():
-            # A tool that is tried again may ask its model other questions, as long as no effect depends on them.
-            if is_inner(scope) and all(map(_is_request, keys)):
-                keys.clear()
+        self._has_only_requests = {scope for scope, keys in self._unvisited.items() if all(map(_is_request, keys))}
+        for scope in filter(is_inner, self._has_only_requests):
+            self.allow_other_requests(scope)
         self._replayed = defaultdict[str, asyncio.Event](asyncio.Event)
         self._running: set[asyncio.Task[object]] = set()
         self._blocked: dict[asyncio.Task[object], str] = {}
@@ -53,6 +52,14 @@ class Supervisor:
         self._unvisited[scope].discard(key)
         if not self._unvisited[scope]:
             self._replayed[scope].set()
+
+    def allow_other_requests(self, scope: str) -> None:
+        """Lets a scope ask its model other questions than before, unless a tool call has depended on the responses.
+
+        The inner steps of a tool always may, because a tool cannot wait for a person.
+        """
+        if scope in self._has_only_requests:
+            self._unvisited[scope].clear()
 
     async def admit(self, key: str) -> None:
         """Holds a new step back until the loop has reached all recorded steps of its scope (11/E-5602)."""

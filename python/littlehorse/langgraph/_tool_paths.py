@@ -38,6 +38,12 @@ _MARK = "70015ca1"
 _SERDE = JsonPlusSerializer()
 
 
+def has_answers() -> bool:
+    """Returns whether a person has answered an interrupt of the running node."""
+    scratchpad = ensure_config()["configurable"].get(_SCRATCHPAD)
+    return scratchpad is None or bool(scratchpad.resume)
+
+
 class ToolPaths:
     """The scratchpads of the tool calls of one pass."""
 

@@ -32,7 +32,7 @@ from littlehorse.agents.loop import Loop, Result
 from littlehorse.agents.state_changes import change_since, snapshot
 from littlehorse.agents.step_context import StepContext
 from littlehorse.agents.steps import Step
-from littlehorse.langgraph._tool_paths import ToolPaths
+from littlehorse.langgraph._tool_paths import ToolPaths, has_answers
 from littlehorse.langgraph.stored_values import StoredValues
 
 current_loop: ContextVar[GraphLoop | None] = ContextVar("graph_loop", default=None)
@@ -154,6 +154,8 @@ async def _request(
 ) -> object:
     if not loop._is_in_step:
         loop.decided_calls.clear()
+        if not has_answers():  # otherwise, the person may have judged an earlier response
+            loop._supervisor.allow_other_requests(loop._scope())
     # Parallel requests of a node often differ only in their instructions, their model or their schema.
     variant = [getattr(model, "model_name", None) or getattr(model, "model", None), send.keywords.get("tool_choice")]
     variant.append(getattr(send.keywords.get("response_format"), "__name__", None))

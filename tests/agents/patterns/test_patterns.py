@@ -63,7 +63,7 @@ async def converse(pattern: Pattern) -> list[object] | str:
             run = await client.start("pattern", inputs={"prompt": prompt, **inputs})
             async with asyncio.TaskGroup() as group:
                 person = group.create_task(answer_forms(run))
-                status = await run.wait(timeout=240)
+                status = await run.wait(timeout=90)
                 person.cancel()
             if status != "COMPLETED":
                 return await run.explain()

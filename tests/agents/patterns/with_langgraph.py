@@ -66,7 +66,7 @@ def built(graph: Any, input: Any = None, context: object = None, is_async: bool 
     async def alone(prompts: Sequence[str]) -> list[object]:
         saving = graph.copy({"checkpointer": InMemorySaver()})
         invoke = saving.ainvoke if is_async else partial(asyncio.to_thread, saving.invoke)
-        config, outputs = {"configurable": {"thread_id": "1"}, "max_concurrency": 1}, []
+        config, outputs = {"configurable": {"thread_id": "1"}}, []
         for prompt in prompts:
             start = input(prompt, None) if input else {"messages": [("user", prompt)]}
             while "__interrupt__" in (state := await invoke(start, config, context=context)):
@@ -304,3 +304,27 @@ def context_that_tools_change(ledger: Ledger) -> Built:
 
     graph = agent("shop", add, order, middleware=[HumanInTheLoopMiddleware({"order": True})], context_schema=Basket)
     return built(graph, context=Basket(), deps_type=Basket)
+
+
+@pattern({}, ["published ['tea']", "published ['tea', 'jam']"], prompts=["tea", "jam"])
+def functional_api(ledger: Ledger) -> Built:
+    """A function calls tasks around a review, and keeps a list from turn to turn."""
+    from langgraph.func import entrypoint, task
+    from langgraph.types import interrupt
+
+    @task
+    def write(topic: str) -> str:
+        return str(model().invoke([("system", "writer"), ("user", topic)]).text)
+
+    @task
+    def publish(topics: list[str]) -> str:
+        return ledger.note(f"published {topics}")
+
+    @entrypoint()
+    def essay(topic: str, *, previous: Any = None) -> Any:
+        text, topics = write(topic).result(), [*(previous or ()), topic]
+        if interrupt("Publish?", response_schema=bool):
+            publish(topics).result()
+        return entrypoint.final(value={"text": text}, save=topics)
+
+    return built(essay, lambda prompt, _: prompt)
