@@ -8,11 +8,13 @@ loop runs again, and recorded steps return their results without being executed.
 | `durable_loop`, `loop` | the public classes, on which `openai_agents` and `langgraph` are built |
 | `definition`, `agent_workflow` | what is deployed for an agent of any library, and its workflow |
 | `agent_tasks`, `failures` | the task functions, and what follows an exception of the loop |
+| `_paths`, `_recorder` | find a step by its path; decide whether it is replayed, executed or retried |
 | `steps`, `journal` | execute or replay a step; store its record |
+| `_kept_passes` | keeps a pass that waits for people in memory, so that it needs no replay |
 | `supervisor` | ends a pass that waits for people, has left its recorded path, or hangs |
 | `approvals` | describes calls to approvers, and reads their decisions |
 | `recorded_values`, `state_changes` | convert results, exceptions and changes of the dependencies to JSON |
-| `step_context`, `dependencies` | the WorkerContext of a tool; the input `deps` |
+| `step_context`, `dependencies`, `_built_deps` | the WorkerContext of a tool; the input `deps`, and its state |
 | `in_memory` | the same workflow for a test world |
 
 Only programs with durable agents import this package, since it needs Pydantic.

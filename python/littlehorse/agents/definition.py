@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Coroutine, Iterator
+from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
@@ -15,10 +17,13 @@ from littlehorse.agents.agent_workflow import AgentWorkflow, approval_form, ques
 from littlehorse.agents.in_memory import python_workflow
 from littlehorse.config import LHConfig
 from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
+from littlehorse.logs import Log
 from littlehorse.workflow import Workflow
 
 if TYPE_CHECKING:
     from littlehorse.durable.compiler import CompiledWorkflow
+
+_log = Log("agents")
 
 NAME = re.compile("[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?")
 """Names that definitions can have (02/2.1)."""
@@ -52,6 +57,7 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
         from littlehorse.durable.compiler import CompiledWorkflow  # takes long to import
 
         _refuse_excluded_fields(self._settings, self.function.__annotations__["return"])
+        _warn_of_text_bytes(self._settings, self.function.__annotations__["return"])
         request = self.workflow.compile_repeatably()
         return CompiledWorkflow(request, None, [], self.tasks, children=[], definitions=[*self._forms])
 
@@ -111,6 +117,19 @@ def _refuse_excluded_fields(settings: LoopSettings, output: Any) -> None:
                 f"The {name} of the agent {settings.name} has the field {field} with exclude=True, which is lost "
                 "between a workflow and the agent. Remove the option, or the field"
             )
+
+
+def _warn_of_text_bytes(settings: LoopSettings, output: Any) -> None:
+    """The workflow of an agent drops the type notes which say that a text in a model is the base64 of a file."""
+    for name, annotation in (("deps_type", settings.dependencies.annotation), ("output_type", output)):
+        with suppress(PydanticUserError):  # the compiler reports types that have no JSON form
+            if '"format": "binary"' in json.dumps(TypeAdapter(annotation).json_schema()):
+                _log.warning(
+                    "The %s of the agent %s has bytes that count as text, so a binary file would arrive as its base64. "
+                    "Set ser_json_bytes='base64' and val_json_bytes='base64' in its Pydantic configuration",
+                    name,
+                    settings.name,
+                )
 
 
 def _excluded_fields(schema: Any, key: str = "") -> Iterator[str]:

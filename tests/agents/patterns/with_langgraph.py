@@ -306,9 +306,9 @@ def context_that_tools_change(ledger: Ledger) -> Built:
     return built(graph, context=Basket(), deps_type=Basket)
 
 
-@pattern({}, ["published ['tea']", "published ['tea', 'jam']"], prompts=["tea", "jam"])
+@pattern({}, ["published ['tea']", "published ['tea', 'jam']"], prompts=["tea", "jam"], has_parallel_requests=True)
 def functional_api(ledger: Ledger) -> Built:
-    """A function calls tasks around a review, and keeps a list from turn to turn."""
+    """A function calls tasks around a review, and keeps a list. Its first request runs beside a checkpoint."""
     from langgraph.func import entrypoint, task
     from langgraph.types import interrupt
 
