@@ -127,8 +127,8 @@ class DurableAgent(DurableLoop):
 
     def _name_of(self, agent: Agent[Any]) -> str:
         """Returns the name of an agent in a conversation: nothing for the first, and a number after a repeated name."""
-        namesakes = [each for each in self._agents if each.name == agent.name]
-        number = next(number for number, each in enumerate(namesakes, 1) if each is agent)
+        with_name = [each for each in self._agents if each.name == agent.name]
+        number = next(number for number, each in enumerate(with_name, 1) if each is agent)
         return "" if agent is self._agents[0] else agent.name if number == 1 else f"{agent.name}#{number}"
 
     def _starting_agent(self, recorded: RecordedAgents, name: str | None) -> Agent[Any]:
