@@ -16,10 +16,10 @@ _RULE_OR_MARK = re.compile(r"(?:\*\*|^\|\s*)([A-Z]{1,4}-\d+[a-z]?)\b|LITTLEHORSE
 
 
 def test_every_page_is_in_the_navigation() -> None:
-    """A new page needs a line in docs/README.md, unless its folder has one. Early builds are left out."""
+    """A new page needs a line in docs/README.md, unless its folder has one."""
     listed = set(re.findall(r"'([^']+\.md)'", repr(navigation.build(generate()))))
     own = {pages.site_path(name) for name in pages.files() if name.startswith("docs/") and name.endswith(".md")}
-    assert own - listed == {"reference/early-builds.md"}
+    assert own - listed == set()
 
 
 def test_the_modules_of_the_reference_are_declared_public(repository: Path) -> None:
