@@ -58,7 +58,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "source", nargs="?", metavar="FILE.py|MODULE", help="a file or module with workflows and tasks"
     )
     program.add_argument("--demo", action="store_true", help="run a small example company in a temporary folder")
-    parser.add_argument("--data-dir", metavar="DIR", help=f"directory for the runs (default: {_DEFAULT_DATA_DIR})")
+    parser.add_argument(
+        "--data-dir", metavar="DIR", default=_DEFAULT_DATA_DIR, help="directory for the runs (default: %(default)s)"
+    )
     parser.add_argument(
         "--listen", metavar="HOST:PORT", default=DEFAULT_ADDRESS, help="address for clients (default: %(default)s)"
     )
@@ -75,13 +77,12 @@ def dev(arguments: argparse.Namespace) -> CommandResult:
         return _demo(arguments)
     if arguments.source.endswith(".py") and not Path(arguments.source).is_file():
         raise CliError(f"There is no file {arguments.source}.")
-    data_dir = arguments.data_dir or _DEFAULT_DATA_DIR
-    exit_code = _serve(arguments, arguments.source, data_dir)
-    return CommandResult({}, [], f"The server has stopped. Its runs are in {data_dir}.", exit_code)
+    exit_code = _serve(arguments, arguments.source, arguments.data_dir)
+    return CommandResult({}, [], f"The server has stopped. Its runs are in {arguments.data_dir}.", exit_code)
 
 
 def _demo(arguments: argparse.Namespace) -> CommandResult:
-    if arguments.data_dir:
+    if arguments.data_dir != _DEFAULT_DATA_DIR:
         raise CliError("The demo keeps its runs in a temporary folder, so it takes no --data-dir.")
     if not _has_dashboard(arguments):
         raise CliError("The demo needs the dashboard, which is turned off.")
