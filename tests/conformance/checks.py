@@ -47,7 +47,7 @@ def _paths(stage: Stage, scene: Scene) -> dict[str, str]:
     return {name: f"claim.{edit.broker if name == 'broker' else to_camel(name)}" for name in names}
 
 
-def check_rows(stage: Stage, scene: Scene, cases: Sequence[Case]) -> Iterator[str]:
+def check_rows(stage: Stage, scene: Scene, cases: Sequence[Case], starter: Interface) -> Iterator[str]:
     """The list has each run, with its key and its searchable values."""
     rows: Mapping[str, RunRow] = {row.id: row for row in stage.client.list_runs(scene.target.workflow).rows}
     for case in cases:
@@ -55,7 +55,7 @@ def check_rows(stage: Stage, scene: Scene, cases: Sequence[Case]) -> Iterator[st
         if row is None:
             yield f"the list lacks the {case.name} run"
             continue
-        if case.address.key not in (None, row.key):
+        if case.address.key not in (None, row.key) and starter.sends_keys:
             yield f"the row of the {case.name} run has the key {row.key!r} instead of {case.address.key!r}"
         fields = {**_DEFAULTS, **case.final_fields}
         expected = {path: ledger.describe(fields[name]) for name, path in _paths(stage, scene).items()}

@@ -308,7 +308,7 @@ class Trial:
                 self.faults.append(f"reading the {case.name} run is refused: {refusal}")
             else:
                 self.faults += checks.differences(f"the result of the {case.name} run", result, expected.result)
-        self.faults += checks.check_rows(stage, scene, cases)
+        self.faults += checks.check_rows(stage, scene, cases, self._performer("start"))
         self.faults += checks.check_searches(stage, scene, cases, self._performer("search"))
         if scene.signers:
             self.faults += checks.check_signatures(stage, cases)

@@ -88,6 +88,8 @@ class Interface:
 
     checks_mistakes = False
     """Whether people write JSON for it, so that it has to refuse their mistakes."""
+    sends_keys = True
+    """Whether its starts carry the key, and not only the id that it derives from the key."""
 
     def __init__(self, access: Access, target: Target, folder: Path, stack: ExitStack) -> None:
         self.access = access

@@ -66,6 +66,7 @@ class ReleasedClient(Interface):
 
     process: ClassVar[Callable[[], ReleasedProcess]]
     """Set by the fixture that owns the process."""
+    sends_keys = False
 
     start = _forwarded("start")
     schedule = _forwarded("schedule")
