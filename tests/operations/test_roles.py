@@ -136,6 +136,7 @@ PAGES = {
     "events": f"{TASKS} on-call",
     "definitions": ALL_ROLES,
     "inbox": f"{FORMS} clerk",
+    "signature-export": FORMS,
     "access": "reader",
     "notifications": "reader",
     "servers": "",
@@ -219,7 +220,7 @@ def test_a_page_says_what_it_leaves_out(staff: Staff) -> None:
 
 @pytest.mark.parametrize("role", ROLES)
 def test_the_navigation_has_the_pages_that_open(staff: Staff, role: str) -> None:
-    views = {"now": "now", "runs": "runs", "run": "run id=done", "metrics": "numbers"}
+    views = {"now": "now", "runs": "runs", "run": "run id=done", "metrics": "numbers", "signatures": "signature-export"}
     views |= {page: page for page in ("tasks", "events", "servers", "access", "inbox")}
     with dashboard_of(staff, role) as client:
         closed = VIEWS["me"](client, Query({}))["closedPages"]

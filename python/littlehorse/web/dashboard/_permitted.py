@@ -40,6 +40,7 @@ def closed_pages(profile: CallerProfile, acls: Sequence[ServerACL]) -> list[str]
         "events": is_on_call or has_right(acls, ACL_EXTERNAL_EVENT, READ),
         "servers": has_right(acls, ACL_ALL_RESOURCES, ALL_ACTIONS),
         "access": has_right(acls, ACL_PRINCIPAL, READ),
+        "signatures": profile.may_read_runs and profile.may_read_all_tasks,
         "inbox": profile.has_inbox or profile.may_read_all_tasks,
     }
     return [page for page, may_open in is_open.items() if not may_open]
