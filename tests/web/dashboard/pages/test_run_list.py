@@ -108,3 +108,21 @@ def test_a_search_of_errors_says_how_far_it_got(
     assert page.get_by_role("note").count() == 0
     for run in runs:
         shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))
+
+
+def test_children_of_an_unreadable_parent_have_their_own_lines(
+    open_page: Callable[..., Any], shop: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """08/E-1436. As for an on-call engineer, whose list has neither the parent nor its row."""
+    child = shop.deploy("leaf", lambda thread: thread.complete(1))
+
+    def trunk(thread: WorkflowThread) -> None:
+        for _ in range(4):
+            thread.run_wf(child, {})
+
+    run = shop.run(shop.deploy("trunk", trunk))
+    view = "littlehorse.web.dashboard.views.runs"
+    monkeypatch.setattr(f"{view}.matching", lambda runs, _: [it for it in runs if it.found.wf_run.id != run.id])
+    monkeypatch.setattr(f"{view}.row", lambda *_: None)
+    page = open_page(f"runs?since={run.start_time.ToMilliseconds()}")
+    eventually(lambda: page.locator("tbody tr", has_text="completed").count() == 4, "each child has its status")
