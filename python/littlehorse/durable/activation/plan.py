@@ -40,13 +40,17 @@ class ArgumentPlan:
 class CallPlan:
     """The calls of a task or a child workflow at one call site in the source."""
 
-    def __init__(self, definition: Definition, node: str, is_external: bool, rules: CallRules) -> None:
+    def __init__(
+        self, definition: Definition, node: str, is_external: bool, rules: CallRules, encodes_files: bool
+    ) -> None:
         self._definition = definition
         self.node = node
         self.is_external = is_external
         self.rules = rules
         self.parameters = definition.parameters
-        self.arguments = tuple(_argument_plan(definition, parameter, is_external) for parameter in self.parameters)
+        self.arguments = tuple(
+            _argument_plan(definition, parameter, is_external, encodes_files) for parameter in self.parameters
+        )
         self.is_positional = all(kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD for _, kind, *_ in self.parameters)
         """Whether a call can give all arguments by position."""
         annotations = [annotation for _, _, _, annotation, *_ in self.parameters]
@@ -71,13 +75,15 @@ class CallPlan:
         return self._definition.stored_signature()
 
 
-def _argument_plan(definition: Definition, parameter: tuple[Any, ...], is_external: bool) -> ArgumentPlan:
+def _argument_plan(
+    definition: Definition, parameter: tuple[Any, ...], is_external: bool, encodes_files: bool
+) -> ArgumentPlan:
     name, _, input_name, annotation, *_ = parameter
     description = f"the parameter {name} of {definition.__name__}"
     converter = converter_for(annotation)
     # The usual writer refuses a value that would not arrive unchanged. That cannot be known for an external task,
     # whose program may read the value in any way.
-    write = converter.plain_writer() if is_external else converter.argument_writer(description)
+    write = converter.plain_writer(None, encodes_files) if is_external else converter.argument_writer(description)
     return ArgumentPlan(name, input_name, description, write)
 
 
@@ -113,6 +119,7 @@ class VersionPlan:
     def __init__(self, facts: Mapping[str, Any], signature: Definition, types: Mapping[str, Any]) -> None:
         self._signature = signature
         self._external_tasks = frozenset(facts["external"])
+        self._encodes_files = "encodes_files" in facts
         self._rules = {key: CallRules.from_stored(stored) for key, stored in facts.get("calls", {}).items()}
         self.own_rules = self._rules.get(call_key(CHILD, signature.name), PLAIN_CALLS)
         """The rules for the call of the workflow function."""
@@ -169,7 +176,7 @@ class VersionPlan:
         if plan is None or plan.parameters is not definition.parameters:
             is_external = kind == TASK and definition.name in self._external_tasks
             rules = self._rules.get(call_key(definition.kind, definition.name), PLAIN_CALLS)
-            plan = self._calls[key] = CallPlan(definition, self.node_of(*key), is_external, rules)
+            plan = self._calls[key] = CallPlan(definition, self.node_of(*key), is_external, rules, self._encodes_files)
         return plan
 
     def result_reader(self, definition: Definition) -> Reader:

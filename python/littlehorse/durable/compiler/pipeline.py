@@ -116,6 +116,7 @@ from littlehorse.durable.options import RESULT
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.values.passing.annotations import has_plain_type
 from littlehorse.values.passing.conditions import has_own_code
+from littlehorse.values.schemas._files import takes_files
 from littlehorse.values.schemas.settings import stores_settings
 
 
@@ -591,6 +592,8 @@ def _bundle(
         code["machine"] = runtime.VERSION
     if exceptions and any(callee.is_external and callee not in tasks for callee in freezer.definitions.values()):
         code["declares_children"] = True
+    if any(task.is_external and takes_files(task.signature) for task in tasks):
+        code["encodes_files"] = True
     if interfaces.unchecked:
         code["unchecked_events"] = sorted(interfaces.unchecked)
     lines = Lines(

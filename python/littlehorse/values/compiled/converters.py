@@ -109,7 +109,7 @@ class Converter:
             self._writer(WriteMode.TASK_RESULT, write) if is_usual else lambda value: write(value).SerializeToString()
         )
 
-    def plain_writer(self, declared: TypeDefinition | None = None) -> Writer:
+    def plain_writer(self, declared: TypeDefinition | None = None, encodes_files: bool = True) -> Writer:
         """Returns the writer for an argument of an external task, or for the result of a function without `@task`.
 
         Another program may read the contract's values in any way, so there are no notes, and nothing counts as a loss.
@@ -120,7 +120,9 @@ class Converter:
         write: Callable[[Any], VariableValue]
         if declared is None and self._is_typed:
             declared = declared_type(self.annotation)
-            write = functools.partial(send_to_other_program, annotation=self.annotation, declared=declared)
+            write = functools.partial(
+                send_to_other_program, annotation=self.annotation, declared=declared, encodes_files=encodes_files
+            )
             if self._needs_general_writer():
                 return lambda value: write(value).SerializeToString()
             return self._writer(WriteMode.UNCHECKED, write)

@@ -105,8 +105,8 @@ class JsonWriter:
     """Turns values into JSON data. NaN and the infinities become null, and an integer beyond 64 bits becomes text.
 
     With `shows_secrets`, a secret type is written as its content instead of as stars. That is for values that have no
-    notes to carry the content. With `uses_aliases`, it writes for an external task: fields have their aliases, and the
-    files in models are base64.
+    notes to carry the content. With `uses_aliases`, fields are written under their aliases, for an external task.
+    With `encodes_files`, the files in models are base64.
     """
 
     def __init__(
@@ -115,10 +115,12 @@ class JsonWriter:
         *,
         shows_secrets: bool = False,
         uses_aliases: bool = False,
+        encodes_files: bool = False,
     ) -> None:
         self._computed_fields = computed_fields
         self._shows_secrets = shows_secrets
         self._uses_aliases = uses_aliases
+        self._encodes_files = encodes_files
 
     def data(self, value: Any, depth: int = 0) -> Any:
         """Returns the data of a value. Raises Unpassable."""
@@ -127,7 +129,7 @@ class JsonWriter:
             return value
         if cls is str:
             return _require_encodable(value)
-        if cls is bytes and self._uses_aliases:
+        if cls is bytes and self._encodes_files:
             return Base64Text(base64_text(value))
         if cls is int:
             return value if value in _INTS else _long_text(value)
@@ -184,7 +186,7 @@ class JsonWriter:
         except Exception as error:  # an ORM cannot load a column
             raise Unpassable(f"this {cls.__qualname__} cannot be read: {error}") from error
         is_model = is_pydantic_model(cls) and not self._shows_secrets
-        files = fields_with_files(record) if is_model and self._uses_aliases else {}
+        files = fields_with_files(record) if is_model and self._encodes_files else {}
         if is_model and not (files and is_root_model(cls)):
             # Pydantic writes computed fields only without `round_trip`. If that fails, the model is tried without them.
             for is_round_trip in (False, True) if self._computed_fields.are_written(cls) else (True,):

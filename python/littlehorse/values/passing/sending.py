@@ -275,10 +275,15 @@ def has_timestamps(declared: TypeDefinition) -> bool:
     return declared.primitive_type == VariableType.TIMESTAMP
 
 
-def send_to_other_program(value: object, annotation: object, declared: TypeDefinition) -> VariableValue:
+def send_to_other_program(
+    value: object, annotation: object, declared: TypeDefinition, encodes_files: bool = True
+) -> VariableValue:
     """Returns an argument of an external task: the contract's value alone, with its secrets. Raises ValueError."""
     writer = JsonWriter(
-        Boundary.OTHER_LANGUAGE.value.computed_fields, shows_secrets=has_secrets(annotation), uses_aliases=True
+        Boundary.OTHER_LANGUAGE.value.computed_fields,
+        shows_secrets=has_secrets(annotation),
+        uses_aliases=True,
+        encodes_files=encodes_files,
     )
     if is_checked(annotation):
         value_writer(annotation, declared)(value)  # refuses what only notes could express, such as NaN
@@ -289,5 +294,5 @@ def send_to_other_program(value: object, annotation: object, declared: TypeDefin
             message = writer.message(value, declared)
         # Other languages ignore the note, but the task of another Python application needs it.
         has_files = not is_checked(annotation) and not is_lh_struct(type(value)) and contains_bytes(value)
-        note = note_of_files(writer.data(value)) if has_files else None
+        note = note_of_files(writer.data(value)) if encodes_files and has_files else None
     return with_notes(message, encode_notes(Kind.OPTIONAL, {FILES: True} | note)) if isinstance(note, dict) else message

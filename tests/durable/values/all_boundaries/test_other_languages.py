@@ -81,3 +81,14 @@ async def child() -> None: raise LHTaskException("declined", "no", {"left": 1})
     """
     expected = [{"left": 0}, "empty", Decimal("1.10"), {"left": 1}, 0, "empty"]
     assert await result_of(module_of(source + main_with(body), tmp_path).main) == expected
+
+
+class Letter(BaseModel):
+    content: bytes
+
+
+@pytest.mark.parametrize(("encodes_files", "content"), [(True, "aGVsbG8="), (False, "hello")])
+def test_only_a_new_version_sends_files_as_base64(encodes_files: bool, content: str) -> None:
+    """03/E-6303."""
+    written = converter_for(Letter).plain_writer(None, encodes_files)(Letter(content=b"hello"))
+    assert json.loads(VariableValue.FromString(written).json_obj) == {"content": content}

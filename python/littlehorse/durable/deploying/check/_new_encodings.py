@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from littlehorse.values.converter.json_schema import BASE64, FORMAT_BOUNDS, Schema
+from littlehorse.values.converter.json_schema import FORMAT_BOUNDS, Schema
 from littlehorse.values.readers.schema_values import members_of
+from littlehorse.values.schemas._files import has_files
 
 
 def changed_encodings(name: str, deployed: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
@@ -34,15 +35,9 @@ def _bytes_fields(schemas: object) -> Iterator[tuple[str, bool]]:
         if key == "$defs":
             for cls, definition in part.items():
                 for field, schema in definition.get("properties", {"root": definition}).items():
-                    yield f"{cls}.{field}", _has_files(schema)
+                    yield f"{cls}.{field}", has_files(schema)
         elif key != "forms":  # their files have always been base64
             yield from _bytes_fields(part)
-
-
-def _has_files(schema: object) -> bool:
-    if isinstance(schema, dict):
-        return schema.items() >= BASE64.items() or any(map(_has_files, schema.values()))
-    return isinstance(schema, list) and any(map(_has_files, schema))
 
 
 def _zone_demands(schema: Schema) -> set[bool | None]:
