@@ -101,14 +101,14 @@ class SignatureReader:
         form.task.ClearField("results")
         form.task.ClearField("events")
         origin = RerunOrigin(wf_run_id=kept.rerun_of) if kept.HasField("rerun_of") else None
-        changes = without_repetitions([*kept.own_changes, *self._changes(shard, kept, last_ms)])
+        changes = self._changes(shard, kept, last_ms)
         history = WfRunHistory(starter=kept.starter, origin=origin)
         return FoundSignature(
             form=form, answer=write_json(answer), history=history, changes=changes, is_refused=kept.is_refused
         )
 
-    def _changes(self, shard: int, kept: KeptSignature, last_ms: int) -> Iterator[ForcedChange]:
-        """Yields the changes in the tree of a signature, possibly several times."""
+    def _changes(self, shard: int, kept: KeptSignature, last_ms: int) -> list[ForcedChange]:
+        """Returns the changes in the tree of a signature, oldest first."""
 
         def run_of_tree(id: WfRunId) -> RunRecord:
             """Returns an empty record for a run that has only got the id of a deleted one."""
@@ -117,14 +117,18 @@ class SignatureReader:
 
         id, opened_ms = kept.task.id.wf_run_id, kept.task.scheduled_time.ToMilliseconds()
         lineage = [run for run in map(run_of_tree, _with_ancestors(id)) if run.spec_uid]
+        changes = list(kept.own_changes)
         if lineage:
-            yield from operator_changes(lineage[0], run_of_tree)
+            changes += operator_changes(lineage[0], run_of_tree)
         for left in self.record(shard, ledger_id(id)).signature_ledger.changes:
             if left.start_ms <= last_ms and left.kept_ms >= opened_ms:
-                yield from left.changes
+                changes += left.changes
+        # A rerun has copies of its origin's corrections, so their run does not identify them.
+        recorded = {(change.time_ms, change.name) for change in changes}
         for run in lineage:
-            yield from _corrections(run, opened_ms)
-            yield from self._moves_of_reruns(shard, run)
+            changes += (it for it in _corrections(run, opened_ms) if (it.time_ms, it.name) not in recorded)
+            changes += self._moves_of_reruns(shard, run)
+        return without_repetitions(changes)
 
     def _moves_of_reruns(self, shard: int, origin: RunRecord) -> Iterator[ForcedChange]:
         """Yields the moves of a run's reruns to other code. Only the rerun records that, once a worker accepts it."""
