@@ -91,7 +91,7 @@ async def test_a_migrated_form_keeps_its_rules(company: Company) -> None:
         await sign(run, "ann")
         await open_form(run)
     async with await company.release(REWORDED):
-        assert await run.migrate()
+        assert await run.migrate(override_signatures=True)
         await sign(run, "bob", refused=("ann", "rita"))
         assert await result_of(run) == "ann and bob"
 
@@ -112,7 +112,7 @@ async def test_a_run_does_not_migrate_to_other_rules(company: Company, earlier: 
     async with await company.release({earlier: SIGNED}):
         for run in (waiting, answered):
             with pytest.raises(Conflict, match="who may sign"):
-                await run.migrate()
+                await run.migrate(override_signatures=True)
 
 
 @pytest.mark.parametrize("earlier", [UNSIGNED, SIGNED], ids=["unsigned", "excluded"])

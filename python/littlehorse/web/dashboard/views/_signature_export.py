@@ -22,6 +22,7 @@ class SignatureRow(TypedDict):
     signer: str
     form: str
     run: str
+    rerunOf: str
     values: str
     answer: str
     isRefused: bool
@@ -43,6 +44,7 @@ def _row(signature: ExportedSignature) -> SignatureRow:
         signer=f"{actor} on behalf of {signer}" if actor else signer,
         form=signature["form"],
         run=signature["run"],
+        rerunOf=signature["rerun_of"] or "",
         values=truncate(" · ".join(row.text for row in values), LIST_TEXT_MAX),
         answer=truncate(" · ".join(f"{row.path}: {row.text}" for row in answer if row.text), LIST_TEXT_MAX),
         isRefused=bool(signature["is_refused"]),

@@ -6,7 +6,7 @@ import { Moment, Trouble, Waiting } from "../parts";
 import { apiAddress, useView } from "../server";
 import { count } from "../text";
 
-interface Row { time: number; signer: string; form: string; run: string; values: string; answer: string; isRefused: boolean; isChanged: boolean }
+interface Row { time: number; signer: string; form: string; run: string; rerunOf: string; values: string; answer: string; isRefused: boolean; isChanged: boolean }
 interface Period { from: string; to: string }
 
 // Each poll makes the server flush its stores, and past signatures rarely change.
@@ -30,7 +30,7 @@ export function SignaturesPage({ fields }: { fields: URLSearchParams }) {
   return (
     <>
       <h1>Signatures</h1>
-      <p class="actions period">
+      <p class="actions">
         {day("from", "From")}{day("to", "To")}
         <button type="button" onClick={() => change({ ...quarter(1) }, true)}>Last quarter</button>
         <button type="button" onClick={() => change({ ...quarter(0) }, true)}>This quarter</button>
@@ -38,7 +38,7 @@ export function SignaturesPage({ fields }: { fields: URLSearchParams }) {
       <Trouble error={error} />
       {!error && (
         <>
-          <p class="actions period">{download("json")}{download("csv")}</p>
+          <p class="actions">{download("json")}{download("csv")}</p>
           <p class="soft">Days are in UTC. The JSON is the exact copy. The CSV is for spreadsheets, and marks numbers in texts so that they stay text.</p>
         </>
       )}
@@ -51,13 +51,13 @@ export function SignaturesPage({ fields }: { fields: URLSearchParams }) {
 
 function Rows({ rows, hasMore }: { rows: Row[]; hasMore: boolean }) {
   return (
-    <>
+    <section>
       <p class="soft" role="status">{hasMore ? `The first ${count(rows.length, "signature")}. The downloads have all of them.` : count(rows.length, "signature")}</p>
       <ul class="run-signatures" aria-label="Signatures of the period">
         {rows.map((row, index) => (
           <li key={index}>
             <p><strong>Signed by <bdi>{row.signer}</bdi></strong><span class="soft">, <Moment at={row.time} /></span></p>
-            <p class="soft"><bdi>{title(row.form)}</bdi> in <a href={to("run", { id: row.run })}><bdi>{row.run}</bdi></a></p>
+            <p class="soft"><bdi>{title(row.form)}</bdi> in <a href={to("run", { id: row.run })}><bdi>{row.run}</bdi></a>{row.rerunOf && <>, a rerun of <bdi>{row.rerunOf}</bdi></>}</p>
             {row.values && <p><bdi>{row.values}</bdi></p>}
             {row.answer && <p><bdi>{row.answer}</bdi></p>}
             {row.isRefused && <p class="bad">The workflow has refused this answer.</p>}
@@ -65,6 +65,6 @@ function Rows({ rows, hasMore }: { rows: Row[]; hasMore: boolean }) {
           </li>
         ))}
       </ul>
-    </>
+    </section>
   );
 }
