@@ -121,7 +121,6 @@ PAGES = {
     "step id=done thread=0 position=1": ONE_RUN,
     "moment id=done thread=0 position=1": ONE_RUN,
     "signatures id=done": ONE_RUN,
-    "signature-export": FORMS,
     "timeline id=done": ONE_RUN,
     "inputs id=done": ONE_RUN,
     "compare one=done other=failed": ONE_RUN,
