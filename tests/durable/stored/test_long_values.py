@@ -135,7 +135,7 @@ def reports(client: Client, monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return sizes
 
 
-@pytest.mark.parametrize("size", [20_000, 300_000])
+@pytest.mark.parametrize("size", [20_000, 300_000, 2_000_000])
 def test_a_report_has_a_value_once(client: Client, reports: list[int], size: int) -> None:
     """03/E-6100: each text is an output, a row, a Variable and an argument."""
     assert client.start(ingest, size).result(timeout=DEADLINE_SECONDS)
