@@ -11,5 +11,5 @@ pub const JOINS: BehaviorChange = BehaviorChange::since(19);
 pub const EARLY_JOINS: BehaviorChange = BehaviorChange::since(21);
 
 /// An early activation can have a packed result, and workers may put long texts behind the rows of a change. Before
-/// version 22, a packed result was ignored (03/E-6100).
+/// version 22, a packed result was ignored, and a request had a large value only as its first one (03/E-6100).
 pub const LONG_TEXTS: BehaviorChange = BehaviorChange::since(22);

@@ -75,7 +75,8 @@ pub fn preview(
     if task_run.timeout_seconds < TIMEOUT_SECONDS_MIN || is_limited(run, name, definitions) {
         return None;
     }
-    let mut request = request::without_changes(run, activations, node_ref.thread, stamp.now_ms);
+    let mut request =
+        request::without_changes(run, activations, node_ref.thread, (stamp.now_ms, MachineVersion::from_stamp(stamp)));
     let is_masked = task::is_masked(task_state);
     request.outcomes.push(OperationOutcome { is_masked, ..outcomes::outcome(run, node_ref, Kind::Finished) });
     match &activations.state {
@@ -196,7 +197,12 @@ fn confirm(
     assumed.key.clear();
     assumed.accepts_small_joins = false;
     assumed.accepts_long_texts = false;
-    let mut request = request::without_changes(run, activations, node_ref.thread, assumed.now_ms);
+    let mut request = request::without_changes(
+        run,
+        activations,
+        node_ref.thread,
+        (assumed.now_ms, MachineVersion::from_stamp(stamp)),
+    );
     let has_whole_inbox = request.outcomes.len() == activations.inbox.len();
     // The outcomes before the last are earlier results of a join. Values are compared separately from the rest of the
     // request, because the server may have converted them.

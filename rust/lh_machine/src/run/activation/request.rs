@@ -25,6 +25,10 @@ use crate::{
 /// always taken, because even the largest value fits into one message.
 const VALUES_BYTES_MAX: usize = 512 << 10;
 
+/// Total size of the values, in bytes, after which the next one still counts as the first. Otherwise a large result
+/// would need a second activation after any input, and its early activation would be in vain.
+const SMALL_VALUES_BYTES: usize = 32 << 10;
+
 /// Maximum size of the rows in a request, in bytes. A worker that needs earlier rows reads them with `ReadRows`.
 const ROWS_BYTES_MAX: usize = 16 << 10;
 
@@ -34,7 +38,8 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
     if activations.current.map(node_ref_of) != Some(node_ref) {
         return;
     }
-    let mut request = without_changes(run, activations, node_ref.thread, stamp.now_ms);
+    let mut request =
+        without_changes(run, activations, node_ref.thread, (stamp.now_ms, crate::MachineVersion::from_stamp(stamp)));
     let has_failure = request.outcomes.first().is_some_and(|outcome| outcome.kind() == Kind::Failed);
     if has_failure && crate::MachineVersion::from_stamp(stamp).is_at_least(DROPPED_EVENT_RECORDS) {
         request.holdable = failed_handlers::free_capacity(&run.history);
@@ -67,7 +72,12 @@ pub fn requires_type_notes(run: &Run) -> bool {
 }
 
 /// Returns the request for an activation in a thread, without rows.
-pub(super) fn without_changes(run: &Run, activations: &Activations, thread: i32, now_ms: i64) -> ActivationRequest {
+pub(super) fn without_changes(
+    run: &Run,
+    activations: &Activations,
+    thread: i32,
+    (now_ms, version): (i64, crate::MachineVersion),
+) -> ActivationRequest {
     let mut request = ActivationRequest {
         state: activations.state.as_ref().map(|state| state.id.clone()).unwrap_or_default(),
         branch: branch(run, thread).map_or(0, |branch| branch.id),
@@ -87,7 +97,7 @@ pub(super) fn without_changes(run: &Run, activations: &Activations, thread: i32,
         ..Default::default()
     };
     failed_handlers::add_paused(&mut request, &run.history, activations);
-    add_values(&mut request, run, activations);
+    add_values(&mut request, run, activations, version);
     request
 }
 
@@ -121,10 +131,11 @@ pub(super) fn variable(run: &Run, name: &str, is_corrected: bool) -> ActivationV
 ///
 /// A failure is left to the next request if the request begins with another kind of outcome. The earlier outcomes may
 /// start operations, and a rescue could not return to the state before an activation that has done so.
-fn add_values(request: &mut ActivationRequest, run: &Run, activations: &Activations) {
+fn add_values(request: &mut ActivationRequest, run: &Run, activations: &Activations, version: crate::MachineVersion) {
+    let small_bytes = if version.is_at_least(LONG_TEXTS) { SMALL_VALUES_BYTES } else { 0 };
     let mut total = 0;
     let mut fits = |bytes: usize| {
-        let is_first = total == 0;
+        let is_first = total <= small_bytes;
         total += bytes;
         is_first || total <= VALUES_BYTES_MAX
     };
