@@ -17,6 +17,7 @@ from tests.released.owned import make as owned
 from tests.released.resumable import make_again as resumable
 from tests.released.signatures import make as signatures
 from tests.released.timers import make as timers
+from tests.released.waits import make as waits
 from tests.support.driver import ROOT
 
 
@@ -37,6 +38,7 @@ def main() -> None:
         documents.ARCHIVES,
         long_texts.ARCHIVES,
         inner_steps.ARCHIVES,
+        waits.ARCHIVES,
     ):
         archives.save(commit)
     # The digests come last, because their file marks the release as pinned.
