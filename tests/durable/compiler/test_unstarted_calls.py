@@ -30,6 +30,8 @@ def verdict(result): return "yes" if result else "no"
 @dataclass
 class Decision:
     is_ok: Any
+class Cart:
+    async def add(self): await check()
 """
 
 MODES = [Mode.CACHED, Mode.RELOADED, Mode.TRACKED]
@@ -49,6 +51,8 @@ def line_of(module: ModuleType, marker: str) -> int:
     [
         "if is_eligible():  # here\n    await grant()",
         "is_eligible()  # here\nawait grant()",
+        "async def screen():\n    return check()  # here\nawait screen()\nawait grant()",
+        "cart = Cart()\ncart.add()  # here\nawait grant()",
         "if is_eligible_twice() is not False:  # here\n    await grant()",
         "ok = is_eligible()  # here\nif ok:\n    await grant()\nreturn {'ok': ok}",
         "ok = is_eligible()  # here\nif ok:\n    await grant()\nawait grant(Decision(is_ok=ok))",
@@ -67,7 +71,7 @@ def line_of(module: ModuleType, marker: str) -> int:
 )
 def test_a_call_that_is_used_as_a_result_fails_the_run_before_its_next_effect(body: str, tmp_path: Path) -> None:
     module = program(body, tmp_path)
-    with pytest.raises(Failed, match=rf"flows.py:{marked_line(module)}: check\w*\(\) is never awaited"):
+    with pytest.raises(Failed, match=rf"flows.py:{marked_line(module)}: (check\w*|add)\(\) is never awaited"):
         simulate(module.main, mode=Mode.RELOADED)
     assert module.EFFECTS == []
 

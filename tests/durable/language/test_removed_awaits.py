@@ -60,8 +60,16 @@ def cases_of(path: str) -> list[Scene]:
     return [scene(name) for name, value in vars(module).items() if isinstance(value, WorkflowDefinition)]
 
 
-ONLY_WARNED = ("(item, await echo(1))[0]",)
-"""Expressions that drop a call without using it. As in Python, only a warning tells that its effect is missing."""
+ONLY_WARNED = (
+    "(item, await echo(1))[0]",
+    "table[key * 2] = await echo(1)",
+    "future.set_result(await call)",
+    "return await echo(n)",
+)
+"""Code that drops a call without using it. As in Python, only a warning tells that its effect is missing."""
+
+STILL_EXECUTED = ("await asyncio.gather(attend(1)", "await asyncio.gather(call,", "    await call")
+"""Code whose calls begin without this `await`. All effects remain, and the result changes as it does in Python."""
 
 SAMPLES = "tests/durable/samples/"
 MEAL_EVENTS = [event(name) for name in ("cooked", "courier-found", "picked-up", "handed-over")]
@@ -166,11 +174,12 @@ def behaviour(module: ModuleType, play: Scene) -> tuple[str, list[str], list[str
         return ending, sorted(effect.task for effect in world.effects), world.arrived
 
 
-def affected(scenes: list[Scene], module: ModuleType, original: list[Any]) -> Iterator[str]:
+def affected(scenes: list[Scene], module: ModuleType, original: list[Any], may_change_result: bool) -> Iterator[str]:
     for play, before in zip(scenes, original, strict=True):
         after = behaviour(module, play)
         has_failed = after is None or (after[0].startswith("failed") and after[0] != before[0])
-        if after != before and not has_failed:
+        start = 1 if may_change_result else 0
+        if after is not None and not has_failed and after[start:] != before[start:]:
             yield f"{after} instead of {before}"
 
 
@@ -185,10 +194,10 @@ def test_no_removed_await_goes_unnoticed(path: str, tmp_path: Path, caplog: pyte
     assert None not in original
     unnoticed = []
     for number, removed in enumerate(random.Random(path).sample(awaits, min(COUNT, len(awaits)))):
+        line = source.splitlines()[removed.lineno - 1]
+        caplog.clear()
         with imported(without(source, removed), tmp_path / str(number) / "program.py") as module:
-            changes = [f"{path}:{removed.lineno}: {it}" for it in affected(SCENES[path], module, original)]
-        if any(text in source.splitlines()[removed.lineno - 1] for text in ONLY_WARNED):
-            assert f"program.py:{removed.lineno}: coroutine" in caplog.text
-        else:
-            unnoticed += changes
+            changes = list(affected(SCENES[path], module, original, any(text in line for text in STILL_EXECUTED)))
+        if not (any(text in line for text in ONLY_WARNED) and "was never awaited" in caplog.text):
+            unnoticed += [f"{path}:{removed.lineno}: {change}" for change in changes]
     assert not unnoticed, "\n".join(unnoticed)

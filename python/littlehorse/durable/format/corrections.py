@@ -4,7 +4,7 @@ Fixing the compiler's output instead would change the digests of unchanged workf
 that are already stored. There are three fixes:
 
 * A call that nothing can await fails if it returns a coroutine or the call of a task. Any other call that is not
-  awaited at once has such a result recorded.
+  awaited at once has such a result recorded, and so has an `await` whose result is ignored.
 * `async for` ends normally if `__anext__` raises StopAsyncIteration before it returns an awaitable.
 * Each exception handler can tell the machine which classes it catches.
 
@@ -30,7 +30,10 @@ from littlehorse.text.python_syntax import parse_expression
 CORRECTIONS = "_fix_"
 
 _PLAIN_METHODS = frozenset(name for cls in (str, bytes, list, dict, set, deque, logging.Logger) for name in dir(cls))
-"""Methods whose results are not checked. They create no calls, and `pending.pop()` may drop a call on purpose."""
+"""Methods whose results are not recorded, because they create no calls unless a class of the user has them too."""
+
+_TAKING_METHODS = frozenset(("pop", "popleft", "popitem", "setdefault"))
+"""Methods whose results are never checked: `pending.pop()` may drop a call on purpose."""
 
 _LOGGING_METHODS = frozenset(("debug", "info", "warning", "error", "exception", "critical"))
 
@@ -57,7 +60,12 @@ def _checks_of_calls(tree: ast.AST, is_workflow: bool) -> dict[ast.Call, str]:
     data = {*_data(tree), *(_results(tree) if is_workflow else ())}
     forgotten = set(unawaited_calls(tree, _is_wrapper, data))
     calls = (node for node in ast.walk(tree) if isinstance(node, ast.Call) and node not in skipped)
-    return {call: "unawaited" if call in forgotten else "kept" for call in calls if _may_be_async(call.func, variables)}
+    returned = set(_returned_values(tree))
+    return {
+        call: "unawaited" if call in forgotten else "returned" if call in returned else "kept"
+        for call in calls
+        if _may_be_async(call.func, variables, _TAKING_METHODS if call in forgotten else _PLAIN_METHODS)
+    }
 
 
 def _is_wrapper(call: ast.Call) -> bool:
@@ -80,6 +88,14 @@ def _awaited_calls(tree: ast.AST) -> Iterator[ast.AST]:
         match node:
             case ast.Return(ast.Tuple([ast.Constant("await"), operand, _])):
                 yield _unwrapped(operand)
+
+
+def _returned_values(tree: ast.AST) -> Iterator[ast.AST]:
+    """Yields the expressions with which lowered functions return."""
+    for node in ast.walk(tree):
+        match node:
+            case ast.Return(ast.Tuple([ast.Constant("return") | ast.Call(), result])):
+                yield _unwrapped(result)
 
 
 def _annotations(tree: ast.AST) -> Iterator[ast.AST]:
@@ -123,7 +139,7 @@ def _results(workflow: ast.AST) -> Iterator[ast.AST]:
                 pending += ast.iter_child_nodes(node)
 
 
-def _may_be_async(callee: ast.expr, variables: set[str]) -> bool:
+def _may_be_async(callee: ast.expr, variables: set[str], plain_methods: frozenset[str]) -> bool:
     """Returns whether a callee may return a call that does nothing until it is awaited.
 
     `_rt_` and `_f_` are the machine and the frame in lowered code.
@@ -134,7 +150,7 @@ def _may_be_async(callee: ast.expr, variables: set[str]) -> bool:
         case ast.Attribute(value=ast.Name(id="_rt_" | "_f_")):
             return False
         case ast.Attribute(attr=name):
-            return name not in _PLAIN_METHODS and name != "__anext__"  # `async for` awaits it
+            return name not in plain_methods and name != "__anext__"  # `async for` awaits it
     return True
 
 
@@ -146,6 +162,13 @@ class _Corrector(ast.NodeTransformer):
     def visit_FunctionDef(self, node: ast.FunctionDef) -> ast.AST:
         if node.name == STEP_NAME and not self._is_library:
             _add_answers(node)
+        return self.generic_visit(node)
+
+    def visit_Expr(self, node: ast.Expr) -> ast.AST:
+        match node.value:
+            case ast.Name("_v_") if not self._is_library:  # what remains of the statement `await helper()`
+                node.value = _call("discarded", node.value)
+                return node
         return self.generic_visit(node)
 
     def visit_Call(self, node: ast.Call) -> ast.AST:

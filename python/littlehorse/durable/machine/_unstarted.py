@@ -20,14 +20,15 @@ from littlehorse.durable.machine.scope import scope
 class UnstartedCall:
     """A call with the place at which it was made, as far as that is known."""
 
-    __slots__ = ("call", "code", "instruction", "uses")
+    __slots__ = ("call", "code", "instruction", "is_returned", "uses")
 
     def __init__(self, call: LazyCall, caller: FrameType | None) -> None:
         self.call = call
         self.code = None if caller is None else caller.f_code
         self.instruction = 0 if caller is None else caller.f_lasti  # `f_lineno` would decode the whole line table
+        self.is_returned = False
         self.uses: set[tuple[CodeType, tuple[str, ...]]] = set()
-        """Each function that has tested, compared or formatted the call, with its variables that held the call."""
+        """Each function that has tested, compared, formatted or ignored the call, with the variables that held it."""
 
     @property
     def place(self) -> str:

@@ -53,6 +53,20 @@ def kept(result: Any) -> Any:
     return result
 
 
+def returned(result: Any) -> Any:
+    """Like `kept`, for a call in the `return` statement of a lowered function."""
+    if type(result) in _LAZY_CALLS and result.is_unstarted():
+        scope.current.unstarted.setdefault(id(result), UnstartedCall(result, sys._getframe(1))).is_returned = True
+    return result
+
+
+def discarded(result: object) -> None:
+    """Records that `await helper()` ignores a result, if the helper has returned a call without awaiting it."""
+    record = None if result is None else scope.current.unstarted.get(id(result))
+    if record is not None and record.is_returned:
+        record.uses.add((sys._getframe(1).f_code, ()))
+
+
 def unawaited(result: Any) -> Any:
     """Checks a call that the code does not await, and returns its result.
 
