@@ -45,7 +45,7 @@ METRICS = {
         "Duration of each write of the log with its sync, which is the latency of the disk",
     ),
     "lh_log_write_pending_seconds": ("gauge", "Duration so far of the write in progress"),
-    "lh_invariant_violations_total": ("counter", "Impossible states that the engine has met; each is a bug to report"),
+    "lh_invariant_violations": ("counter", "Impossible states that the engine has met; each is a bug to report"),
     "lh_other_disk_space": ("gauge", "The value of lh_disk_space at another server, as this server last heard"),
     "lh_other_write_pending_seconds": ("gauge", "Duration so far of another server's write, as this server last heard"),
     "lh_other_responds": ("gauge", "1 while another server of the cluster responds to this one"),
