@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from littlehorse.cli.commands import control
-from littlehorse.client import Client, InvalidRequest, NotFound, Run
+from littlehorse.client import Client, NotFound, Run
 from littlehorse.config import LHConfig
 from littlehorse.testing import Server
 from littlehorse.web.dashboard import ServerTarget
@@ -167,11 +167,17 @@ def test_lh_asks_before_it_leaves_a_child_failed(interfaces: Interfaces, monkeyp
 
 def test_the_client_warns_before_it_leaves_a_child_failed(client: Client, caplog: pytest.LogCaptureFixture) -> None:
     run = failed(client, "order")
-    with pytest.raises(InvalidRequest, match='"origin" or "own"'):
-        run.rescue(skip="child")  # type: ignore[arg-type]
     with caplog.at_level(logging.WARNING, "littlehorse.client"):
         run.rescue(skip="own")
     assert "These steps will not run: notify, ship." in caplog.text
+
+
+def test_another_true_value_skips_the_origin(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    run = failed(client, "order")
+    with caplog.at_level(logging.WARNING, "littlehorse.client"):
+        run.rescue(skip="yes")  # type: ignore[arg-type]
+    assert 'counts as "origin"' in caplog.text
+    assert CALLS[reach(run, "COMPLETED").id] == ["ship", "bill"]
 
 
 def test_the_lost_steps_of_another_thread_are_named(interfaces: Interfaces) -> None:

@@ -52,11 +52,11 @@ def _warn_if_pending(status: ReplayStatus) -> None:
 
 
 def skip_named(skip: bool | str) -> planning.Skip | None:
-    """Returns the way to skip that an argument means. Raises InvalidRequest for an unknown name."""
+    """Returns the way to skip that an argument means. Any other true value means `origin`, as in release 0.4.0."""
     if skip == "own":
         return "own"
     if isinstance(skip, str) and skip not in ("origin", ""):
-        raise InvalidRequest(f'skip is "origin" or "own", and not {skip!r}')
+        _log.warning('skip=%r is neither "origin" nor "own", and counts as "origin"', skip)
     return "origin" if skip else None
 
 

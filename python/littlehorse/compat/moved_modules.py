@@ -31,7 +31,6 @@ MOVED = {
     "cli.input.statuses": "runs.display.statuses",
     "cli.input.timestamps": "values.readers.timestamps",
     "cli.own_version": "own_version",
-    "client.answering": "_operations.forms",
     "client.job_workflow": "durable.deploying.job_workflow",
     "client.migration": "_operations.migrate.planning",
     "client.python_migration": "_operations.migrate.python",
