@@ -83,7 +83,7 @@ def test_limits_are_stored_and_deleted(wire: WireClient) -> None:
 @pytest.mark.parametrize(
     ("limit", "reason"),
     [
-        (Limit("Big", task="charge", fair_by="customer"), "not a valid name"),
+        (Limit("?", task="charge", fair_by="customer"), "not a valid name"),
         (Limit("x", fair_by="customer"), "either a task or a workflow"),
         (Limit("x", task="charge", workflow="order", fair_by="customer"), "either a task or a workflow"),
         (Limit("x", task="chrage", fair_by="customer"), "There is no TaskDef 'chrage'"),

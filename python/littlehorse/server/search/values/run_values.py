@@ -36,13 +36,13 @@ class RunValues:
         record = self._index.run_record(shard, id) if conditions else None
         self.read_bytes += len(record or b"")
         for condition in conditions:
-            if record is None:
-                return False
             location = versions.common_location(shard, condition.declared)
             if location is None:
-                uid = RunRecord.FromString(self._keys.run_excerpt(record, [])).spec_uid
+                uid = 0 if record is None else RunRecord.FromString(self._keys.run_excerpt(record, [])).spec_uid
                 location = versions.location(shard, uid, condition.declared)
             variable = self.variable(shard, id, record, condition.declared, location)
+            if variable is None and record is None:  # a deleted run has neither defaults nor nulls
+                return False
             if not condition.holds_for(variable, location, has_masks=self.has_masks):
                 return False
         return True
