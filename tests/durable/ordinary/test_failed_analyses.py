@@ -45,7 +45,7 @@ PASSES = [
 ]
 """All that the pipeline calls, apart from the analyses with a safe answer."""
 
-UNUSED = {"add_index", "declares_masks", "handled_nodes", "location_of", "annotate_as_any"}
+UNUSED = {"add_index", "declares_masks", "handled_nodes", "location_of", "annotate_as_any", "unknown_names"}
 """These workflows do not need them."""
 
 
