@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any, TypedDict
 
 import pytest
-from pydantic import BaseModel, ConfigDict
 
 from littlehorse.agents import DurableLoop, Loop
 from littlehorse.cli.main import main
@@ -153,29 +152,3 @@ async def test_a_conversation_cannot_name_a_function(tmp_path: Path) -> None:
     conversation = {"messages": [], "state": {"workflow": "notes", "fields": {"": {"note": call}}}}
     assert (await turn(partial(noting, "safe"), conversation=conversation))[0] == {"note": "safe"}
     assert not folder.exists()
-
-
-class Scan(BaseModel):
-    """A model whose bytes Pydantic reads as text."""
-
-    content: bytes
-
-
-class EncodedScan(Scan):
-    """The same model as the warning asks for it."""
-
-    model_config = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
-
-
-@in_event_loop
-async def test_a_file_in_the_dependencies_needs_base64(caplog: pytest.LogCaptureFixture) -> None:
-    """A deployment says so."""
-
-    async def measure(loop: Loop, prompt: str) -> str:
-        return str(loop.deps.content.hex())
-
-    DurableLoop(measure, deps_type=EncodedScan).compile()
-    assert "val_json_bytes" not in caplog.text
-    DurableLoop(measure, deps_type=Scan).compile()
-    assert "val_json_bytes" in caplog.text
-    assert (await turn(partial(DurableLoop, measure, deps_type=EncodedScan), deps={"content": "_wA="}))[0] == "ff00"

@@ -24,6 +24,5 @@ class KnownFault:
 
 
 KNOWN_FAULTS: list[KnownFault] = [
-    KnownFault("a file in an agent's deps arrives as its base64", "has scan = b'JVBER", "agent,read,lh,none"),
     KnownFault("a team cannot list its runs", "Missing permissions", "workflow,search,typed client,minimal rights"),
 ]

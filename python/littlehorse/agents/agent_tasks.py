@@ -18,6 +18,7 @@ from typing import Any
 
 from pydantic_core import to_jsonable_python
 
+from littlehorse.agents._files import deps_in, noted_output
 from littlehorse.agents._kept_passes import KeptPasses
 from littlehorse.agents.agent_workflow import AgentOptions, LoopState
 from littlehorse.agents.approvals import Review
@@ -28,6 +29,7 @@ from littlehorse.agents.steps import JournalUnavailable, Steps, Suspended
 from littlehorse.exceptions import LHTaskException
 from littlehorse.text.run_ids import run_name
 from littlehorse.utils import sendable
+from littlehorse.values.notes._files import contains_bytes
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.calling.masked_texts import MaskedTexts
 from littlehorse.worker.calling.processes import RemoteTraceback
@@ -95,7 +97,8 @@ class AgentTasks:
         journal = loop.steps.journal
         # Most runs wait only once, and their single replay costs less than the memory.
         loop.steps.may_park = self._keeps_passes and bool(decisions)
-        outcome = {} if journal.failure else await loop.run(prompt, deps.get("value"))
+        loop.returns_files = "returns_files" in deps
+        outcome = {} if journal.failure else await loop.run(prompt, deps_in(deps))
         if loop.steps.is_parked:
             journal.tasks[-1]["kept"] = self._kept.keep(loop, inputs, decisions)
         conversation = _without_masked(loop.conversation(), context)
@@ -138,6 +141,8 @@ class LoopPass(ABC):
 
     def __init__(self, steps: Steps, history: StoredConversation) -> None:
         self.steps = steps
+        self.returns_files = False
+        """Whether the workflow has the task that returns an output with a binary file."""
         self._history = history
         self._history_size = _size(history)
 
@@ -203,16 +208,22 @@ class LoopPass(ABC):
     async def _outcome(self, prompt: str, deps: Any) -> dict[str, object]:
         outcome: dict[str, object]
         try:
-            outcome = {"is_done": True, "output": self._output(await self.run_loop(prompt, deps))}
+            outcome = {"is_done": True, **self._output(await self.run_loop(prompt, deps))}
         except Suspended as suspension:
             outcome = {"approvals": suspension.approvals}
         self._check_size(_size(outcome))
         return outcome
 
-    def _output(self, output: Any) -> Any:
+    def _output(self, output: Any) -> dict[str, object]:
         """Returns the output as JSON. A workflow that awaits it reads fields by their names, not by their aliases."""
         is_child = self.steps.context.wf_run_id.HasField("parent_wf_run_id")
-        return _storable(to_jsonable_python(output, bytes_mode="base64", by_alias=not is_child, round_trip=is_child))
+        try:
+            data = to_jsonable_python(output, bytes_mode="base64", by_alias=not is_child, round_trip=is_child)
+        except ValueError:  # a model cannot write a binary file as text
+            if not (self.returns_files and contains_bytes(output)):
+                raise
+            return {"noted_output": noted_output(output)}
+        return {"output": _storable(data)}
 
     def _stored(self) -> StoredConversation:
         stored: StoredConversation = _storable(self._current_conversation())

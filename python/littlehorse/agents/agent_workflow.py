@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 from littlehorse.agents.approvals import Review
 from littlehorse.model import ExponentialBackoffRetryPolicy, PutUserTaskDefRequest, UserTaskField, VariableType
@@ -63,6 +63,8 @@ class LoopState(TypedDict):
 
     is_done: bool
     output: Any
+    noted_output: NotRequired[str]
+    """Replaces an output that has a binary file (`_files.py`)."""
     approvals: list[Review]
     delay_seconds: int
     failure: dict[str, str]
@@ -98,6 +100,8 @@ class AgentWorkflow:
     options: AgentOptions
     deps_type: VariableType
     asks_questions: bool = False
+    takes_files: bool = False
+    returns_files: bool = False
 
     def __call__(self, thread: WorkflowThread) -> None:
         """Repeats the task of the agent until it has an output."""
@@ -107,7 +111,7 @@ class AgentWorkflow:
         conversation = thread.declare_json_obj("conversation", {})
         history = thread.declare_json_obj("_history", {})
         # The dependencies travel inside an object, so that a change of their type does not change the TaskDef.
-        wrapped_deps = thread.declare_json_obj("_deps", {})
+        wrapped_deps = thread.declare_json_obj("_deps", {"returns_files": True} if self.returns_files else {})
         state = thread.declare_json_obj("_state", {"is_done": False, "tasks": []})
         decisions = thread.declare_json_arr("_decisions", [])
         delay = thread.declare_int("_delay", 0)
@@ -124,6 +128,9 @@ class AgentWorkflow:
 
         def continue_loop(body: WorkflowThread) -> None:
             wrapped_deps.with_json_path("$.value").assign(deps)
+            if self.takes_files:
+                noted = body.execute(f"{self.name}-input", deps, retries=CRASH_RETRIES)
+                wrapped_deps.with_json_path("$.noted").assign(noted)
             result = body.execute(
                 f"{self.name}-agent",
                 *(prompt, wrapped_deps, history, state["tasks"], decisions),
@@ -143,7 +150,12 @@ class AgentWorkflow:
 
         history.assign(conversation)
         thread.do_while(state["is_done"] == False, continue_loop)  # noqa: E712  # the server compares
+        if self.returns_files:
+            thread.do_if(state.does_contain("noted_output"), lambda body: self._return_files(body, state))
         thread.complete(state["output"])
+
+    def _return_files(self, thread: WorkflowThread, state: WfRunVariable) -> None:
+        thread.complete(thread.execute(f"{self.name}-output", state["noted_output"], retries=CRASH_RETRIES))
 
     def _review(self, thread: WorkflowThread, call: WfRunVariable) -> None:
         """Adds the answers of a person to a `Review`."""

@@ -2,28 +2,24 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from pydantic import PydanticUserError, TypeAdapter
 
 from littlehorse import create_task_def, create_workflow_spec
+from littlehorse.agents._files import has_files, input_task, return_output
 from littlehorse.agents.agent_tasks import AgentTasks, LoopSettings, StoredConversation
 from littlehorse.agents.agent_workflow import AgentWorkflow, approval_form, question_form
 from littlehorse.agents.in_memory import python_workflow
 from littlehorse.config import LHConfig
 from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
-from littlehorse.logs import Log
 from littlehorse.workflow import Workflow
 
 if TYPE_CHECKING:
     from littlehorse.durable.compiler import CompiledWorkflow
-
-_log = Log("agents")
 
 NAME = re.compile("[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?")
 """Names that definitions can have (02/2.1)."""
@@ -47,8 +43,13 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
         self._tasks = self._tasks_in_memory = tasks
         self._forms = [approval_form(name), question_form(name)] if self._asks_questions else [approval_form(name)]
         deps_type = settings.dependencies.variable_type
+        given, output = settings.dependencies.annotation, function.__annotations__["return"]
+        takes_files, returns_files = has_files(given), has_files(output)
+        self._file_tasks = {f"{name}-input": input_task(given)} if takes_files else {}
+        self._file_tasks |= {f"{name}-output": return_output} if returns_files else {}
+        options = settings.options
         self.workflow = Workflow(
-            name, AgentWorkflow(name, approvers, settings.options, deps_type, self._asks_questions)
+            name, AgentWorkflow(name, approvers, options, deps_type, self._asks_questions, takes_files, returns_files)
         )
         super().__init__(function, {"name": name})
 
@@ -57,7 +58,6 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
         from littlehorse.durable.compiler import CompiledWorkflow  # takes long to import
 
         _refuse_excluded_fields(self._settings, self.function.__annotations__["return"])
-        _warn_of_text_bytes(self._settings, self.function.__annotations__["return"])
         request = self.workflow.compile_repeatably()
         return CompiledWorkflow(request, None, [], self.tasks, children=[], definitions=[*self._forms])
 
@@ -70,7 +70,11 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
     def tasks(self) -> dict[str, Callable[..., Any]]:
         """The task functions by the names of their TaskDefs, for `Workers`, and for `TASKS` of `lh work`."""
         name = self._settings.name
-        return {f"{name}-agent": self._tasks.run_agent, f"{name}-failure": self._tasks.report_failure}
+        return {
+            f"{name}-agent": self._tasks.run_agent,
+            f"{name}-failure": self._tasks.report_failure,
+            **self._file_tasks,
+        }
 
     def register(self, config: LHConfig | None = None) -> None:
         """Registers tasks, forms, and the workflow. Unchanged definitions get no new version.
@@ -117,19 +121,6 @@ def _refuse_excluded_fields(settings: LoopSettings, output: Any) -> None:
                 f"The {name} of the agent {settings.name} has the field {field} with exclude=True, which is lost "
                 "between a workflow and the agent. Remove the option, or the field"
             )
-
-
-def _warn_of_text_bytes(settings: LoopSettings, output: Any) -> None:
-    """The workflow of an agent drops the type notes which say that a text in a model is the base64 of a file."""
-    for name, annotation in (("deps_type", settings.dependencies.annotation), ("output_type", output)):
-        with suppress(PydanticUserError):  # the compiler reports types that have no JSON form
-            if '"format": "binary"' in json.dumps(TypeAdapter(annotation).json_schema()):
-                _log.warning(
-                    "The %s of the agent %s has bytes that count as text, so a binary file would arrive as its base64. "
-                    "Set ser_json_bytes='base64' and val_json_bytes='base64' in its Pydantic configuration",
-                    name,
-                    settings.name,
-                )
 
 
 def _excluded_fields(schema: Any, key: str = "") -> Iterator[str]:

@@ -17,7 +17,9 @@ from pydantic_core import to_jsonable_python
 
 from littlehorse.agents._built_deps import BuiltDeps
 from littlehorse.agents.recorded_values import SECRETS, attributes_of
-from littlehorse.model import VariableType
+from littlehorse.client.values import read
+from littlehorse.exceptions import SerdeException
+from littlehorse.model import VariableType, VariableValue
 
 _VARIABLE_TYPES = {
     "string": VariableType.STR,
@@ -54,7 +56,7 @@ class Dependencies:
                 f"Pydantic cannot create {deps_type.__name__} from JSON. Give a function for it, in "
                 "DurableAgent(deps=...)"
             ) from error
-        self._convert = partial(_validate, adapter)
+        self._convert = partial(_validate, deps_type, adapter)
         self.variable_type = _variable_type(adapter)
         if deps_type not in (object, Any):
             self.annotation = list[Any] if self.variable_type == VariableType.JSON_ARR else deps_type
@@ -76,20 +78,30 @@ class Dependencies:
             raise InvalidDeps(f"The input deps is invalid: {problems}") from error
 
 
-def _validate(adapter: TypeAdapter[Any], value: Any) -> Any:
+def _validate(deps_type: object, adapter: TypeAdapter[Any], value: Any) -> Any:
     """Creates the dependencies from their JSON data with Pydantic. Raises ValidationError or InvalidDeps.
 
     The data is validated as JSON text, because strict models accept text as dates only in JSON. Names count as well as
     aliases, because clients and workflows write fields by their names.
     """
-    text = json.dumps(value)
-    deps = adapter.validate_json(text, by_alias=True, by_name=True)
+    if isinstance(value, VariableValue):  # it has files (`_files.py`)
+        text, deps = value.json_obj, _read(value, deps_type)
+    else:
+        text = json.dumps(value)
+        deps = adapter.validate_json(text, by_alias=True, by_name=True)
     if _ASTERISKS in text and _has_lost_secret(deps, set()):
         raise InvalidDeps(
             "The input deps has asterisks instead of a secret, as Pydantic writes them. Give deps as a dict, or load "
             "the secret in the worker, with DurableAgent(deps=...)"
         )
     return deps
+
+
+def _read(value: VariableValue, deps_type: object) -> object:
+    try:
+        return read(value, deps_type)
+    except SerdeException as error:
+        raise InvalidDeps(f"The input deps is invalid: {error}") from error
 
 
 def _has_lost_secret(value: Any, seen: set[int]) -> bool:

@@ -16,6 +16,7 @@ from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.journal import Record
 from littlehorse.agents.loop import Loop
+from littlehorse.model import VariableValue
 from littlehorse.openai_agents._carried_context import CarriedContext
 from littlehorse.openai_agents._guardrails import is_agent_verdict
 from littlehorse.openai_agents._inner_runs import wrap_runner
@@ -52,7 +53,7 @@ class AgentLoop(Loop):
         """A run without `deps` has those of the conversation."""
         chosen = self._carried.get("deps", given) if given in ({}, None) else given
         self._carried.pop("deps", None)
-        if chosen not in ({}, None) and not self._has_masked_input():
+        if chosen not in ({}, None) and not (self._has_masked_input() or isinstance(chosen, VariableValue)):
             self._carried["deps"] = chosen
         return chosen
 

@@ -1,0 +1,45 @@
+"""The files of Pydantic models in the dependencies and the output of an agent (11/E-6609)."""
+
+import base64
+
+from pydantic import BaseModel
+
+from littlehorse.agents import DurableLoop, Loop
+from littlehorse.client import Client
+from littlehorse.durable import workflow
+from littlehorse.testing import Server
+
+BINARY = bytes(range(200, 256))
+
+
+class Scans(BaseModel):
+    """Pydantic reads its bytes as text."""
+
+    pages: list[bytes]
+    seen: list[str] = []
+
+
+async def inspect(loop: Loop, prompt: str) -> Scans:
+    """Returns the pages, and what the agent has seen of them."""
+    return Scans(pages=loop.deps.pages, seen=[page.hex() for page in loop.deps.pages])
+
+
+inspector = DurableLoop(inspect, deps_type=Scans)
+
+
+@workflow
+async def archive(scans: Scans) -> Scans:
+    """Passes the files through the agent."""
+    return await inspector("Look", deps=scans)
+
+
+def test_files_arrive_as_they_were_sent(lh_server: Server) -> None:
+    """From a typed client and a parent, also beside texts that look like base64, and from a sender of JSON."""
+    texts = [b"test", 4 * b"9f86d081", "Grüße".encode()]
+    with lh_server.workers(archive), Client() as client:
+        for pages in ([BINARY, b"\xff\x00a", *texts], texts):
+            expected = Scans(pages=pages, seen=[page.hex() for page in pages])
+            assert client.start(inspector, "Look", Scans(pages=pages)).result() == expected
+            assert client.start(archive, Scans(pages=pages)).result() == expected
+        deps = {"pages": [base64.b64encode(BINARY).decode(), "test"]}
+        assert client.start("inspect", inputs={"prompt": "Look", "deps": deps}).result(Scans).pages == [BINARY, b"test"]
