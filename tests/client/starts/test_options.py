@@ -273,8 +273,10 @@ def test_a_key_leads_to_its_latest_run_at_every_entrance(client: Client, lh_serv
             assert client.run(key).status() == "RUNNING"
             assert main(["runs", "cancel", typed]) == 0
             assert client.run(key).status() == "EXCEPTION"
+    latest = client.workflow("inbox", key="k", if_ended="start")()
+    assert client.run("k").send_event("number", 1, wait=30).runs == (latest.id,)
     inherited = {name for name in vars(Run) if not name.startswith("_")} - set(vars(type(client.run("k"))))
-    assert inherited == {"id", "follower"}, "each method that makes a request must look for the latest run"
+    assert inherited == {"id", "follower", "send_event"}, "each method with a request must look for the latest run"
 
 
 @task
