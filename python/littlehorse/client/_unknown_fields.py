@@ -14,12 +14,16 @@ _log = Log("client")
 
 def log_unknown_inputs(request: RunWfRequest, started: WfRun) -> None:
     """Logs the ignored fields that the response to a start lists."""
+    if not isinstance(started, WfRun):  # the response of a mocked stub
+        return
     for field in unknown_inputs_of(started):
         _log_once(f"The workflow {request.wf_spec_name}", field)
 
 
 def log_unknown_content(event: str, stored: VariableValue) -> None:
     """Logs the ignored fields that the content in the response to an event lists."""
+    if not isinstance(stored, VariableValue):  # the response of a mocked stub
+        return
     for field in unknown_fields_of(stored):
         _log_once(f"The receiver of the event {event}", field)
 
