@@ -23,6 +23,7 @@ from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
 from littlehorse.durable import deploy
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.durable.deploying.stored_code import put_with_code
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.own_code import OwnCode
@@ -287,9 +288,10 @@ def test_a_short_key_is_refused(load: Load, monkeypatch: pytest.MonkeyPatch) -> 
 
 async def test_code_must_match_the_digest_of_its_version(load: Load) -> None:
     """03/E-1125: the signature of the version stays, whatever a later caller stores."""
-    deploy((first := load()).bill)
+    deployment = Deployment([load().bill])
     with LHConfig() as config:
-        put_with_code(first.bill.compile().request, load({"// 100": "// 1"}).bill.compile().code.bundle, config, 30)
+        deployment.register(config)  # it adds the types of the events to the request
+        put_with_code(deployment.requests["bill"], load({"// 100": "// 1"}).bill.compile().code.bundle, config, 30)
     async with AsyncClient() as client, Workers([load(EDITS).bill]):
         assert "does not match the digest" in await refusal(await client.start("bill"))
 
