@@ -114,8 +114,8 @@ async def test_events_reach_runs(client: AsyncClient) -> None:
     first = await client.start("payment", inputs={"reference": "r-1"})
     second = await client.start("payment", inputs={"reference": "r-2"})
     thrown = asyncio.create_task(first.event("booked", float, timeout=10))
-    assert await first.send_event("paid", 3.5, key="delivery/1")
-    assert not await first.send_event("paid", 3.5, key="delivery/1")
+    assert await first.send_event("paid", 3.5, event_id="delivery/1")
+    assert not await first.send_event("paid", 3.5, event_id="delivery/1")
     assert await client.send_event("paid", "r-2", 4.5)
     assert not await client.send_event("paid", "r-2", 4.5)
     assert await thrown == 3.5
@@ -135,11 +135,11 @@ async def test_the_result_says_whether_a_run_has_taken_the_event(client: AsyncCl
     early = await client.send_event("paid", "r-2", 9.5)
     assert (early == True, early.is_taken, early.runs) == (True, False, ())  # noqa: E712  # callers may compare
     await waiting.wait(timeout=60)
-    late = await waiting.send_event("paid", 9.5, key="late")
+    late = await waiting.send_event("paid", 9.5, event_id="late")
     assert (bool(late), late.is_taken) == (True, False)
     other = await client.start("payment", inputs={"reference": "r-3"})
-    assert (await other.send_event("paid", 9.5, key="once")).is_taken
-    repeated = await other.send_event("paid", 9.5, key="once")
+    assert (await other.send_event("paid", 9.5, event_id="once")).is_taken
+    repeated = await other.send_event("paid", 9.5, event_id="once")
     assert (bool(repeated), repeated.is_taken, json.dumps(repeated)) == (False, True, "0")
     assert pickle.loads(pickle.dumps(taken)).runs == (waiting.id,)
 

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 
 from littlehorse._operations.refusal import OperationRefused
-from littlehorse.connection._polling import poll_delay
+from littlehorse.connection._polling import delay_after
 from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse.connection.reads import ABSENT_CODES, Call, ignoring
 from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS
@@ -50,5 +50,5 @@ def await_end(call: Call, id: WfRunId) -> ReplayStatus:
     while (status := latest_status(call, id)).number and status.state == ReplayStatus.PENDING:
         if time.monotonic() > began + MIGRATION_SECONDS:
             break
-        time.sleep(poll_delay(began))
+        time.sleep(delay_after(time.monotonic() - began))
     return status

@@ -17,7 +17,7 @@ from typing import Literal
 from littlehorse.client.errors import ClientError, TimedOut, Unreachable
 from littlehorse.connection._polling import POLL_SECONDS_MAX as POLL_SECONDS_MAX
 from littlehorse.connection._polling import POLL_SECONDS_MIN as POLL_SECONDS_MIN
-from littlehorse.connection._polling import poll_delay as poll_delay
+from littlehorse.connection._polling import delay_after
 from littlehorse.connection.channel_cache import ChannelCache
 from littlehorse.logs import Log
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION
@@ -139,6 +139,14 @@ class Wait:
 def _is_cancelling() -> bool:
     task = asyncio.current_task()
     return task is None or task.cancelling() > 0
+
+
+def poll_delay(waiting_since: float) -> float:
+    """Returns the seconds until the next check: half of the time since this moment of the monotonic clock.
+
+    Slow calls count as waiting, so a busy program or server gets fewer checks.
+    """
+    return delay_after(time.monotonic() - waiting_since)
 
 
 def deadline(timeout: float | None) -> float:
