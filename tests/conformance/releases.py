@@ -80,15 +80,17 @@ class Release:
     def module(self, name: str) -> ModuleType:
         """Imports a module of this release, whose modules replace those of any other release in this process."""
         own = _imported.setdefault(self.folder, {})
+        names = {file.stem for file in self.folder.glob("*.py")}
         _unload()
+        for each in names:  # another test may have left a module with the same name
+            sys.modules.pop(each, None)
         sys.modules.update(own)
         sys.path.insert(0, str(self.folder))
         try:
             return importlib.import_module(name)
         finally:
             sys.path.remove(str(self.folder))
-            names = {file.stem for file in self.folder.glob("*.py")} & sys.modules.keys()
-            own.update({each: sys.modules[each] for each in names})
+            own.update({each: sys.modules[each] for each in names & sys.modules.keys()})
 
 
 def _unload() -> None:
