@@ -16,6 +16,7 @@
 | `events` | the contents of the events that it receives, by name |
 | `event_types` | the contract's types of these events, in place of the shared ones (`_event_types.py`) |
 | `forms` | the answers of its user tasks, by the names of their UserTaskDefs |
+| `compiler` | the number of the compiler with which its code was first deployed (03/E-6450) |
 
 Many schemas define the same classes. The stored text therefore has each definition once, in the list `definitions`, and
 `$defs` has its index.

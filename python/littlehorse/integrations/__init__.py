@@ -76,6 +76,12 @@ PORTABLE_CONTEXTS = (
 )  # fmt: skip
 """The packages, modules and classes of context managers that another process may leave (03/E-6430)."""
 
+PROCESS_BOUND_CONTEXTS = (
+    "django.db.transaction", "sqlalchemy.engine", "sqlalchemy.orm.session", "sqlite3", "psycopg", "psycopg2",
+    "fasteners", "filelock", "portalocker",
+)  # fmt: skip
+"""The packages and modules of context managers that hold a transaction, a session or a lock (03/E-6450)."""
+
 THREAD_BOUND_CONTEXTS = {"django": ("atomic", "Atomic"), "filelock": ("BaseFileLock",)}
 """The context managers whose state is local to a thread, and the functions that make them, by their packages."""
 

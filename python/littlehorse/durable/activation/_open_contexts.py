@@ -12,6 +12,8 @@ manager of an installed package only as follows:
 | affects the whole process, or belongs to a thread | fails at once |
 | is known or registered to hold nothing of its process | is safe |
 | any other | is noted, and fails if another process, a rescue or a rerun continues it |
+
+In a version that keeps the rules of 0.4.0, the last row fails only for known transactions, sessions and locks.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from littlehorse.durable.activation.log import add_warning
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.unstorable import fault_at, readable
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.machine.statements import affects_process, belongs_to_thread
+from littlehorse.durable.machine.statements import affects_process, belongs_to_process, belongs_to_thread
 from littlehorse.durable.state.instances import described
 from littlehorse.integrations import PORTABLE_CONTEXTS
 from littlehorse.values.classes import is_installed
@@ -52,6 +54,11 @@ def _is_portable(cls: type) -> bool:
     return is_known or not is_installed(definer) or encoding_of(cls) is not None
 
 
+def _may_continue_elsewhere(cls: type) -> bool:
+    """Returns whether the version lets another process leave a manager that is not known to be safe (03/E-6450)."""
+    return not belongs_to_process(cls) and scope.has_earlier_rules()
+
+
 def note_open_contexts(state: RunState) -> None:
     """Notes the context managers that this activation has entered and not left. Raises Fault."""
     for method in scope.entered.values():
@@ -68,7 +75,8 @@ def note_open_contexts(state: RunState) -> None:
         if not _is_portable(cls) and id(method) not in state.heap.lost:
             owners = state.notes.setdefault("entered", {})
             if class_name(cls) not in owners:
-                add_warning(f"The workflow waits inside {described(cls)}, so it fails if another worker continues it")
+                risk = "it may lose its work" if _may_continue_elsewhere(cls) else "it fails"
+                add_warning(f"The workflow waits inside {described(cls)}, so {risk} if another worker continues it")
             owners[class_name(cls)] = _owner(scope.host.run_id)
 
 
@@ -83,6 +91,9 @@ def require_own_contexts(state: RunState, request: ActivationRequest) -> None:
         manager = value.__self__ if type(value) in _METHOD_TYPES else None
         cls = type(manager)
         if class_name(cls) in foreign and value == getattr(manager, "__exit__", None) and not _is_portable(cls):
+            if _may_continue_elsewhere(cls):
+                add_warning(f"The run continues inside {described(cls)} that is not open in this worker")
+                continue
             text = (
                 f"The run waits inside {described(cls)} that is not open in this worker, so its work may be lost. "
                 f"{_ADVICE}, and rerun it from there. If the class holds nothing of its process, describe it with "
@@ -91,5 +102,6 @@ def require_own_contexts(state: RunState, request: ActivationRequest) -> None:
             raise fault_at(holder.frame, text)
     for name in foreign:
         del owners[name]
+    scope.own_contexts = owners
     if not owners:
         del state.notes["entered"]

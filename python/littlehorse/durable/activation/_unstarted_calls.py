@@ -6,7 +6,8 @@
 | has lost the call, after using it as a result | the run fails, before the steps of this activation begin |
 | has lost the call otherwise | Python's warning in the run's log |
 
-`if pending:` is no use as a result if the same function has `await pending`.
+`if pending:` is no use as a result if the same function has `await pending`. A version that keeps the rules of 0.4.0
+gets the warning in place of the failure, since its result may be right (03/E-6450).
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ def check_unstarted_calls(state: RunState, is_over: bool) -> None:
     if stored and (misused or is_followed):
         holders = {id(value): holder for value, holder in readable(state) if id(value) in holders}
     for record in misused:
-        if id(record.call) not in holders:
+        if id(record.call) not in holders and not scope.has_earlier_rules():
             raise Fault(record.place + explanation(record.call.callee_name()))
     lost = (record for record in records if id(record.call) not in holders)
     for text in dict.fromkeys(f"{it.place}coroutine {it.call.callee_name()!r} was never awaited" for it in lost):

@@ -92,6 +92,14 @@ class ProgramChanged(Exception):
     """
 
 
+class RulesUnknown(Fault):
+    """The worker could not find out which rules the version follows, so the activation must be repeated."""
+
+    def __init__(self, reason: CannotExecute) -> None:
+        super().__init__(str(reason))
+        self.reason = reason
+
+
 def activate_in_stages(
     state: RunState,
     request: ActivationRequest,
@@ -99,12 +107,14 @@ def activate_in_stages(
     validated: Sequence[Parameter] = (),
     logger: WorkflowLogger | None = None,
     holds: Holds = NO_HOLDS,
+    has_earlier_rules: Callable[[], bool] = lambda: False,
 ) -> Stages[ActivationResult]:
     """Executes an activation, as a generator that yields between its stages if `pauses` is set.
 
     Any thread may continue the generator. The activation changes `state` in place, so the caller must discard the state
     unless the result has a change. `validated` has the parameters whose validators the inputs must pass first. Without
-    a `logger`, the result has no log. Raises MustHold, MustReorder and ProgramChanged.
+    a `logger`, the result has no log. `ScopeState` describes `has_earlier_rules`. Raises MustHold, MustReorder and
+    ProgramChanged.
     """
     if state.aliases is not None and not state.aliases.claim():
         raise ProgramChanged
@@ -114,6 +124,7 @@ def activate_in_stages(
     pauses = pauses and not (is_large or state.program.has_thread_locals)
     own_scope = ScopeState()
     own_scope.logger = logger
+    own_scope.has_earlier_rules = has_earlier_rules
     activation = None
     while activation is None or activation.next_stage is not None:
         if pauses:
@@ -207,6 +218,8 @@ class _Activation:
                     return
         except MissingVariable as missing:
             raise CannotExecute(str(missing)) from None
+        except RulesUnknown as unknown:
+            raise unknown.reason from None
         except Fault as fault:
             self._fail(fault)
         finally:

@@ -11,11 +11,9 @@ from typing import TYPE_CHECKING
 
 from littlehorse.connection.reads import PERMISSION_DENIED, find
 from littlehorse.definitions._event_types import EventTypes, event_types, own_event_types
-from littlehorse.definitions.spec_extensions import activation_header, is_resumable
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.definitions.workflow_source import shown_path
-from littlehorse.durable.format.bundle import digests_in
-from littlehorse.durable.format.own_code import OwnCode
+from littlehorse.durable.deploying.stored_code import has_code
 from littlehorse.model import (
     ExternalEventDef,
     ExternalEventDefId,
@@ -60,7 +58,7 @@ def choose_event_types(call: Call, workflow: CompiledWorkflow, warn: Callable[[s
     name = workflow.request.name
     latest: WfSpec | None = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name), PERMISSION_DENIED)
     has_shared_types = latest is not None and own_event_types(latest) is None
-    is_unchanged = latest is not None and _has_code_of(latest, workflow.code)
+    is_unchanged = latest is not None and has_code(latest, workflow.code.bundle)
     keeps_shared_types = has_shared_types and is_unchanged
     keyed = {request.name for request in requests if request.HasField("correlated_event_config")}
     for event, place in workflow.untyped_events.items():
@@ -75,10 +73,6 @@ def choose_event_types(call: Call, workflow: CompiledWorkflow, warn: Callable[[s
         elif has_shared_types:
             warn(f"{subject} now arrives as it was sent, and no longer in the type of its shared definition")
     return None if keeps_shared_types else event_types(requests, workflow.untyped_events)
-
-
-def _has_code_of(version: WfSpec, code: OwnCode) -> bool:
-    return is_resumable(version) and digests_in(activation_header(version))[0] == code.bundle.code_digest
 
 
 def _unchanged_form(call: Call, workflow: str, request: PutUserTaskDefRequest) -> UserTaskDef | None:

@@ -32,9 +32,9 @@ from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.callees import Binding
 from littlehorse.durable.deploying.check.exceptions import Caught, Raised
 from littlehorse.durable.deploying.check.names import words_of_bundle
-from littlehorse.durable.deploying.stored_code import ExpectedWorkers, put_with_code, put_without_code
+from littlehorse.durable.deploying.stored_code import ExpectedWorkers, has_code, put_with_code, put_without_code
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS
-from littlehorse.durable.format.bundle import Bundle, digests_in
+from littlehorse.durable.format.bundle import Bundle
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.values.raised.writer import attributes_of
@@ -42,6 +42,9 @@ from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_registration import ExplainedRefusal
 from littlehorse.workflow import Workflow, create_task_def
 from littlehorse.workflow.registration import register_workflow
+
+_UNRECORDED_COMPILER = 1
+"""The last compiler whose number is not in the WfSpecs of its versions."""
 
 
 class DeploymentError(ValueError):
@@ -72,6 +75,8 @@ class Registration(Workflow):
         """The version of each UserTaskDef that the workflow uses, by name."""
         self.event_types: EventTypes | None = None
         """The types of its events, unless it uses those of the shared definitions."""
+        self._compiler = _UNRECORDED_COMPILER
+        """The compiler with which its code was first deployed. `register` finds that out."""
         self.binding = Binding()
         """The schemas and major versions that the workflow expects of other programs (`callees.py`)."""
         self.keeps_callers = False
@@ -113,6 +118,8 @@ class Registration(Workflow):
             tasks[name] |= {"raised": needed, "id": tasks[name]["id"] + FOR_ALL_WORKERS}
         if self.event_types is not None:
             schemas[EVENT_TYPES] = self.event_types
+        if self._compiler > _UNRECORDED_COMPILER:
+            schemas["compiler"] = self._compiler
         if self.exceptions:
             schemas["exceptions"] = self.exceptions
         if self.caught:
@@ -189,7 +196,7 @@ class Registration(Workflow):
             return
         first, *others = self.compiled.forgotten_awaits
         stored = self._stored(config)
-        if stored is None or not is_resumable(stored) or digests_in(activation_header(stored))[0] != bundle.code_digest:
+        if stored is None or not has_code(stored, bundle):
             raise CompileError(first.reason, Location(first.file, first.line), others=others)
         for error in self.compiled.forgotten_awaits:
             self.warn(f"Workflow {self.name}: {error}")
@@ -221,10 +228,11 @@ class Registration(Workflow):
             self.warn(f"Workflow {self.name} stores this machine's values of {', '.join(names)}, because {why}")
         for text in (*shown_values(code.bundle, self.compiled.tasks, self.compiled.children), *self.compiled.warnings):
             self.warn(f"Workflow {self.name}: {text}")
+        assert code.provenance is not None
+        self._compiler = self._deployed_compiler(code.bundle, config) or code.provenance["compiler"]
+        bundle = code.bundle.with_provenance({**code.provenance, "compiler": self._compiler})
         try:
-            put = partial(
-                put_with_code, bundle=code.bundle.with_provenance(code.provenance), config=config, timeout=CALL_SECONDS
-            )
+            put = partial(put_with_code, bundle=bundle, config=config, timeout=CALL_SECONDS)
             put = partial(put, application=self.definition.application, keeps_callers=self.keeps_callers)
             register_workflow(self, config, CALL_SECONDS, put)
         except grpc.RpcError as error:
@@ -236,6 +244,18 @@ class Registration(Workflow):
             advice = "a server runs an earlier release. Deploy again after all servers are upgraded"
             if not self._keeps_earlier_release(config, advice):
                 raise DeploymentError(f"Workflow {self.name} cannot run yet, because {advice}") from error
+
+    def _deployed_compiler(self, bundle: Bundle, config: LHConfig) -> int | None:
+        """Returns the compiler of the latest version if that has the same code, which keeps its rules (03/E-6450).
+
+        The number is taken from the WfSpec, because a deployment replaces the stored bundle and may not read it.
+        """
+        stored = None
+        with ignoring(PERMISSION_DENIED):
+            stored = self._stored(config)
+        if stored is None or not has_code(stored, bundle):
+            return None
+        return int(schemas_of(stored).get("compiler", _UNRECORDED_COMPILER))
 
     def warn_if_untrusted(self, config: LHConfig, lacks_shared_key: bool) -> bool:
         """Warns if workers with changed code would not continue the runs of the latest version (03/E-2454).

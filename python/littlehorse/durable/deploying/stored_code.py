@@ -28,7 +28,8 @@ from littlehorse.connection.admin.workflow_code_pb2 import (
 )
 from littlehorse.connection.client_settings import CODE_KEY
 from littlehorse.connection.loopback import is_loopback
-from littlehorse.durable.format.bundle import Bundle
+from littlehorse.definitions.spec_extensions import activation_header, is_resumable
+from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.model import PutWfSpecRequest, WfSpec, WfSpecId
 
@@ -67,6 +68,11 @@ def put_without_code(request: PutWfSpecRequest, config: LHConfig, timeout: float
     )
     stored: WfSpec = rpc_on(config.channel(), "PutWfSpecWithCode")(put, timeout=timeout)
     return stored
+
+
+def has_code(version: WfSpec, bundle: Bundle) -> bool:
+    """Returns whether a stored version has the code of a bundle. Their computed constants may differ."""
+    return is_resumable(version) and digests_in(activation_header(version))[0] == bundle.code_digest
 
 
 def is_far_from_workers(config: LHConfig) -> bool:

@@ -33,6 +33,9 @@ WORKER_SUPPLIED_PARAMETERS: Final = "live_parameters"
 COMPILER: Final = 2
 """The version of the compiler. It grows whenever a release compiles an unchanged workflow to different code."""
 
+_FIRST_STRICT_COMPILER = 2
+"""The compiler from which lost calls, unknown context managers and passed deadlines follow their present rules."""
+
 _BUNDLE_BYTES_MAX = 128 << 20
 """Maximum size of the decompressed JSON."""
 
@@ -126,7 +129,7 @@ class Provenance(TypedDict):
     """The digests of the modules that the compiler has read."""
     globals: list[FrozenGlobal]
     compiler: NotRequired[int]
-    """The `COMPILER` that has compiled the version. The releases up to 0.2.0 did not record it."""
+    """The `COMPILER` with which the code was first deployed. The releases up to 0.2.0 did not record it."""
     services: NotRequired[dict[str, list[str]]]
     """The names of the frozen code for each service: a worker's object that holds such code (`../services.py`)."""
 
@@ -192,6 +195,12 @@ class Bundle:
         """Whether an earlier compiler has made this bundle, so that this release may compile its source differently."""
         provenance = self.lines.get("provenance")
         return provenance is None or provenance.get("compiler", 0) < COMPILER
+
+    @property
+    def has_earlier_rules(self) -> bool:
+        """Whether a stored bundle keeps the rules of the releases up to 0.4.0 (03/E-6450)."""
+        provenance = self.lines.get("provenance")
+        return provenance is None or provenance.get("compiler", 0) < _FIRST_STRICT_COMPILER
 
     def with_provenance(self, provenance: Provenance | None) -> Bundle:
         """Returns the bundle as a deployment stores it."""

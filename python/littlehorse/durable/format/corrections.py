@@ -41,7 +41,8 @@ _LOGGING_METHODS = frozenset(("debug", "info", "warning", "error", "exception", 
 def correct(tree: ast.AST, is_library: bool, is_workflow: bool = False) -> ast.AST:
     """Returns a tree with all corrections. `is_workflow` says that the tree is the function that a run calls."""
     checks = {} if is_library else _checks_of_calls(tree, is_workflow)
-    corrected: ast.AST = _Corrector(checks, is_library).visit(tree)
+    always_checked = _always_checked(tree) if checks else set()
+    corrected: ast.AST = _Corrector(checks, always_checked, is_library).visit(tree)
     return corrected
 
 
@@ -50,12 +51,7 @@ def _checks_of_calls(tree: ast.AST, is_workflow: bool) -> dict[ast.Call, str]:
 
     The deployment cannot tell whether such a call lacks an `await`: even a plain function may return a task's call.
     """
-    variables = {node.arg for node in ast.walk(tree) if isinstance(node, ast.arg)}
-    for node in ast.walk(tree):
-        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
-            variables.add(node.id)
-        elif isinstance(node, ast.FunctionDef):
-            variables.add(node.name)
+    variables = {*_variables(tree), getattr(tree, "name", "")}
     skipped = {*_awaited_calls(tree), *_annotations(tree)}
     data = {*_data(tree), *(_results(tree) if is_workflow else ())}
     forgotten = set(unawaited_calls(tree, _is_wrapper, data))
@@ -66,6 +62,36 @@ def _checks_of_calls(tree: ast.AST, is_workflow: bool) -> dict[ast.Call, str]:
         for call in calls
         if _may_be_async(call.func, variables, _TAKING_METHODS if call in forgotten else _PLAIN_METHODS)
     }
+
+
+def _variables(tree: ast.AST) -> Iterator[str]:
+    """Yields the names that are bound inside a tree."""
+    for node in ast.walk(tree):
+        match node:
+            case ast.arg(name) | ast.Name(name, ast.Store()) | ast.FunctionDef(name) if node is not tree:
+                yield name
+
+
+def _always_checked(tree: ast.AST) -> set[ast.Call]:
+    """Returns the forgotten calls that 0.4.0 has checked too: those of variables and of most methods (03/E-6450)."""
+    variables = set(_variables(tree))
+
+    def is_tracking(call: ast.Call) -> bool:
+        return _is_wrapper(call) and getattr(call.func, "attr", "") != "placed"
+
+    def is_chosen_by_run(callee: ast.expr) -> bool:
+        match callee:
+            case ast.Name(name):
+                return name in variables
+            case ast.Call() if is_tracking(callee):
+                return is_chosen_by_run(callee.args[0])
+            case ast.Attribute(attr=name):
+                return name not in _PLAIN_METHODS
+            case ast.Subscript(value=ast.Name(id="_live_")):
+                return False
+        return True
+
+    return {call for call in unawaited_calls(tree, is_tracking) if is_chosen_by_run(call.func)}
 
 
 def _is_wrapper(call: ast.Call) -> bool:
@@ -155,8 +181,9 @@ def _may_be_async(callee: ast.expr, variables: set[str], plain_methods: frozense
 
 
 class _Corrector(ast.NodeTransformer):
-    def __init__(self, checks: dict[ast.Call, str], is_library: bool) -> None:
+    def __init__(self, checks: dict[ast.Call, str], always_checked: set[ast.Call], is_library: bool) -> None:
         self._checks = checks
+        self._always_checked = always_checked
         self._is_library = is_library
 
     def visit_FunctionDef(self, node: ast.FunctionDef) -> ast.AST:
@@ -177,7 +204,12 @@ class _Corrector(ast.NodeTransformer):
             case ast.Call(args=[ast.Call(func=ast.Attribute(attr="__anext__")) as step, _, _]):
                 if ast.unparse(node.func).endswith("Awaiting"):
                     node.args[0] = _call("next_item", step.func)
-        return _call(self._checks[node], node) if node in self._checks else node
+        if node not in self._checks:
+            return node
+        check = _call(self._checks[node], node)
+        if self._checks[node] == "unawaited" and node in self._always_checked:
+            check.args.append(ast.copy_location(ast.Constant(True), node))
+        return check
 
 
 def _call(function: str, argument: ast.expr) -> ast.Call:

@@ -67,11 +67,12 @@ def discarded(result: object) -> None:
         record.uses.add((sys._getframe(1).f_code, ()))
 
 
-def unawaited(result: Any) -> Any:
+def unawaited(result: Any, in_all_versions: bool = False) -> Any:
     """Checks a call that the code does not await, and returns its result.
 
     If the result is a coroutine or an operation that has not begun, and nothing else refers to it, the `await` was
     forgotten, and the work would silently never happen. The function then raises a Fault with the line of the call.
+    A version that keeps the rules of 0.4.0 fails only at the calls that this release has checked too (03/E-6450).
     """
     is_native = type(result) is CoroutineType
     if not (is_native or (type(result) in _LAZY_CALLS and result.is_unstarted())):
@@ -79,8 +80,12 @@ def unawaited(result: Any) -> Any:
     has_record = id(result) in scope.current.unstarted
     if sys.getrefcount(result) > _REFERENCES_OF_ARGUMENT + has_record:  # the function has also kept it for later
         return result
+    caller = sys._getframe(1)
+    if not in_all_versions and scope.has_earlier_rules():
+        if not is_native:  # the end of the activation warns of it
+            scope.current.unstarted.setdefault(id(result), UnstartedCall(result, caller))
+        return result
     if is_native:
         result.close()  # or else Python would warn of it too
     name = result.__name__ if is_native else result.callee_name()
-    caller = sys._getframe(1)
     raise Fault(f"{caller.f_code.co_filename}:{caller.f_lineno}: {explanation(name)}")

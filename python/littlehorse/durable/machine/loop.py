@@ -307,6 +307,8 @@ class Handle:
         wait = timeout._task.waiter
         if not isinstance(wait, Operation) or wait.kind != RECEIVE or wait.arguments is None or wait.done():
             return False
+        if scope.has_earlier_rules():  # such code may rely on the timeout to turn down an event that came late
+            return False
         self.at(scope.now, timeout._place, timeout._task)
         assert self.timer is not None
         wait.add_done_callback(self.timer.cancel)

@@ -13,7 +13,7 @@ import operator
 import sys
 import threading
 from collections import deque
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
@@ -189,6 +189,10 @@ class ScopeState:
     """Ids of the generators that were created."""
     entered: dict[int, Any]
     """The exit methods of the open context managers whose code is not frozen, by the ids of the methods."""
+    own_contexts: Collection[str]
+    """The classes of the context managers that this process has entered in earlier activations of the run."""
+    has_earlier_rules: Callable[[], bool]
+    """Returns whether the version keeps the rules of 0.4.0 (03/E-6450). It may ask the server, and raise Fault."""
     paths: dict[Any, Any]
     """A cache for `activation/worker_supplied.py` of the objects that worker-supplied variables lead to."""
     has_loaded: bool
@@ -196,10 +200,10 @@ class ScopeState:
 
     __slots__ = (
         "assignments", "began", "begun", "blocked_handlers", "callback", "cancelled", "cancelled_again", "edited",
-        "entered", "event", "fault", "generators", "handlers", "has_loaded", "host", "is_deadline", "is_run_cancelled",
-        "logger", "loop", "moved", "new_handlers", "next_event", "now", "outcome", "paths", "paused", "pinned",
-        "postponed", "raised", "ready", "recorded_values", "return_line", "stacks", "starts", "task", "unstarted",
-        "yields",
+        "entered", "event", "fault", "generators", "handlers", "has_earlier_rules", "has_loaded", "host", "is_deadline",
+        "is_run_cancelled", "logger", "loop", "moved", "new_handlers", "next_event", "now", "outcome", "own_contexts",
+        "paths", "paused", "pinned", "postponed", "raised", "ready", "recorded_values", "return_line", "stacks",
+        "starts", "task", "unstarted", "yields",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -236,6 +240,8 @@ class ScopeState:
         self.edited = {}
         self.generators = set()
         self.entered = {}
+        self.own_contexts = ()
+        self.has_earlier_rules = bool  # returns False
         self.paths = {}
         self.has_loaded = False
 

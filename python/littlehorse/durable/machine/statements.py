@@ -7,9 +7,11 @@ import logging
 import sys
 from typing import Any, NoReturn
 
+from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.integrations import THREAD_BOUND_CONTEXTS
+from littlehorse.integrations import PROCESS_BOUND_CONTEXTS, THREAD_BOUND_CONTEXTS
 from littlehorse.values.registry.contexts import storable_scope
+from littlehorse.values.registry.encodings import encoding_of
 
 _GENERATOR_MANAGER = contextlib._GeneratorContextManager
 
@@ -36,22 +38,45 @@ def belongs_to_thread(maker: object) -> bool:
     return any(name in THREAD_BOUND_CONTEXTS.get(package, ()) for package, name in names)
 
 
+def belongs_to_process(cls: type) -> bool:
+    """Returns whether a class of context managers is known to hold something that no other process has."""
+    packages = tuple(f"{name}." for name in PROCESS_BOUND_CONTEXTS)
+    return any(f"{base.__module__}.".startswith(packages) for base in cls.__mro__) and encoding_of(cls) is None
+
+
+def _is_frozen(method: object) -> bool:
+    return "_rt_" in getattr(method, "__globals__", ())
+
+
 def entered(method: Any) -> Any:
     """Records the `__exit__` method of a context manager that was just entered, and returns the method.
 
     Only managers whose code is not frozen are recorded. They may hold something of the worker, such as a lock, which
     `leave_contexts` must release if the activation is discarded.
     """
-    # Only frozen code has the global `_rt_`.
-    if "_rt_" not in getattr(method, "__globals__", ()):
+    if not _is_frozen(method):
         scope.entered[id(method)] = method
     return method
 
 
 def leaving(method: Any) -> Any:
     """Forgets an `__exit__` method that `entered` has recorded, since it is about to be called. Returns the method."""
-    scope.entered.pop(id(method), None)
+    if scope.entered.pop(id(method), None) is None and not _is_frozen(method):
+        _require_entered_here(method)
     return method
+
+
+def _require_entered_here(method: object) -> None:
+    """Raises Fault for a transaction or a lock that a worker of 0.4.0 has entered, and has therefore not noted."""
+    cls = type(getattr(method, "__self__", None))
+    if sys._getframe(2).f_code.co_filename.startswith("<littlehorse"):  # an ExitStack also leaves what it never entered
+        return
+    if belongs_to_process(cls) and class_name(cls) not in scope.own_contexts and scope.has_earlier_rules():
+        scope.entered[id(method)] = method  # `leave_contexts` rolls back the part that this worker has done
+        raise Fault(
+            f"The run has waited inside a {class_name(cls)} that is not open in this worker, so its work may be lost. "
+            "Move the `with` statement into a task, and rerun it from there"
+        )
 
 
 def leave_contexts() -> None:

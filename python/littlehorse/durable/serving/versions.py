@@ -13,6 +13,7 @@ import time
 from dataclasses import dataclass, field, replace
 
 from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
+from littlehorse.durable.activation.execution import RulesUnknown
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.worker_supplied import missing_parameters
 from littlehorse.durable.format.bundle import Bundle, digests_in
@@ -20,6 +21,7 @@ from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.serving.comparison import compare, describe_difference
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.model.object_id_pb2 import WfSpecId
+from littlehorse.model.task_run_pb2 import TaskRunSource
 from littlehorse.worker.calling.activations import ActivationCall, CannotExecute
 
 VERSIONS_MAX = 256
@@ -51,6 +53,24 @@ class Version:
     """Whether an operator has signed that the unsigned rows of the version's runs may be loaded."""
     resumed_nodes: set[str | None] = field(default_factory=set)
     """The nodes at which runs have waited whose states then had to be loaded. `states.keep` caches runs there."""
+    _earlier_rules: dict[tuple[int, int], bool] = field(default_factory=dict)
+    """The results of `has_earlier_rules`, by the numbers of the WfSpecs. Several of them may have this header."""
+
+    def has_earlier_rules(self, call: ActivationCall) -> bool:
+        """Returns whether the WfSpec of an activation keeps the rules of 0.4.0 (03/E-6450). Raises RulesUnknown.
+
+        A worker does not fetch its own code, so it asks only when one of these rules would affect a run.
+        """
+        source = call.delivered.source  # that of a preview is still serialized
+        id = (TaskRunSource.FromString(source) if isinstance(source, bytes) else source).wf_spec_id
+        number = id.major_version, id.revision
+        if number not in self._earlier_rules:
+            try:
+                stored = _readable(call.rpc("GetWfSpecCode", id))
+            except CannotExecute as error:
+                raise RulesUnknown(error) from error
+            self._earlier_rules[number] = stored is not None and stored.has_earlier_rules
+        return self._earlier_rules[number]
 
     def accepts_unsigned_rows(self, call: ActivationCall) -> bool:
         """Returns whether a worker with a key may load rows that no key of its own has signed (03/E-1126, E-2453)."""

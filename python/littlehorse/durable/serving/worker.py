@@ -123,11 +123,13 @@ class Activations:
         validated = self._validated if version.has_own_code and not state.id else ()
         level = call.host.log_level
         logger = None if level is None else self._logger_for(level)
+        has_earlier_rules = functools.partial(version.has_earlier_rules, call)
         result: ActivationResult
         if call.host.hooks or call.delivered.traceparent:  # a hook must surround only its own activation
-            result = call.in_hooks(run_to_end, activate_in_stages(state, request, False, validated, logger, holds))
+            stages = activate_in_stages(state, request, False, validated, logger, holds, has_earlier_rules)
+            result = call.in_hooks(run_to_end, stages)
         else:
-            result = yield from activate_in_stages(state, request, pauses, validated, logger, holds)
+            result = yield from activate_in_stages(state, request, pauses, validated, logger, holds, has_earlier_rules)
         if state.program.is_changed:
             self.versions.forget(version)
         if pauses:
