@@ -54,8 +54,8 @@ def _is_portable(cls: type) -> bool:
     return is_known or not is_installed(definer) or encoding_of(cls) is not None
 
 
-def _may_continue_elsewhere(cls: type) -> bool:
-    """Returns whether the version lets another process leave a manager that is not known to be safe (03/E-6450)."""
+def _only_warns(cls: type) -> bool:
+    """Returns whether another process may leave a manager that is not known to be safe, with a warning (03/E-6450)."""
     return not belongs_to_process(cls) and scope.has_earlier_rules()
 
 
@@ -75,7 +75,7 @@ def note_open_contexts(state: RunState) -> None:
         if not _is_portable(cls) and id(method) not in state.heap.lost:
             owners = state.notes.setdefault("entered", {})
             if class_name(cls) not in owners:
-                risk = "it may lose its work" if _may_continue_elsewhere(cls) else "it fails"
+                risk = "it may lose its work" if _only_warns(cls) else "it fails"
                 add_warning(f"The workflow waits inside {described(cls)}, so {risk} if another worker continues it")
             owners[class_name(cls)] = _owner(scope.host.run_id)
 
@@ -91,7 +91,7 @@ def require_own_contexts(state: RunState, request: ActivationRequest) -> None:
         manager = value.__self__ if type(value) in _METHOD_TYPES else None
         cls = type(manager)
         if class_name(cls) in foreign and value == getattr(manager, "__exit__", None) and not _is_portable(cls):
-            if _may_continue_elsewhere(cls):
+            if _only_warns(cls):
                 add_warning(f"The run continues inside {described(cls)} that is not open in this worker")
                 continue
             text = (
