@@ -20,7 +20,7 @@ COMMANDS: dict[str, Callable[[Run], object]] = {
     "set variable": lambda run: run.set_variable("amount", 50),
     "rescue": Run.rescue,
     "rerun": lambda run: run.rerun("decided"),
-    "[migrate](../migration.md)": Run.migrate,
+    "[migrate](../versions/migration.md)": Run.migrate,
 }
 COLUMNS = ["`STARTING`", "`RUNNING`", "`HALTED`", "`ERROR`", "`EXCEPTION`", "`COMPLETED`", "cancelled"]
 
