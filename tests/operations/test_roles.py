@@ -124,7 +124,7 @@ PAGES = {
     "timeline id=done": ONE_RUN,
     "inputs id=done": ONE_RUN,
     "compare one=done other=failed": ONE_RUN,
-    "workflows": ALL_ROLES,
+    "workflows": DEFINITIONS,
     "workflow name=purchase": DEFINITIONS,
     "diagram name=purchase version=0.0": DEFINITIONS,
     "start-form name=purchase version=0.0": DEFINITIONS,

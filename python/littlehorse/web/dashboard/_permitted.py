@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import grpc
+
 from littlehorse.connection._roles import has_right, named_versions
 from littlehorse.connection.admin.admin_pb2 import CallerProfile
-from littlehorse.connection.reads import PERMISSION_DENIED, ignoring
+from littlehorse.connection.reads import PERMISSION_DENIED
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
     ACL_EXTERNAL_EVENT,
@@ -23,11 +25,17 @@ from littlehorse.web.dashboard.server_client import ServerClient
 
 
 def workflow_versions(client: ServerClient, most: int, noun: str, prefix: str = "") -> list[WfSpecId]:
-    """Returns the first versions, in ascending order, of the workflows with a prefix that the user may read."""
-    with ignoring(PERMISSION_DENIED):
+    """Returns the first versions, in ascending order, of the workflows with a prefix that the user may read.
+
+    Raises the server's refusal if the user may read no workflow at all.
+    """
+    try:
         return first_results(client, "SearchWfSpec", SearchWfSpecRequest(prefix=prefix or None), most, noun)
+    except grpc.RpcError as error:
+        if error.code() is not PERMISSION_DENIED or not (named := named_versions(client.call, client.tenant)):
+            raise
     note_gap("Only the workflows for which you have rights are included.")
-    return first_of([id for id in named_versions(client.call, client.tenant) if id.name.startswith(prefix)], most, noun)
+    return first_of([id for id in named if id.name.startswith(prefix)], most, noun)
 
 
 def closed_pages(profile: CallerProfile, acls: Sequence[ServerACL]) -> list[str]:

@@ -53,9 +53,9 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
 def _search(client: ServerClient, kind: str, prefix: str) -> list[Any]:
     """Returns the ids of the definitions of a kind, as far as the user may read them."""
     noun, rpc = f"{kind} definitions", f"Search{KINDS[kind].name}"
-    if kind == "workflow":
-        return workflow_versions(client, MOST, noun, prefix)
     with omitting(noun):
+        if kind == "workflow":
+            return workflow_versions(client, MOST, noun, prefix)
         return first_results(client, rpc, request_class(rpc)(prefix=prefix or None), MOST, noun)
     return []
 
