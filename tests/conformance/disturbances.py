@@ -83,18 +83,19 @@ def _kill_server(stage: Stage) -> None:
 
 
 def _fill_disk(stage: Stage) -> None:
-    def refuses_writes() -> bool:
+    def refusal() -> str:
+        """Returns why the server refuses a start. With enough space, it misses the workflow."""
         try:
             stage.client.start("no-such-workflow")
         except ClientError as error:
-            return "is full" in str(error)
-        return False
+            return str(error)
+        raise AssertionError("a workflow that does not exist has started")
 
     filler = disks.fill(stage.site.server.data_dir.parent, _FREE_BYTES)
-    eventually(refuses_writes, "the server has noticed the full disk", pause=0.1)
+    eventually(lambda: "is full" in refusal(), "the server has noticed the full disk", pause=0.1)
     _outlast_task(stage)
     filler.unlink()
-    eventually(lambda: not refuses_writes(), "the server has noticed the free space", pause=0.1)
+    eventually(lambda: "full" not in refusal(), "the server has noticed the free space", pause=0.1)
 
 
 def _set_clock_wrong(stage: Stage) -> None:

@@ -23,6 +23,4 @@ class KnownFault:
         return re.search(self.pattern, fault) is not None
 
 
-KNOWN_FAULTS: list[KnownFault] = [
-    KnownFault("a team cannot list its runs", "Missing permissions", "workflow,search,typed client,minimal rights"),
-]
+KNOWN_FAULTS: list[KnownFault] = []

@@ -225,7 +225,9 @@ class Trial:
         if self.operation.is_amendment:
             case.amendment = amended(case.fields)
             if self.scene.signers and self.operation.method in _BY_OPERATORS:
-                self._override_signature(case, self._sample(case.amendment))
+                # A signed run stays on its version, and so keeps its words.
+                release = self.stage.first_release if case.name == "early" else self.stage.release
+                self._override_signature(case, self._sample(case.amendment, release))
             else:
                 self._amend_across_releases(case, case.amendment)
         if self.operation.needs_signal and not self.scene.target.is_job:
