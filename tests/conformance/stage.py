@@ -17,6 +17,8 @@ from tests.support.driver import eventually
 
 _REFUSED_EDITS = re.compile(r"(event|request|form) \S+: \S*broker is not sent|priority is sent by the new code")
 """The manual refuses a renamed field of an event or a form, and a new field that an open run would pass on."""
+_REFUSED_OUTPUT = re.compile(r"agent \S+: result\.(broker|agency) ")
+"""It also refuses a renamed field in the output of an awaited agent (11/E-6610), which only a migrated run can read."""
 
 
 class Stage:
@@ -73,13 +75,15 @@ class Stage:
         self.release = self.next_release
         deployment = self.company.start(f"deploy {ENTRY}", self.release.folder, {})
         if deployment.wait() != 0:
-            assert _REFUSED_EDITS.search(deployment.text), deployment.text
+            assert _REFUSED_EDITS.search(deployment.text) or _REFUSED_OUTPUT.search(deployment.text), deployment.text
             self.company.lh(f"deploy {ENTRY} --force", folder=self.release.folder)
             self.is_forced = True
         earlier = self._worker
         self.start_worker()
         if earlier is not None:
             earlier.stop()
+        if _REFUSED_OUTPUT.search(deployment.text):
+            self.migrate()
 
     def migrate(self) -> None:
         """Moves the open runs that can move. The command exits with 1 if any has to stay."""

@@ -326,6 +326,20 @@ def renewed_child_problems(
                 yield Problem(f"its child {name} may continue as new", text, _OF_CONTENT)
 
 
+def agent_problems(name: str, expected: Schemas, new: Schemas) -> Iterator[Problem]:
+    """Yields the fields in the output of an agent that a run would replace with their defaults (11/E-6610).
+
+    Every run of an agent executes the newest code. Its WfSpec has no schemas, so nothing renames its output.
+    """
+    advice = (
+        "The output of an agent is not translated. Keep the field under its old name, or give the changed agent a new "
+        "name and keep the old agent"
+    )
+    for difference in result_differences(new, expected):
+        if difference.kind in (Kind.RENAMED, Kind.DEFAULTED):
+            yield Problem(f"agent {name}", _of_result(difference), advice)
+
+
 def schedule_problems(id: str, given: Collection[str], old: Schema, new: Schema) -> Iterator[Problem]:
     """Yields why the stored inputs of a schedule do not fit the `new` parameters of its workflow.
 

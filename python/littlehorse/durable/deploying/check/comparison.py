@@ -58,6 +58,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.runs.versions import Version, VersionsInUse
+from littlehorse.values.schemas import function_schemas
 from littlehorse.values.schemas.comparison import Difference, differences
 
 if TYPE_CHECKING:
@@ -347,6 +348,7 @@ class DeploymentCheck:
         yield from self._foreign_task_problems(compared, foreign)
         yield from self._renamed_event_problems(version)
         yield from self._default_problems(version)
+        yield from self._agent_problems(version)
         defaulted = self._defaulted_fields(version, compared, foreign)
         for event, receiver, found in self._sent(version):
             defaulted |= boundaries.defaulted_in(found, f"the receiver of the event {event}")
@@ -385,6 +387,16 @@ class DeploymentCheck:
             for name, expected in version.schemas.get(part, {}).items():
                 for text in boundaries.lost_defaults(expected, new[name]) if new.get(name) else ():
                     yield Problem(f"{kind} {name}", text, "Keep a default until its callers have the new signature")
+
+    def _agent_problems(self, version: Version) -> Iterator[Problem]:
+        """Yields what a version would lose of the outputs of this program's agents, which are without schemas."""
+        children = version.schemas.get("children", {})
+        for workflow in self._deployment.workflows:
+            expected = children.get(workflow.name)
+            is_agent = self._workflows.get(workflow.name) == {}
+            if is_agent and expected and "external" not in expected:
+                new = function_schemas(workflow.signature, has_defaults=False)
+                yield from boundaries.agent_problems(workflow.name, expected, new)
 
     def _is_own(self, version: Version) -> bool:
         """Returns whether the workers of this program execute a version.
