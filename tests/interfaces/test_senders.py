@@ -5,6 +5,7 @@ import dataclasses
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 import httpx
@@ -243,3 +244,17 @@ def test_a_path_may_have_a_key_with_a_slash_but_no_other_path(client: Client, ap
     assert "normal form" in problem(api.get("/runs/key:a%2F..%2F..%2Fwebhooks"), 400)
     assert "normal form" in problem(api.get("/runs/key:a/events%2Fpaid"), 400)
     assert "base64" in problem(api.get("/runs/key64:_w"), 400)
+
+
+@pytest.mark.parametrize("options", [{}, {"time_zone": "Europe/Berlin"}])
+def test_a_schedule_without_a_sender_stays_the_same(
+    client: Client, monkeypatch: pytest.MonkeyPatch, options: dict[str, Any]
+) -> None:
+    """03/E-6301: a program may declare its schedule at every start, before and after its upgrade."""
+    inputs = {"payment": {"cents": 1}}
+    declare = partial(client.schedule, "pay", "0 0 1 1 *", key=f"yearly-{len(options)}", inputs=inputs, **options)
+    with monkeypatch.context() as release:
+        release.setattr("littlehorse.client.values.sent_by_python", lambda written, *_: written)
+        schedule = declare()
+    assert declare().id == schedule.id
+    schedule.delete()

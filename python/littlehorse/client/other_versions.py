@@ -50,6 +50,7 @@ from littlehorse.runs.field_names import (
 from littlehorse.runs.story.event_schema import fetch_input_schema, fetch_result_schema, fetch_version, variable_schema
 from littlehorse.values.converter.json_schema import WRAPPED, Schema
 from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.notes._senders import without_sender
 from littlehorse.values.schemas import any_schema, parameters_schema, schema_of
 from littlehorse.values.schemas._own_classes import annotation_of_records
 from littlehorse.values.schemas.builder import SchemaBuilder
@@ -261,7 +262,7 @@ def is_same_schedule(stored: ScheduledWfRun, new: ScheduleWfRequest, workflow: A
         input_name(it): it.annotation for it in parameters
     }
     changed = [(it, stored.variables[name], types.get(name)) for name, it in new.variables.items()]
-    changed = [each for each in changed if each[0] != each[1]]
+    changed = [each for each in changed if without_sender(each[0]) != without_sender(each[1])]
     try:
         return bool(changed) and all(kind and read(one, kind) == read(other, kind) for one, other, kind in changed)
     except SerdeException:  # the stored value is none of this type

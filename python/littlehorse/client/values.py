@@ -105,9 +105,9 @@ def require_valid_model(value: Any, name: str) -> None:
                     raise InvalidRequest(f"Invalid value of {path}: {each['msg']}") from None
 
 
-def to_request_values(inputs: Mapping[str, Any], *, has_notes: bool = True) -> dict[str, VariableValue]:
+def to_request_values(inputs: Mapping[str, Any]) -> dict[str, VariableValue]:
     """Converts the inputs of a run, each by its Python type."""
-    return {name: to_request_value(value, name, has_notes=has_notes) for name, value in inputs.items()}
+    return {name: to_sent_value(value, name, has_schema=False) for name, value in inputs.items()}
 
 
 def to_scheduled_values(values: Mapping[str, VariableValue]) -> dict[str, VariableValue]:

@@ -17,7 +17,7 @@ from littlehorse.client.job_call import JobCall, PlainFunction, Task
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_run_id
 from littlehorse.client.other_versions import event_schema, has_records, own_inputs, record_type
 from littlehorse.client.start_options import IfEnded, check_options
-from littlehorse.client.values import to_request_value, to_request_values
+from littlehorse.client.values import to_request_values
 from littlehorse.client.workflow_call import AnyWorkflow, inputs_of_call, require_clear_options, workflow_name
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.deploying.job_workflow import Job
@@ -280,7 +280,7 @@ def _job_message(
 def _event_message(kind: Kind, name: str, key: str, content: Any, event_id: Key | None) -> Message:
     id_of_key(key)
     name = event_name(name)
-    message = Message(kind, name, key, {name: to_request_value(content, name)})
+    message = Message(kind, name, key, to_request_values({name: content}))
     message.id = id_of_event(event_id) or message.id
     if record := record_type(content):
         message.schema = json.dumps(event_schema(name, record))

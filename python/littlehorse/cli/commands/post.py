@@ -47,6 +47,7 @@ from littlehorse.runs.story.event_schema import (
     fetch_version,
 )
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.notes._senders import typed_by_person
 
 _TIME_SCHEMA = {"type": "string", "format": "date-time"}
 """With a schema, a time is sent with its offset, which a TIMESTAMP alone would lose."""
@@ -98,7 +99,7 @@ def post_event(connection: Connection, arguments: argparse.Namespace) -> Command
         wf_run_id=parse_wf_run_id(arguments.wf_run),
         external_event_def_id=ExternalEventDefId(name=arguments.event),
         guid=arguments.guid,
-        content=event_content(connection, arguments),
+        content=typed_by_person(event_content(connection, arguments)),
         thread_run_number=arguments.thread,
         node_run_position=arguments.node,
     )
@@ -131,7 +132,7 @@ def post_correlated_event(connection: Connection, arguments: argparse.Namespace)
     request = PutCorrelatedEventRequest(
         key=arguments.key,
         external_event_def_id=ExternalEventDefId(name=arguments.event),
-        content=event_content(connection, arguments),
+        content=typed_by_person(event_content(connection, arguments)),
     )
     put = plan_for_key(request, id_of_event(arguments.event_id))
     try:

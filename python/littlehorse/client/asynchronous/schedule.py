@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Mapping
 from datetime import date, timedelta
 from typing import Any
@@ -21,6 +22,7 @@ from littlehorse.connection.admin.schedules import CatchUp, Overlap, find_schedu
 from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.model import GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
+from littlehorse.values.notes._senders import without_sender
 
 
 class AsyncSchedule:
@@ -125,7 +127,7 @@ async def store_schedule(
 ) -> ScheduledWfRun:
     """Stores a schedule. After a rejection, converts lists and dicts to the declared types and retries."""
     try:
-        return await _store(connection, request, options)
+        return await _store_or_find(connection, request, options)
     except (InvalidRequest, Conflict):  # an existing schedule with the same key has inputs of the declared types
         declared = await _declared(connection, request.wf_spec_name, inputs)
         if declared == dict(request.variables):
@@ -133,7 +135,22 @@ async def store_schedule(
     request.variables.clear()
     for name, value in declared.items():
         request.variables[name].CopyFrom(value)
-    return await _store(connection, request, options)
+    return await _store_or_find(connection, request, options)
+
+
+async def _store_or_find(
+    connection: AsyncConnection, request: ScheduleWfRequest, options: ChangeScheduleRequest | None
+) -> ScheduledWfRun:
+    """Stores a schedule. An equal one of an earlier release has inputs that name no sender (03/E-6301)."""
+    try:
+        return await _store(connection, request, options)
+    except Conflict:
+        earlier = copy.deepcopy(request)
+        for name, value in request.variables.items():
+            earlier.variables[name].CopyFrom(without_sender(value))
+        if earlier == request:
+            raise
+    return await _store(connection, earlier, options)
 
 
 async def _store(

@@ -5,6 +5,7 @@ Made of `asynchronous/schedule.py` by `python -m tests.client.make_twin`: change
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Mapping
 from datetime import date, timedelta
 from typing import Any
@@ -24,6 +25,7 @@ from littlehorse.connection.admin.schedules import CatchUp, Overlap, find_schedu
 from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.model import GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
+from littlehorse.values.notes._senders import without_sender
 
 
 class Schedule:
@@ -128,7 +130,7 @@ def store_schedule(
 ) -> ScheduledWfRun:
     """Stores a schedule. After a rejection, converts lists and dicts to the declared types and retries."""
     try:
-        return _store(connection, request, options)
+        return _store_or_find(connection, request, options)
     except (InvalidRequest, Conflict):  # an existing schedule with the same key has inputs of the declared types
         declared = _declared(connection, request.wf_spec_name, inputs)
         if declared == dict(request.variables):
@@ -136,7 +138,22 @@ def store_schedule(
     request.variables.clear()
     for name, value in declared.items():
         request.variables[name].CopyFrom(value)
-    return _store(connection, request, options)
+    return _store_or_find(connection, request, options)
+
+
+def _store_or_find(
+    connection: Connection, request: ScheduleWfRequest, options: ChangeScheduleRequest | None
+) -> ScheduledWfRun:
+    """Stores a schedule. An equal one of an earlier release has inputs that name no sender (03/E-6301)."""
+    try:
+        return _store(connection, request, options)
+    except Conflict:
+        earlier = copy.deepcopy(request)
+        for name, value in request.variables.items():
+            earlier.variables[name].CopyFrom(without_sender(value))
+        if earlier == request:
+            raise
+    return _store(connection, earlier, options)
 
 
 def _store(connection: Connection, request: ScheduleWfRequest, options: ChangeScheduleRequest | None) -> ScheduledWfRun:

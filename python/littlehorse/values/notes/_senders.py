@@ -6,6 +6,7 @@ release keeps it, and every reader ignores it.
 
 from __future__ import annotations
 
+import copy
 import json
 from enum import StrEnum
 
@@ -36,6 +37,22 @@ def with_sender(message: VariableValue, kind: SenderKind, schema: str = "") -> V
         message.DiscardUnknownFields()
     line = f'{{"sender":"{kind}","schema":{schema}}}' if schema else f'{{"sender":"{kind}"}}'
     return with_notes(message, (notes + b"\n" if notes else Kind.UNSET_FIELDS.value) + line.encode())
+
+
+def without_sender(message: VariableValue) -> VariableValue:
+    """Returns a value as an earlier release has written it. The argument stays as it is."""
+    notes = notes_of(message)
+    if _LINE_START not in notes:
+        return message
+    plain = copy.deepcopy(message)
+    plain.DiscardUnknownFields()
+    rest = b"\n".join(line for line in notes[1:].split(b"\n") if not line.startswith(_LINE_START))
+    return with_notes(plain, notes[:1] + rest) if rest else plain
+
+
+def typed_by_person(message: VariableValue) -> VariableValue:
+    """Names JSON as the sender of a value, whether or not a schema was at hand to read it."""
+    return with_sender(without_sender(message), SenderKind.JSON)
 
 
 def unknown_fields_of(content: VariableValue) -> list[str]:

@@ -45,6 +45,7 @@ from littlehorse.model import (
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.event_schema import fetch_version
 from littlehorse.text.run_ids import is_run_name, run_id_of
+from littlehorse.values.notes._senders import typed_by_person
 from littlehorse.values.readers.durations import interval_ms
 from littlehorse.web.dashboard.forms.agent_forms import UNCHANGED, shown_task
 from littlehorse.web.dashboard.forms.display import describe_fields
@@ -183,7 +184,7 @@ def _post_event(client: ServerClient, rpc: str, request: Any, given: FormInput) 
     """Posts an event. One with a key has the type that the run `like` expects."""
     run = request.wf_run_id if rpc == "PutExternalEvent" else _run_id(given.like)
     reading = Reading(event_form(client, request.external_event_def_id.name, run), given, {})
-    request.content.CopyFrom(reading.values.get(CONTENT, VariableValue()))
+    request.content.CopyFrom(typed_by_person(reading.values.get(CONTENT, VariableValue())))
     request.content.SetInParent()
     with reading.refusals():
         return client.call(rpc, request)
