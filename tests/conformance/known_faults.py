@@ -8,6 +8,8 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
+from tests.conformance.rows import Row
+
 
 @dataclass(frozen=True)
 class KnownFault:
@@ -17,10 +19,19 @@ class KnownFault:
     pattern: str
     witness: str
     """A row that shows it."""
+    scene: str = ""
+    """The only scene that has it, if any."""
 
-    def explains(self, fault: str) -> bool:
-        """Returns whether a sentence reports this fault."""
-        return re.search(self.pattern, fault) is not None
+    def explains(self, row: Row, fault: str) -> bool:
+        """Returns whether a sentence of a row reports this fault."""
+        return self.scene in ("", row.scene) and re.search(self.pattern, fault) is not None
 
 
-KNOWN_FAULTS: list[KnownFault] = []
+KNOWN_FAULTS = [
+    KnownFault(
+        "an agent accepts a mistyped field in its deps",
+        "`fees` for `fee` is accepted",
+        "agent,start,HTTP,none",
+        "agent",
+    ),
+]

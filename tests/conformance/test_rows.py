@@ -50,8 +50,8 @@ def test_row(
     )
     print(f"To repeat this row: {repetition}")
     faults = play(row, site_for(DISTURBANCES[row.disturbance].server), forker, tmp_path)
-    known = [entry for entry in KNOWN_FAULTS if any(map(entry.explains, faults))]
-    problems = [fault for fault in faults if not any(entry.explains(fault) for entry in known)]
+    known = [entry for entry in KNOWN_FAULTS if any(entry.explains(row, fault) for fault in faults)]
+    problems = [fault for fault in faults if not any(entry.explains(row, fault) for entry in known)]
     gone = [entry.name for entry in KNOWN_FAULTS if entry.witness == str(row) and entry not in known]
     problems += [f"the known fault `{name}` is gone: remove it from known_faults.py" for name in gone]
     if problems:
