@@ -179,12 +179,15 @@ TESTED_IN_CHANGES = (
 TESTED_WITH_SETTINGS = "Edit data that contains a setting, or a constant that such data uses"
 """The refused edit that `tests/durable/compiler/test_retained_settings.py` makes."""
 
+TESTED_WITH_AGENTS = "Rename a field in the output of an agent that a workflow awaits"
+"""The refused edit that the rows of `tests/conformance` with an awaited agent make."""
+
 
 def test_the_table_has_these_edits() -> None:
     without_links = re.sub(r"\[([^]]+)\]\([^)]+\)", r"\1", PAGE.read_text())
     rows = re.findall(r"^\| (.+?) \| (accepted|refused) \|", without_links, re.MULTILINE)
     assert dict(rows) == dict.fromkeys([*ACCEPTED, *TESTED_IN_CHANGES], "accepted") | dict.fromkeys(
-        [*REFUSED, *REFUSED_OF_PARCELS, TESTED_WITH_SETTINGS], "refused"
+        [*REFUSED, *REFUSED_OF_PARCELS, TESTED_WITH_SETTINGS, TESTED_WITH_AGENTS], "refused"
     )
 
 
