@@ -20,6 +20,7 @@ from littlehorse.server.internal.record_pb2 import ActivationRecord
 from littlehorse.server.rpc.runs.erasure import stored_objects
 from littlehorse.testing import Server
 from littlehorse.worker.reporting import ReportSender
+from littlehorse.worker.session.total_limit import TOTAL_CONCURRENCY_DEFAULT
 from tests.durable.background_workers import served
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
@@ -114,7 +115,9 @@ async def draft() -> None:
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
     with served(lh_server_of_session, ingest, tabulate, collect, edit, draft) as client:
-        client.start(ingest, 10).result(timeout=DEADLINE_SECONDS)  # all connections poll after this
+        # Polls from before the worker has opened its stream for activations bring no preview, so these use them up.
+        for _ in range(TOTAL_CONCURRENCY_DEFAULT):
+            client.start(ingest, 10).result(timeout=DEADLINE_SECONDS)
         yield client
 
 
