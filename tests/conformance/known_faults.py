@@ -19,12 +19,12 @@ class KnownFault:
     pattern: str
     witness: str
     """A row that shows it."""
-    scene: str = ""
-    """The only scene that has it, if any."""
+    only_with: tuple[str, ...] = ()
+    """The entries of the tables that a row needs to have it."""
 
     def explains(self, row: Row, fault: str) -> bool:
         """Returns whether a sentence of a row reports this fault."""
-        return self.scene in ("", row.scene) and re.search(self.pattern, fault) is not None
+        return set(self.only_with) <= set(row) and re.search(self.pattern, fault) is not None
 
 
 KNOWN_FAULTS = [
@@ -32,6 +32,12 @@ KNOWN_FAULTS = [
         "an agent accepts a mistyped field in its deps",
         "`fees` for `fee` is accepted",
         "agent,start,HTTP,none",
-        "agent",
+        ("agent",),
+    ),
+    KnownFault(
+        "the inbox gives a time without a zone the zone of the page",
+        "visit_?[aA]t = ",
+        "workflow,answer,dashboard,none",
+        ("answer", "dashboard"),
     ),
 ]
