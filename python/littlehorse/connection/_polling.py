@@ -4,7 +4,7 @@ POLL_SECONDS_MIN = 0.0005
 """Minimum delay between two status checks. A short job takes about four times as long."""
 
 POLL_SECONDS_MAX = 2.0
-"""Maximum delay between two status checks. A thousand waiting clients cause some 500 reads per second."""
+"""Maximum delay between two status checks. A thousand waiting clients cause about 500 reads per second."""
 
 
 def delay_after(waited_seconds: float) -> float:

@@ -321,7 +321,7 @@ def _has_failed_handlers(connection: Connection, wf_run_id: WfRunId) -> bool:
 
 
 def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Deletes each run; stops at the first error. A run that does not exist is no error."""
+    """Deletes each run; stops at the first error. A run that does not exist is skipped."""
     deleted, lines = WfRunIdList(), []
     for wf_run_id in [parse_wf_run_id(text) for text in arguments.wf_run]:
         # DeleteWfRun responds the same in both cases, and also deletes events that were posted before a run (07/D-2).
