@@ -11,7 +11,9 @@ import pytest
 from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
+from littlehorse.durable.activation import run_state
 from littlehorse.durable.compiler.freezing.settings import provenance
+from littlehorse.durable.serving.cache import RunCache
 from littlehorse.model import GetLatestWfSpecRequest
 from littlehorse.testing import Server
 from littlehorse.worker.calling.activations import ActivationCall, CallFailed
@@ -110,6 +112,16 @@ except TimeoutError:
 
     assert outcome(deployed_earlier(program(body, tmp_path, "'expired'"))) == "expired"
     assert outcome(program(body, tmp_path, "'changed'")) == "accepted"
+
+
+def test_workers_of_the_earlier_release_can_read_the_long_texts_of_unchanged_code(
+    lh_server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-6103: each activation loads the run, and knows only the rows of 0.4.0."""
+    body = "report = ''\nfor _ in range(3):\n    report += str(await step()).ljust(20_000)\nawait step()"
+    monkeypatch.setattr(RunCache, "take", lambda cache, run_id: None)
+    monkeypatch.setattr(run_state, "STATE_VERSION", 3)
+    assert result_of(lh_server, deployed_earlier(program(body, tmp_path, "len(report.title())"))) == 60_000
 
 
 def test_a_call_that_was_checked_before_still_fails(lh_server: Server, tmp_path: Path) -> None:
