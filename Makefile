@@ -38,7 +38,7 @@ WHEEL = $(PY) -m pip wheel --disable-pip-version-check --no-deps
 PORTABLE = MATURIN_PEP517_ARGS="--profile wheel --compatibility pypi $$MATURIN_PEP517_ARGS"
 # The Python tests of `make check`.
 QUICK_TESTS := tests/connection/admin tests/durable/compiler tests/durable/language \
-	tests/sdk/values tests/sdk/workflow tests/shard tests/runs/story tests/web/dashboard/test_built_page.py \
+	tests/sdk/values tests/sdk/workflow tests/shard tests/runs/story tests/web/dashboard/serving/test_built_page.py \
 	tests/wire/calls tests/wire/runs
 # The Python tests of `make test`, by part. The server gets every folder that is not named here, so none is left out.
 DURABLE_TESTS := tests/agents tests/durable tests/examples tests/pydantic_ai tests/released

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from littlehorse.client import Client
+from tests.sdk.worker.operating.test_work_command import lh_work, write
 from tests.sdk.worker.runs import SECONDS
-from tests.sdk.worker.test_work_command import lh_work, write
 from tests.support.driver import LH
 
 pytestmark = pytest.mark.usefixtures("lh_server")

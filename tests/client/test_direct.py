@@ -23,7 +23,7 @@ import littlehorse.worker
 from littlehorse.client import AsyncClient, Client, ClientError, TimedOut, Unreachable
 from littlehorse.config import LHConfig
 from littlehorse.model import RunWfRequest
-from tests.client.test_many_calls import SECONDS, FakeServer, Starter, are_runs, server
+from tests.client.starts.test_many_calls import SECONDS, FakeServer, Starter, are_runs, server
 from tests.support.driver import eventually
 
 __all__ = ["server"]

@@ -18,7 +18,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import AwaitWfRunRequest
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.model import COMPLETED, EXCEPTION, RUNNING, WfRun
-from tests.client.test_many_calls import FakeServer
+from tests.client.starts.test_many_calls import FakeServer
 from tests.support.patches import patch_in_this_thread
 
 LONGEST_WAIT_MS = 50_000

@@ -103,7 +103,7 @@ class Interfaces:
         messages: list[Message] = []
         outbox = OutboxWriter(messages.append)
         sender = Sender(None, DEADLINE_SECONDS)
-        with closing(sender.connection), patch("littlehorse.client.job_call.known_task", return_value=None):
+        with closing(sender.connection), patch("littlehorse.client._starts.job_call.known_task", return_value=None):
             self.client.run_task("job", key="job-by-name", **self.values)
             outbox.workflow("started", key="outbox-start")(**self.values)
             outbox.run_task("job", key="outbox-job", **self.values)

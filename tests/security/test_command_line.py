@@ -10,7 +10,7 @@ import pytest
 
 from littlehorse.cli.main import main
 from littlehorse.client import Client, ClientError
-from littlehorse.worker.session.problem_log import describe
+from littlehorse.worker._problem_log import describe
 from tests.security.certificates import Authority
 from tests.security.provider import Provider
 from tests.support.driver import ServerProcess, eventually

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.commands.tasks.probes import FUNCTION_METRICS, PROCESS_METRICS
+from littlehorse.cli.commands._work.probes import FUNCTION_METRICS, PROCESS_METRICS
 from littlehorse.server import app
 from littlehorse.server.monitoring import health_port
 from littlehorse.server.monitoring.metrics import METRICS

@@ -18,7 +18,7 @@ EXTRAS = ("django", "mcp", "pydantic-ai", "sqlalchemy")
 LIBRARY_TESTS = (
     "tests/client/test_connection.py",
     "tests/client/test_direct.py",
-    "tests/client/test_many_calls.py",
+    "tests/client/starts/test_many_calls.py",
     "tests/client/test_runs.py",
     "tests/durable/values/test_records.py",
     "tests/sdk/test_channel_cache.py",
@@ -35,14 +35,14 @@ LIBRARY_TESTS = (
 # The parts that change with Python itself: syntax, annotations, frames, imports, cancellation and processes. Only the
 # newest Python repeats them, because `make test` has the oldest.
 PYTHON_TESTS = (
-    "tests/client/test_cancellation.py",
-    "tests/client/test_jobs.py",
+    "tests/sdk/worker/calling/test_cancellation.py",
+    "tests/client/starts/test_jobs.py",
     "tests/durable",
     "tests/sdk/mistakes/test_building.py",
-    "tests/sdk/test_moved_modules.py",
+    "tests/released/test_modules.py",
     "tests/sdk/values",
-    "tests/sdk/worker/test_processes.py",
-    "tests/sdk/worker/test_work_command.py",
+    "tests/sdk/worker/calling/test_processes.py",
+    "tests/sdk/worker/operating/test_work_command.py",
     "tests/sdk/worker/test_worker_stop.py",
     "tests/sdk/workflow",
 )

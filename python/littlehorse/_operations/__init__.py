@@ -3,9 +3,9 @@
 The client, `lh`, the HTTP API, the dashboard, the assistant tools and bulk repairs only parse and print. What an
 operation decides is written here once, and a released difference between two interfaces is a named option.
 
-* `rescue/` continues a failed run, `rerun` starts a new one from a step, and `migrate/` moves a run to another version.
-  `replays` waits for the worker that checks new code for the first two.
-* `correct` replaces a variable, `cancel` ends a run, `stop` stops and resumes it, and `delete` deletes it.
+* `rescue/` continues a failed run, `rerun/` starts a new one from a step, and `migrate/` moves a run to another
+  version. `replays` waits for the worker that checks new code for the first two.
+* `correct/` replaces a variable, `cancel` ends a run, `stop` stops and resumes it, and `delete` deletes it.
 * `events` addresses events, `forms` assigns and answers user tasks, and `repairs` applies an operation to many runs.
 * `schedules` changes schedules, and `queues` pauses, purges and retries tasks.
 

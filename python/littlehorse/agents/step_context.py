@@ -12,7 +12,7 @@ from littlehorse.agents.steps import Step, Steps
 from littlehorse.model import VariableValue
 from littlehorse.text.keys import Key
 from littlehorse.worker import CheckpointContext, WorkerContext
-from littlehorse.worker.calling.checkpoint_values import encode_checkpoint, restore, return_annotation
+from littlehorse.worker._checkpoints.values import encode_checkpoint, restore, return_annotation
 
 current_context: ContextVar[WorkerContext] = ContextVar("context")
 

@@ -36,6 +36,7 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
+from littlehorse.runs._declared.schemas import fetch_input_schema, fetch_result_schema, fetch_version, variable_schema
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.runs.field_names import (
     DEPLOY_FIRST,
@@ -47,7 +48,6 @@ from littlehorse.runs.field_names import (
     have_common_class,
     may_have_fields,
 )
-from littlehorse.runs.story.event_schema import fetch_input_schema, fetch_result_schema, fetch_version, variable_schema
 from littlehorse.values.converter.json_schema import WRAPPED, Schema
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.notes._senders import without_sender
@@ -56,7 +56,7 @@ from littlehorse.values.schemas._own_classes import annotation_of_records
 from littlehorse.values.schemas.builder import SchemaBuilder
 from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.values.schemas.renaming import Renaming
-from littlehorse.worker.calling.written_calls import read_binding
+from littlehorse.worker._compatibility.written_calls import read_binding
 from littlehorse.worker.task_definition import input_name
 
 _OF_VALUES = "x-of-values"

@@ -17,12 +17,12 @@
 | `limit.py`, `schedule.py` | the limits and schedules that decorators declare |
 | `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |
 | `discovery.py`, `declarations.py` | find the tasks and workflows of a program |
-| `replacements.py`, `mock_calls.py` | execute a mock as the task that it replaces |
+| `_mocks/` | executes a mock as the task that it replaces |
 | `signatures.py`, `wrappers.py`, `written_values.py` | read the parameters and defaults of decorated functions |
 | `policies.py`, `policy_settings.py` | read the options of libraries' decorators, such as `@retry` |
 | `awaited_calls.py` | reports a direct call of a task that lacks its `await` |
 | `debugging.py` | shows every line to debuggers |
-| `services.py` | gives an object of the worker the frozen code in which a run waits |
+| `_services/` | gives an object of the worker the frozen code in which a run waits |
 | `direct.py` | runs a workflow as plain Python, for unit tests |
 | `deploying/` | registers a workflow with everything that it uses, and checks what that does to open runs |
 | `compiler/` | freezes a function with the code that it reaches, and builds its WfSpec |

@@ -23,7 +23,7 @@ from littlehorse.text.python_syntax import parse_expression
 from littlehorse.values.notes.annotations import AnyArgument, accepts_anything, is_passable
 from littlehorse.values.notes.secrets import Path
 from littlehorse.values.passing.masked_fields import masked_paths
-from littlehorse.worker.calling.written_calls import VARIADIC, is_wrapped, outermost_signature
+from littlehorse.worker._compatibility.written_calls import VARIADIC, is_wrapped, outermost_signature
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import (
     LHType,

@@ -21,6 +21,7 @@ from littlehorse.client import (
     TimedOut,
     Unreachable,
 )
+from littlehorse.client._starts.start_options import IF_ENDED
 from littlehorse.client.asynchronous.run_search import AsyncRunSearch
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.catalog import Catalog
@@ -31,7 +32,6 @@ from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import as_conflict
 from littlehorse.client.keys import new_run_id, user_task_id_of
-from littlehorse.client.start_options import IF_ENDED
 from littlehorse.client.values import timestamp, to_request_value
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.run_query_pb2 import RunQuery

@@ -14,13 +14,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
 
+from littlehorse.client._starts.job_call import JobCall
+from littlehorse.client._starts.job_registry import JobRegistry
+from littlehorse.client._starts.start_options import StartOptions
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, Conflict, NotFound, TimedOut, Unreachable
-from littlehorse.client.job_call import JobCall
-from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import id_of_key
 from littlehorse.client.other_versions import Receiver, StoredSchema
-from littlehorse.client.start_options import StartOptions
 from littlehorse.client.synchronous.bulk_start import CONCURRENCY_DEFAULT, BulkStart
 from littlehorse.client.synchronous.named_inputs import wrapped_inputs
 from littlehorse.client.synchronous.prepared import JobStart, NamedStart, PreparedStart

@@ -12,13 +12,13 @@ from functools import partial
 from typing import Any, Literal, ParamSpec, TypedDict, Unpack, overload
 
 from littlehorse.client._outgoing_events import event_id_in
+from littlehorse.client._starts.job_call import JobCall, PlainFunction, Task
+from littlehorse.client._starts.start_options import IfEnded, check_options
+from littlehorse.client._starts.workflow_call import AnyWorkflow, inputs_of_call, require_clear_options, workflow_name
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.client.job_call import JobCall, PlainFunction, Task
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_run_id
 from littlehorse.client.other_versions import event_schema, has_records, own_inputs, record_type
-from littlehorse.client.start_options import IfEnded, check_options
 from littlehorse.client.values import to_request_values
-from littlehorse.client.workflow_call import AnyWorkflow, inputs_of_call, require_clear_options, workflow_name
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.deploying.job_workflow import Job
 from littlehorse.durable.options import Duration, seconds_of

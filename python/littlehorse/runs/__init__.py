@@ -4,5 +4,5 @@
 their logs, and `display/` draws both as text. `titles.py` reads its title, `failed_handlers.py` groups the handlers of
 events that have failed, and `versions.py` finds the versions that runs need. `search/` describes searches for runs.
 `signatures.py` reads who has signed its forms, and what has changed since. `field_names.py` adapts values to
-the version that reads them.
+the version that reads them. `_declared/` finds the types of entered values, and `_step_order.py` the order of steps.
 """

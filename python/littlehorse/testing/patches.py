@@ -19,9 +19,9 @@ from types import FunctionType, ModuleType, NoneType
 from typing import Any
 
 from littlehorse.durable import TaskDefinition
+from littlehorse.durable._mocks.replacements import task_behind, with_replacement
 from littlehorse.durable.declarations import declared
 from littlehorse.durable.discovery import location, task_below
-from littlehorse.durable.replacements import task_behind, with_replacement
 
 _Name = tuple[dict[str, Any], str, object]
 """One variable of a module: the module's globals, the variable's name, and its original value."""

@@ -175,10 +175,10 @@ class Server:
 
     def _deploy(self, definitions: Iterable[object]) -> Deployment:
         from littlehorse.config import LHConfig
+        from littlehorse.durable._mocks.replacements import record_fakes, task_behind
         from littlehorse.durable.debugging import is_measured, without_shortcuts_if
         from littlehorse.durable.deploying.deployment import Deployment
         from littlehorse.durable.discovery import with_decorators
-        from littlehorse.durable.replacements import record_fakes, task_behind
         from littlehorse.testing.patches import variables_of_program
 
         record_fakes(variables_of_program())

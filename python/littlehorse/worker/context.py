@@ -25,10 +25,11 @@ from littlehorse.model.service_pb2 import PutCheckpointRequest, PutCheckpointRes
 from littlehorse.model.task_run_pb2 import Checkpoint, VarNameAndVal
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.text.keys import Key
+from littlehorse.worker._checkpoints import matching as checkpoints
+from littlehorse.worker._checkpoints import values as checkpoint_values
+from littlehorse.worker._checkpoints.matching import Call
+from littlehorse.worker._checkpoints.values import Label
 from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.calling import checkpoint_values, checkpoints
-from littlehorse.worker.calling.checkpoint_values import Label
-from littlehorse.worker.calling.checkpoints import Call
 from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.calling.task_log import TaskLog
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response

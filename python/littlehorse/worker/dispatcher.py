@@ -15,7 +15,7 @@ Every route ends in `_on_reported`, which removes the attempt from `_unreported`
 A worker stops in stages. After `drain`, the attempts continue, and `wait_for_reports` waits for them. `hand_back`
 cancels those that another worker can repeat, and all that arrive later. `close` cancels the rest without reports.
 
-A *turn* is the right to call the function, of which there are as many as its concurrency (`slots.py`). A *preview* is
+A *turn* is the right to call the function, of which there are as many as its concurrency. A *preview* is
 the early activation that follows a task, and is sent with its report. The *batch* executes the activations and reports
 of attempts that end together (`batching/`). An attempt of the workflow's own TaskDef is an activation if it has one
 more input than that TaskDef declares.
@@ -37,6 +37,8 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.worker_views_pb2 import TaskDelivery
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.worker._compatibility.incompatible_tasks import IncompatibleTasks
+from littlehorse.worker._concurrency.slots import PollStream, Slots
 from littlehorse.worker.attempt import Cancellation, RunningAttempt, undelivered_counts
 from littlehorse.worker.attempt_watch import AttemptWatch
 from littlehorse.worker.batching.batch import ReportBatch
@@ -48,7 +50,6 @@ from littlehorse.worker.calling.activations import (
     call_admin,
 )
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
-from littlehorse.worker.calling.incompatible_tasks import IncompatibleTasks
 from littlehorse.worker.execution import await_activation, await_preview, run_task
 from littlehorse.worker.hand_back import has_retries, report_of_cancelled
 from littlehorse.worker.progress import ProgressSender
@@ -58,7 +59,6 @@ from littlehorse.worker.session.claims import Claims
 from littlehorse.worker.session.heartbeats import Heartbeats
 from littlehorse.worker.session.quarantine import begin_quarantine, end_quarantine
 from littlehorse.worker.session.worker_session import WorkerSession
-from littlehorse.worker.slots import PollStream, Slots
 from littlehorse.worker.task import LHTask
 
 if TYPE_CHECKING:

@@ -33,14 +33,14 @@ from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.utils import sendable
 from littlehorse.values.passing.saved_rows import ReceivedRows, current_rows
 from littlehorse.values.passing.sending import send_for_display
+from littlehorse.worker._compatibility.expected_schemas import add_caught_names
+from littlehorse.worker._compatibility.unknown_members import lacks_member, require_deployed_function
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationCall, ActivationPreview, CallFailed, CannotExecute
 from littlehorse.worker.calling.exception_details import describe, masked_details
-from littlehorse.worker.calling.expected_schemas import add_caught_names
 from littlehorse.worker.calling.masked_texts import MaskedTexts, has_secret
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.calling.task_log import TaskLog, current_log
-from littlehorse.worker.calling.unknown_members import lacks_member, require_deployed_function
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.reports import ReportTooLarge, new_report, set_error, text_limit, truncate_text
 from littlehorse.worker.task import LHTask

@@ -23,14 +23,14 @@ from littlehorse.values.compiled import Writer, converter_for
 from littlehorse.values.notes.annotations import accepts_anything
 from littlehorse.values.notes.lazy_imports import allow_lazy_imports
 from littlehorse.values.passing.saved_rows import may_have_rows
+from littlehorse.worker._compatibility.expected_schemas import OwnSchemas
+from littlehorse.worker._compatibility.written_calls import written_call
 from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.calling.expected_schemas import OwnSchemas
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.task_function import TaskFunction
 from littlehorse.worker.calling.task_log import collect_records
 from littlehorse.worker.calling.traits import traits_of
-from littlehorse.worker.calling.written_calls import written_call
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_arguments import BoundValues, TaskArguments, in_order_of
 from littlehorse.worker.task_definition import (

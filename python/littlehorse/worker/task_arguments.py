@@ -34,9 +34,9 @@ from littlehorse.values.notes.annotations import full_codec_for
 from littlehorse.values.passing.conditions import has_conditions, require_conditions
 from littlehorse.values.passing.factories import with_varying_defaults
 from littlehorse.values.schemas.builder import is_completed_by_reader
+from littlehorse.worker._compatibility.written_calls import read_binding
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
-from littlehorse.worker.calling.written_calls import read_binding
 from littlehorse.worker.task_definition import input_name
 
 if TYPE_CHECKING:

@@ -25,6 +25,8 @@ from littlehorse.logs import Log
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import RegisterTaskWorkerRequest, RegisterTaskWorkerResponse, ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
+from littlehorse.worker._concurrency.slots import Slots
+from littlehorse.worker._problem_log import ProblemLog, describe
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.blocked_loop import detect_blocking
 from littlehorse.worker.calling.event_loop import contain_exits, require_real_threads
@@ -35,8 +37,6 @@ from littlehorse.worker.calling.task_threads import stuck_calls
 from littlehorse.worker.connection import LHConnection
 from littlehorse.worker.failover import first_response
 from littlehorse.worker.health import LHLivenessController, LHTaskWorkerHealth, TaskWorkerHealthReason
-from littlehorse.worker.session.problem_log import ProblemLog, describe
-from littlehorse.worker.slots import Slots
 from littlehorse.worker.step_workers import for_workflow
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.task_registration import register_task_def

@@ -18,6 +18,7 @@ import littlehorse.worker.settings as settings
 from littlehorse.config import NUM_WORKER_THREADS, LHConfig
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.logs import Log
+from littlehorse.worker._concurrency.total_limit import TOTAL_CONCURRENCY_DEFAULT, TotalLimit
 from littlehorse.worker.attempt import failure_counts
 from littlehorse.worker.calling.event_loop import require_real_threads
 from littlehorse.worker.calling.heartbeat_timeout import (
@@ -37,7 +38,6 @@ from littlehorse.worker.serving.retrying_workers import (
     FormerChildWorker,
     RetryingWorker,
 )
-from littlehorse.worker.session.total_limit import TOTAL_CONCURRENCY_DEFAULT, TotalLimit
 from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
 from littlehorse.worker.task_definition import DeclaredTask, implementation_of, task_methods, warn_of_hidden_options
 from littlehorse.worker.task_worker import LHTaskWorker

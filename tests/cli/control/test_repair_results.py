@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.conftest import Result
-from tests.sdk.worker.test_work_command import lh_work
+from tests.sdk.worker.operating.test_work_command import lh_work
 from tests.support.driver import eventually
 
 Lh = Callable[[str], Result]

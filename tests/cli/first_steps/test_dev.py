@@ -18,10 +18,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from littlehorse.cli.commands.tasks import dev
+from littlehorse.cli.commands._work import dev
 from tests.cli.conftest import Result
+from tests.sdk.worker.operating.test_work_command import lh_work
 from tests.sdk.worker.runs import children_of, has_ended
-from tests.sdk.worker.test_work_command import lh_work
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
 Lh = Callable[[str], Result]

@@ -14,7 +14,7 @@ import pytest
 from littlehorse.cli.commands.runs import newest
 from littlehorse.cli.input import json_file
 from tests.cli.conftest import Result
-from tests.sdk.worker.test_work_command import lh_work
+from tests.sdk.worker.operating.test_work_command import lh_work
 from tests.support.driver import eventually
 
 Lh = Callable[[str], Result]

@@ -15,7 +15,7 @@ from littlehorse.cli.display.value_pairs import value_pair
 from littlehorse.model import Array, VariableValue
 from littlehorse.web.dashboard.json_view import to_json_value
 from tests.cli.conftest import Result
-from tests.sdk.worker.test_work_command import lh_work
+from tests.sdk.worker.operating.test_work_command import lh_work
 from tests.support.driver import LH
 
 Lh = Callable[[str], Result]

@@ -17,7 +17,7 @@ from littlehorse.client.connection import Connection
 from littlehorse.client.synchronous.run_end import start_and_read_at_end
 from littlehorse.model import COMPLETED, WfRun
 from littlehorse.testing import async_until, until
-from tests.client.test_many_calls import FakeServer
+from tests.client.starts.test_many_calls import FakeServer
 from tests.client.workflows import RECEIPT, deploy
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 

@@ -5,7 +5,7 @@ import pytest
 
 from littlehorse import create_task_def
 from littlehorse.cli.access.connection import Connection, ConnectionSettings
-from littlehorse.cli.commands.deploy import deploy_module
+from littlehorse.cli.commands._deployed.deploy import deploy_module
 from littlehorse.cli.user_code import import_source
 from littlehorse.config import LHConfig
 from littlehorse.durable import DeploymentError, deploy

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from littlehorse.client.workflow_call import inputs_of_call
+from littlehorse.client._starts.workflow_call import inputs_of_call
 from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.connection.admin.workflow_activation_pb2 import (
     ActivationRequest,

@@ -19,8 +19,8 @@ from littlehorse.model import VariableValue
 from littlehorse.server.internal.record_pb2 import ActivationRecord
 from littlehorse.server.rpc.runs.erasure import stored_objects
 from littlehorse.testing import Server
+from littlehorse.worker._concurrency.total_limit import TOTAL_CONCURRENCY_DEFAULT
 from littlehorse.worker.reporting import ReportSender
-from littlehorse.worker.session.total_limit import TOTAL_CONCURRENCY_DEFAULT
 from tests.durable.background_workers import served
 from tests.support.driver import DEADLINE_SECONDS, eventually
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from littlehorse.client import Client, job_registry
+from littlehorse.client import Client
+from littlehorse.client._starts import job_registry
 from littlehorse.connection.admin import admin_pb2 as admin
 from littlehorse.connection.reads import Call
 from littlehorse.durable import Limit, task

@@ -16,7 +16,7 @@ from littlehorse.model import ScheduleWfRequest
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers
 from tests.durable.versions.releases import Shop
-from tests.sdk.worker.test_work_command import lh_work
+from tests.sdk.worker.operating.test_work_command import lh_work
 from tests.support.driver import DEADLINE_SECONDS
 
 pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]

@@ -17,9 +17,9 @@ from littlehorse.client import AsyncClient, Client
 from littlehorse.config import LHConfig
 from littlehorse.model import LHErrorType, PollTaskRequest, PutTaskDefRequest, ScheduledTask, TaskRun, TaskStatus
 from littlehorse.worker import Workers
+from littlehorse.worker._compatibility.incompatible_tasks import IncompatibleTasks
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.calling.activations import CannotExecute
-from littlehorse.worker.calling.incompatible_tasks import IncompatibleTasks
 from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
 from tests.sdk.worker.runs import SECONDS, attempts, start, until
 from tests.support.driver import eventually

@@ -7,7 +7,7 @@ import pytest
 
 from littlehorse.client import AsyncClient
 from littlehorse.worker import Workers
-from littlehorse.worker.slots import PollStream, Slots
+from littlehorse.worker._concurrency.slots import PollStream, Slots
 from tests.sdk.worker.runs import SECONDS
 
 pytestmark = pytest.mark.anyio

@@ -14,9 +14,9 @@ from littlehorse._operations.migrate.step_matcher import StepMatcher, purpose_of
 from littlehorse.connection.reads import PERMISSION_DENIED, find
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import Node, NodeMigrationPlan, PutWorkflowMigrationPlanRequest, ThreadSpec, WfSpec
+from littlehorse.runs._step_order import steps_of
 from littlehorse.runs.fallback.names import is_python
 from littlehorse.runs.story.run_data import Call, fetch_program
-from littlehorse.runs.story.step_order import steps_of
 
 _REFERENCE = re.compile(r'(node_name|variable_name|lhs_name): "([^"]*)"')
 """The name of a node, or of the variable that is named after one, in the text form of a message."""

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from littlehorse._operations.migrate.names import plan_name as plan_name
 from littlehorse._operations.migrate.names import plan_request as plan_request
+from littlehorse._operations.rerun.repeated_steps import counted_titles
 from littlehorse.connection.admin.admin_pb2 import OutdatedRun, RescueOptions, RescuePlan, SuppliedResult, WfRunHistory
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, find, ignoring
 from littlehorse.model import (
@@ -26,7 +27,6 @@ from littlehorse.model import (
 )
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.outcome import outcome_of
-from littlehorse.runs.story.repeated_steps import counted_titles
 from littlehorse.runs.story.run_data import Call, find_run, list_node_runs
 from littlehorse.text.run_ids import run_id_of
 

@@ -9,9 +9,9 @@ from littlehorse._operations.rescue.planning import Plan
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import WfRun, WfRunId, WfSpec
+from littlehorse.runs._step_order import steps_after
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.outcome import outcome_of
-from littlehorse.runs.story.step_order import steps_after
 from littlehorse.text.run_ids import run_name
 
 NAMED_STEPS_MAX = 20

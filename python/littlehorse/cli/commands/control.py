@@ -41,11 +41,11 @@ from littlehorse.model import (
     WfRunId,
     WfRunIdList,
 )
+from littlehorse.runs._declared.schemas import fetch_result_schema
 from littlehorse.runs.display.spelling import word
 from littlehorse.runs.display.terminal import one_line
 from littlehorse.runs.replays import lines_of, refusal_of
 from littlehorse.runs.story import describe_run, fetch_current_steps
-from littlehorse.runs.story.event_schema import fetch_result_schema
 from littlehorse.runs.story.outcome import cancellation_of
 from littlehorse.runs.story.run_data import find_run
 from littlehorse.runs.story.wait_reasons import tasks_with_workers

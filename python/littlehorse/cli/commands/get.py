@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from littlehorse.cli import get_kinds
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.run import get_wf_spec
+from littlehorse.cli.commands.runs._start import get_wf_spec
 from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.display.run_status import run_status
@@ -22,9 +22,9 @@ from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.inbox_calls import with_inbox
 from littlehorse.connection.reads import ABSENT_CODES, find
 from littlehorse.model import COMPLETED, NodeRunId, TaskDefId, TaskRunId, VariableId
+from littlehorse.runs._declared.schemas import fetch_variable_schema
 from littlehorse.runs.display.spelling import is_current
 from littlehorse.runs.fallback.names import is_python
-from littlehorse.runs.story.event_schema import fetch_variable_schema
 from littlehorse.runs.story.run_data import fetch_program
 
 # The kinds that need more than a row of `get_kinds.KINDS`, with the format of their ids.

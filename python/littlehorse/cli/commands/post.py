@@ -37,15 +37,15 @@ from littlehorse.model import (
     WfRun,
     WfSpec,
 )
-from littlehorse.runs.display.spelling import status_word
-from littlehorse.runs.fallback.refusals import refusal_reason
-from littlehorse.runs.story.event_schema import (
+from littlehorse.runs._declared.schemas import (
     common_event_schema,
     event_schema_in,
     event_waits,
     fetch_receivers,
     fetch_version,
 )
+from littlehorse.runs.display.spelling import status_word
+from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.notes._senders import typed_by_person
 

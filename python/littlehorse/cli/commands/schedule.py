@@ -12,7 +12,7 @@ import grpc
 
 from littlehorse._operations import schedules
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.run import INPUT_HELP, add_input_arguments, declaring_inputs, read_inputs
+from littlehorse.cli.commands.runs._start import INPUT_HELP, add_input_arguments, declaring_inputs, read_inputs
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.cli.errors import CliError

@@ -15,7 +15,7 @@ import grpc
 
 from littlehorse.cli import search_kinds
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.run import get_wf_spec
+from littlehorse.cli.commands.runs._start import get_wf_spec
 from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_request
 from littlehorse.cli.commands.runs.reverse_search import newest_page
 from littlehorse.cli.display.output import CommandResult, Table

@@ -32,6 +32,7 @@ from littlehorse.model import (
     WfSpecId,
     WorkflowEvent,
 )
+from littlehorse.runs._step_order import nodes_in_order
 from littlehorse.runs.display.spelling import is_current, newest_first, word
 from littlehorse.runs.display.terminal import truncate
 from littlehorse.runs.fallback.messages import titled
@@ -49,7 +50,6 @@ from littlehorse.runs.fallback.tracebacks import reason_of
 from littlehorse.runs.story.function_steps import is_activation, task_run_as_call
 from littlehorse.runs.story.program import Program, step_info, thread_title, variable_title
 from littlehorse.runs.story.python_values import raised_in, readable
-from littlehorse.runs.story.step_order import nodes_in_order
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.composites import type_text
 from littlehorse.values.readers.durations import between

@@ -12,7 +12,7 @@ def _definitions(noun: str, kind: str, thing: str, summary: str, name: str, vers
         showing = Code("get", "wf_spec", declare="add_workflow_arguments")
     elif kind == "task-def":
         showing = Code("get", "task_def", declare="add_id", choice="NAME")
-    deleting = Code("definitions", "delete", declare="add_delete_arguments", choice=kind)
+    deleting = Code("_deployed.definitions", "delete", declare="add_delete_arguments", choice=kind)
     unneeded = f"delete a registered {thing} that is no longer needed"
     verbs = (
         Verb("list", f"list the registered {thing}s", code=listing, alias=f"search {kind}"),
@@ -105,7 +105,7 @@ _ACCESS = (
         Verb("get", "show a principal with its rights", "worker",
              code=Code("get", declare="add_kind_arguments", choice="principal"), alias="get principal"),
         Verb("delete", "delete a principal", "worker",
-             code=Code("definitions", "delete", declare="add_delete_arguments", choice="principal"),
+             code=Code("_deployed.definitions", "delete", declare="add_delete_arguments", choice="principal"),
              alias="delete principal"),
     )),
     Noun("quotas", "how many changes a tenant may make per second", (
@@ -116,7 +116,8 @@ _ACCESS = (
         Verb("get", "show the quota of a tenant, or of a caller in it", "shop",
              code=Code("get", declare="add_kind_arguments", choice="quota"), alias="get quota"),
         Verb("delete", "delete a quota", "shop",
-             code=Code("definitions", "delete", declare="add_delete_arguments", choice="quota"), alias="delete quota"),
+             code=Code("_deployed.definitions", "delete", declare="add_delete_arguments", choice="quota"),
+             alias="delete quota"),
     )),
 )
 

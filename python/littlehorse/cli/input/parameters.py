@@ -18,8 +18,8 @@ from littlehorse.cli.input.values import noting_naive_times, parse_annotated, re
 from littlehorse.definitions.calls import BINDING_INPUT, ArgumentBinding, rules_by_name
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
+from littlehorse.runs._declared.schemas import fetch_task_schemas
 from littlehorse.runs.fallback.names import is_python
-from littlehorse.runs.story.event_schema import fetch_task_schemas
 from littlehorse.runs.story.run_data import fetch_source
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from littlehorse.cli.errors import CliError
 
 if TYPE_CHECKING:
-    from littlehorse.client.start_options import StartOptions
+    from littlehorse.client._starts.start_options import StartOptions
 
 
 def add_key_arguments(parser: argparse.ArgumentParser) -> None:
@@ -39,7 +39,7 @@ def read_options(arguments: argparse.Namespace) -> StartOptions:
         return {}
     if arguments.id is None and options.keys() != {"delay"}:
         raise CliError("--if-open, --if-ended and --request-id need --id.", exit_code=2)
-    from littlehorse.client.start_options import check_options  # slow to import
+    from littlehorse.client._starts.start_options import check_options  # slow to import
 
     try:
         return check_options(options, arguments.id)

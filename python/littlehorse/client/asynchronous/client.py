@@ -8,6 +8,15 @@ from types import TracebackType
 from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, Unpack, overload
 from zoneinfo import ZoneInfo
 
+from littlehorse.client._starts.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
+from littlehorse.client._starts.job_registry import JobRegistry
+from littlehorse.client._starts.start_options import KeyOptions, StartOptions
+from littlehorse.client._starts.workflow_call import (
+    AnyWorkflow,
+    require_clear_options,
+    scheduled_workflow,
+    workflow_name,
+)
 from littlehorse.client.asynchronous.bulk_start import CONCURRENCY_DEFAULT, AsyncBulkStart
 from littlehorse.client.asynchronous.completion import AsyncCompletionWait
 from littlehorse.client.asynchronous.named_inputs import scheduled_inputs
@@ -24,19 +33,15 @@ from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, StartsFailed
 from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
-from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
-from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, id_of_key, key_text, user_task_id_of
 from littlehorse.client.other_versions import is_same_schedule, record_type
 from littlehorse.client.run_lists import RunFilters, RunPage, search_request
 from littlehorse.client.schedule_status import change_request
-from littlehorse.client.start_options import KeyOptions, StartOptions
 from littlehorse.client.values import (
     to_request_values,
     to_scheduled_values,
 )
 from littlehorse.client.waiting import Status
-from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options, scheduled_workflow, workflow_name
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse.connection.admin.schedules import CatchUp, Overlap, set_dates

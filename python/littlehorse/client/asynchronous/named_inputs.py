@@ -16,8 +16,8 @@ from littlehorse.client.other_versions import (
 from littlehorse.client.values import to_request_value, to_sent_value
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.model import GetLatestWfSpecRequest, VariableDef, VariableValue, WfRunId, WfSpec
-from littlehorse.runs.story.declared_variables import declared_variables
-from littlehorse.runs.story.event_schema import fetch_input_schema, fetch_version
+from littlehorse.runs._declared.schemas import fetch_input_schema, fetch_version
+from littlehorse.runs._declared.variables import declared_variables
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.converter.unions import WRAPPER
 from littlehorse.values.readers.schema_values import is_wrapper, looks_wrapped, unambiguous_input

@@ -12,6 +12,10 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Generic, TypeVar
 
+from littlehorse.client._starts.job_call import JobCall
+from littlehorse.client._starts.job_registry import JobRegistry
+from littlehorse.client._starts.start_options import StartOptions, run_with_key, with_options
+from littlehorse.client._starts.workflow_call import inputs_of_call, inputs_with_aliases
 from littlehorse.client._unknown_fields import log_unknown_inputs
 from littlehorse.client.asynchronous.named_inputs import unambiguous
 from littlehorse.client.asynchronous.run import AsyncRun, R
@@ -21,14 +25,10 @@ from littlehorse.client.asynchronous.sending import follow_event, receiver_in, w
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, Unreachable
 from littlehorse.client.events import SentEvent
-from littlehorse.client.job_call import JobCall
-from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, new_id, new_run_id
 from littlehorse.client.other_versions import Receiver, drop_needless_binding, has_records, record_type
-from littlehorse.client.start_options import StartOptions, run_with_key, with_options
 from littlehorse.client.values import inputs_as_declared, to_sent_value
 from littlehorse.client.waiting import ENDS, deadline
-from littlehorse.client.workflow_call import inputs_of_call, inputs_with_aliases
 from littlehorse.connection._start_fields import with_key
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse.definitions.calls import BINDING_INPUT

@@ -10,10 +10,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, cast, overload
 
 from littlehorse._operations import correct, rerun, stop
+from littlehorse._operations.correct.effects import report_correction, report_rerun
 from littlehorse._operations.delete import delete_run
 from littlehorse._operations.migrate import stored_plans
 from littlehorse._operations.migrate.planning import fetch_migration, version_text
 from littlehorse._operations.queues import retry_run_now
+from littlehorse._operations.rerun.find_step import find_step
 from littlehorse._operations.rescue.execution import is_being_rescued
 from littlehorse.client._outgoing_events import IfMissing, OutgoingEvent, Recipient
 from littlehorse.client.asynchronous.follower import AsyncRunFollower
@@ -80,12 +82,10 @@ from littlehorse.model import (
     WorkflowEventDefId,
     WorkflowEventId,
 )
+from littlehorse.runs._declared.variables import declared_variables
 from littlehorse.runs.fallback.names import is_python, with_titles
 from littlehorse.runs.story import Story, WaitReason, describe_run, fetch_run_data, wait_reasons
-from littlehorse.runs.story.corrections import report_correction, report_rerun
-from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.failure_trace import failure_traceback
-from littlehorse.runs.story.find_step import find_step
 from littlehorse.runs.story.run_data import fetch_failed_steps, fetch_history
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.definition_names import event_name

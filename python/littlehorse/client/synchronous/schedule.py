@@ -12,9 +12,9 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 from littlehorse._operations import schedules
+from littlehorse.client._starts.job_call import NOT_GIVEN
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import Conflict, InvalidRequest
-from littlehorse.client.job_call import NOT_GIVEN
 from littlehorse.client.keys import Key, key_text, new_id, new_run_id
 from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus, change_request
 from littlehorse.client.synchronous.named_inputs import scheduled_inputs

@@ -44,7 +44,8 @@ from typing import Any, cast
 
 from littlehorse.connection.debugger import is_debugged
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
-from littlehorse.durable._service_names import SEPARATOR, keys_of, names_in
+from littlehorse.durable._services.copies import ServiceCopies
+from littlehorse.durable._services.names import SEPARATOR, keys_of, names_in
 from littlehorse.durable.activation.new_members import add_new_members
 from littlehorse.durable.activation.worker_supplied import (
     WORKER_PATH_PREFIX,
@@ -71,7 +72,6 @@ from littlehorse.durable.machine import corrections, recorded_values, runtime
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.policies import renew_strategies
-from littlehorse.durable.services import ServiceCopies
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.table import Table
@@ -401,7 +401,7 @@ class Entries(Table):
     def _service(self, entry: Entry, original: object, frozen: Mapping[str | None, object]) -> object:
         """Returns a copy of a worker's object, such as an agent, in which the project's functions are the frozen ones.
 
-        `durable/services.py` calls such an object a *service*, and explains the copy.
+        `durable/_services/copies.py` calls such an object a *service*, and explains the copy.
         """
         by_position = self.services.copy(original, entry, frozen)
         if by_position[entry] is not original:

@@ -15,7 +15,7 @@ from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.activation.worker_supplied import MissingVariable
 from littlehorse.values.converter.json_schema import UNCHECKED
 from littlehorse.values.schemas import schema_of
-from littlehorse.worker.calling.unknown_members import lacks_member
+from littlehorse.worker._compatibility.unknown_members import lacks_member
 
 
 def add_new_members(frozen: type[enum.Enum], module: str) -> None:

@@ -50,7 +50,7 @@ class FreezingChoices:
     worker_supplied_choices: frozenset[VariableKey] = frozenset()
     """Like `worker_supplied_settings`, for the variables that `freezing/settings/choices.py` finds."""
     has_services: bool = False
-    """Whether workers supply the settings that hold code in which a run waits (`durable/services.py`)."""
+    """Whether workers supply the settings that hold code in which a run waits (`durable/_services/copies.py`)."""
     follows_holders: bool = False
     """Whether the records and services in closures, and registries of services, count as settings (decision 102)."""
     reads_untyped_events: bool = False

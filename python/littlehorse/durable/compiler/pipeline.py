@@ -141,7 +141,7 @@ class CompiledWorkflow:
     stored_settings: tuple[Setting, ...] = ()
     """The variables whose values it stores, although they may differ between machines."""
     awaits_services: bool = False
-    """Whether the workflow waits inside the code of a setting. Such a setting is a service (`durable/services.py`)."""
+    """Whether the workflow waits inside the code of a setting. Such a setting is a service (`durable/_services/`)."""
     stored_choices: tuple[Choice, ...] = ()
     stored_defaults: tuple[str, ...] = ()
     """The defaults and enum values that it stores, although they may differ between machines."""

@@ -38,7 +38,7 @@ from littlehorse.runs.versions import Version
 from littlehorse.text.definition_names import folded_name
 from littlehorse.values.notes.annotations import models_without_written_aliases
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
-from littlehorse.worker.calling.expected_schemas import result_differences
+from littlehorse.worker._compatibility.expected_schemas import result_differences
 from littlehorse.worker.task import check_declaration
 from littlehorse.worker.task_arguments import misplaced_parameters
 from littlehorse.worker.task_definition import input_name

@@ -24,6 +24,7 @@ from littlehorse.connection.admin.client import calls_on
 from littlehorse.connection.trouble import is_connection_failure
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.workflow_release import release_of_environment
+from littlehorse.durable._mocks.replacements import as_mocked
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import (
@@ -50,7 +51,6 @@ from littlehorse.durable.deploying.stored_code import is_far_from_workers
 from littlehorse.durable.deploying.task_schemas import put_with_schemas
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.own_code import OwnCode
-from littlehorse.durable.replacements import as_mocked
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.model import (
     PutWfSpecRequest,

@@ -22,7 +22,7 @@ from littlehorse.durable.discovery import module_level_definitions
 from littlehorse.durable.schedule import Schedule
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import GetLatestWfSpecRequest, TypeDefinition, VariableValue, WfSpec
-from littlehorse.runs.story.event_schema import fetch_input_schema
+from littlehorse.runs._declared.schemas import fetch_input_schema
 from littlehorse.text.keys import id_of_key
 from littlehorse.utils import with_escaped_json
 from littlehorse.values.passing.sending import send_content

@@ -131,7 +131,7 @@ class Provenance(TypedDict):
     compiler: NotRequired[int]
     """The `COMPILER` with which the code was first deployed. The releases up to 0.2.0 did not record it."""
     services: NotRequired[dict[str, list[str]]]
-    """The names of the frozen code for each service: a worker's object that holds such code (`../services.py`)."""
+    """The names of the frozen code for each service: a worker's object that holds such code (`../_services/`)."""
 
 
 class Lines(TypedDict):

@@ -94,7 +94,7 @@ class Versions:
         """Returns a version. Raises CannotExecute if it cannot be loaded, or must not be."""
         key = call.host.tenant, call.host.code_keys, id.name, header
         version = self._versions.get(key) or self._load(call, id, key)
-        # The version has copies of some of the worker's objects (`durable/services.py`). If the program has changed the
+        # The version has copies of some of the worker's objects (`durable/_services/`). If the program has changed the
         # originals since, the version is loaded again.
         services = version.program.services
         if services.containers and services.is_outdated():

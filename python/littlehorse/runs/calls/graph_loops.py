@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import ThreadSpec
-from littlehorse.runs.story.step_order import drawn_edges, nodes_in_order
+from littlehorse.runs._step_order import drawn_edges, nodes_in_order
 
 T = TypeVar("T", bound=Hashable)
 # Names of the first nodes of all loops around a node, the outermost first. A loop contains its first node.

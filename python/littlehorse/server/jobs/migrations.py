@@ -20,8 +20,8 @@ from littlehorse.model import (
     WfSpecId,
     WorkflowMigrationPlan,
 )
+from littlehorse.runs._step_order import next_steps, reachable, steps_of
 from littlehorse.runs.fallback.names import node_title
-from littlehorse.runs.story.step_order import next_steps, reachable, steps_of
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
 from littlehorse.server.jobs.failures import is_stopped

@@ -30,6 +30,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
+from littlehorse._operations.rerun.repeated_steps import repeated_steps
 from littlehorse.connection.admin.admin_pb2 import RescuePlan
 from littlehorse.model import (
     ERROR,
@@ -46,7 +47,6 @@ from littlehorse.model import (
     WorkflowMigrationPlanId,
 )
 from littlehorse.runs.fallback.names import is_python, node_title, with_titles
-from littlehorse.runs.story.repeated_steps import repeated_steps
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import Code, RpcError

@@ -93,8 +93,8 @@ def adapt_values(services: Services, tenant: str, repair: RepairJob, run: WfRun,
     """
     if not command.variables:
         return ""
+    from littlehorse.runs._declared.schemas import variable_in
     from littlehorse.runs.field_names import VersionSchema, adapt_to_run  # these are slow to import
-    from littlehorse.runs.story.event_schema import variable_in
 
     id, definitions = run.wf_spec_id, services.definitions
     stored = definitions.get(Kind.WF_SPEC, tenant, id.name, id.major_version, id.revision)

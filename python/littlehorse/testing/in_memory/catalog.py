@@ -10,12 +10,12 @@ from collections.abc import Callable
 from pathlib import PurePath
 from typing import Any
 
+from littlehorse.durable._mocks.replacements import record_fakes, task_behind
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.definitions import AnyTask, AnyWorkflow, TaskDefinition, WorkflowDefinition
 from littlehorse.durable.discovery import task_below
 from littlehorse.durable.format.nodes import HANDLE, RECEIVE
 from littlehorse.durable.memory.calls import OpenCall
-from littlehorse.durable.replacements import record_fakes, task_behind
 from littlehorse.model import ThreadSpec, VariableValue
 from littlehorse.testing.in_memory.execution import Executor
 from littlehorse.testing.in_memory.results import KnownResults, is_closed

@@ -38,7 +38,7 @@ from littlehorse.testing.in_memory.runs import ServedRun
 from littlehorse.testing.in_memory.sizes import failure_of_result
 from littlehorse.testing.in_memory.tasks import DirectCalls, Effect, TaskFunctions, TaskNotAllowed
 from littlehorse.text.run_ids import run_id_of
-from littlehorse.worker.calling.expected_schemas import add_caught_names
+from littlehorse.worker._compatibility.expected_schemas import add_caught_names
 
 STEPS_MAX = 100_000
 """Number of steps in one call of `Director.play` after which the runs count as endless."""

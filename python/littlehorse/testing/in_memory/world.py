@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta
 from typing import Any, ParamSpec, Self, TypeVar
 
+from littlehorse.client._starts.workflow_call import inputs_of_call
 from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.values import to_request_value
-from littlehorse.client.workflow_call import inputs_of_call
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.testing.in_memory.agenda import Arrival, Rank

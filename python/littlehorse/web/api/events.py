@@ -8,13 +8,13 @@ from typing import Any
 from starlette.responses import Response
 
 from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
+from littlehorse.client._starts.start_options import with_options
 from littlehorse.client.asynchronous.sending import follow_event
 from littlehorse.client.catalog.descriptions import time_text
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed
 from littlehorse.client.events import SentEvent, repeated_event
 from littlehorse.client.keys import id_of_key, new_id
-from littlehorse.client.start_options import with_options
 from littlehorse.connection._start_fields import with_key
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunResponse
 from littlehorse.definitions._event_types import EventTypes

@@ -7,10 +7,7 @@ from dataclasses import replace
 import grpc
 from starlette.responses import Response
 
-from littlehorse.client.catalog.descriptions import summary
-from littlehorse.client.errors import ClientError, Conflict
-from littlehorse.client.keys import id_of_key
-from littlehorse.client.start_options import (
+from littlehorse.client._starts.start_options import (
     DELAY_SECONDS_MAX,
     IF_ENDED,
     IF_OPEN,
@@ -19,6 +16,9 @@ from littlehorse.client.start_options import (
     run_with_key,
     with_options,
 )
+from littlehorse.client.catalog.descriptions import summary
+from littlehorse.client.errors import ClientError, Conflict
+from littlehorse.client.keys import id_of_key
 from littlehorse.connection._start_fields import unknown_inputs_of, with_key
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse.model import RunWfRequest, VariableId, WfRun, WfRunId

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from littlehorse.model import FailureHandlerDef, Node, ThreadVarDef, TypeDefinition, VariableDef, VariableType, WfSpec
+from littlehorse.runs._step_order import nodes_in_order, steps_of
 from littlehorse.runs.fallback.names import (
     child_title,
     is_generated,
@@ -15,7 +16,6 @@ from littlehorse.runs.fallback.names import (
 )
 from littlehorse.runs.search.declared import DeclaredValue, declared_values
 from littlehorse.runs.story.program import Program, thread_title
-from littlehorse.runs.story.step_order import nodes_in_order, steps_of
 from littlehorse.values.schemas._annotations import annotation_text
 from littlehorse.web.dashboard.expressions import condition_of, mutation_text, text_of
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from typing import Any
 
 from littlehorse.model import Node, ThreadSpec
+from littlehorse.runs._step_order import steps_of
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.program import Frame, Program
-from littlehorse.runs.story.step_order import steps_of
 
 
 def source_of(program: Program | None) -> list[dict[str, Any]]:

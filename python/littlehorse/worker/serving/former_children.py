@@ -21,7 +21,7 @@ from littlehorse.connection.admin.client import rpc_on
 from littlehorse.definitions.spec_extensions import step_queue
 from littlehorse.logs import Log
 from littlehorse.model.object_id_pb2 import TaskDefId
-from littlehorse.worker.session.problem_log import describe
+from littlehorse.worker._problem_log import describe
 from littlehorse.worker.task_worker import LHTaskWorker
 from littlehorse.worker.transport import HEARTBEAT_CHANNEL
 

@@ -10,6 +10,4 @@
 | `pings.py` | keeps the polls valid while the event loop works, and replaces a connection that has gone silent |
 | `claims.py` | returns the attempts that a broken stream has lost, without using a retry |
 | `quarantine.py` | executes one at a time of the tasks that may have killed a worker |
-| `problem_log.py` | logs an outage once for all connections that it affects |
-| `prefetch.py` | decides when a function polls for more tasks than it may run |
 """

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from littlehorse.connection.admin.key_proofs import CallOptions
 from littlehorse.connection.admin.worker_views_pb2 import TaskDelivery
 from littlehorse.model.service_pb2 import PollTaskRequest
-from littlehorse.worker.slots import PollStream
+from littlehorse.worker._concurrency.slots import PollStream
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub

@@ -13,11 +13,11 @@ import littlehorse.worker.settings as settings
 from littlehorse.connection.admin.key_proofs import CallOptions
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest
+from littlehorse.worker._concurrency.slots import PollStream, Slots
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
 from littlehorse.worker.session.claims import Claims
 from littlehorse.worker.session.contract_stream import ContractStream, OnDeliveries
 from littlehorse.worker.session.worker_session import WorkerSession
-from littlehorse.worker.slots import PollStream, Slots
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub

@@ -20,7 +20,7 @@ from littlehorse.values.notes.secrets import has_secret_notes
 from littlehorse.values.passing.contents import content_of, read_data
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.sending import send_content, send_for_display
-from littlehorse.worker.calling import checkpoint_values
+from littlehorse.worker._checkpoints import values as checkpoint_values
 from littlehorse.worker.calling.exception_details import describe
 from tests.durable.simulated.runs import Failed, simulate
 from tests.durable.simulated.workers import Mode

@@ -10,8 +10,8 @@ import pytest
 from littlehorse.client import Client, RunFailed
 from littlehorse.durable import deploy
 from tests.sdk.worker.operating import programs
+from tests.sdk.worker.operating.test_work_command import lh_work
 from tests.sdk.worker.runs import SECONDS
-from tests.sdk.worker.test_work_command import lh_work
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300), pytest.mark.usefixtures("lh_server")]
 

@@ -13,15 +13,15 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 import littlehorse.worker
-from littlehorse.cli.commands.tasks.probes import FUNCTION_METRICS, PROCESS_METRICS
+from littlehorse.cli.commands._work.probes import FUNCTION_METRICS, PROCESS_METRICS
 from littlehorse.client import AsyncClient, Client
 from littlehorse.testing import Server
 from littlehorse.worker import Workers
 from littlehorse.worker.serving import load
 from tests.cluster.servers import fetch_probe
 from tests.sdk.worker.operating import programs
+from tests.sdk.worker.operating.test_work_command import Work, lh_work
 from tests.sdk.worker.runs import SECONDS, has_ended, until
-from tests.sdk.worker.test_work_command import Work, lh_work
 from tests.support.driver import LH, ROOT, eventually
 
 HEALTH = "--health=127.0.0.1:0"

@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from littlehorse.client import Client
+from tests.sdk.worker.operating.test_work_command import Work, lh_work, result, write
 from tests.sdk.worker.outages import programs
 from tests.sdk.worker.outages.sites import outlast
 from tests.sdk.worker.outages.test_supervision import begun, program
 from tests.sdk.worker.runs import SECONDS, children_of, has_ended, release
-from tests.sdk.worker.test_work_command import Work, lh_work, result, write
 from tests.support.driver import LH, eventually
 
 pytestmark = pytest.mark.usefixtures("lh_server")

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.commands.tasks.process_claims import report_death
+from littlehorse.cli.commands._work.process_claims import report_death
 from littlehorse.client import Client, Run
 from littlehorse.client.synchronous.run_of_key import history_of
 from littlehorse.config import LHConfig

@@ -11,10 +11,10 @@ import pytest
 
 from littlehorse.cli.main import main
 from littlehorse.client import Client
+from tests.sdk.worker.operating.test_work_command import lh_work
 from tests.sdk.worker.outages import programs
 from tests.sdk.worker.outages.sites import Site, outlast
 from tests.sdk.worker.runs import SECONDS, attempts, has_ended, process_ids, release, signal_with_children
-from tests.sdk.worker.test_work_command import lh_work
 from tests.support.driver import eventually
 
 

@@ -23,9 +23,9 @@ from littlehorse.model import RegisterTaskWorkerResponse, TaskStatus
 from littlehorse.worker import LHTaskWorker, WorkerContext, Workers
 from littlehorse.worker.session import worker_session
 from littlehorse.worker.workers import _heartbeat_timeouts
+from tests.sdk.worker.operating.test_work_command import lh_work
 from tests.sdk.worker.runs import SECONDS, attempts, process_ids, start, until
 from tests.sdk.worker.session import jobs
-from tests.sdk.worker.test_work_command import lh_work
 from tests.support.driver import ServerProcess, eventually
 
 

@@ -13,7 +13,7 @@ from littlehorse.client import AsyncClient, AsyncRun
 from littlehorse.model import ListTaskRunsRequest, TaskStatus
 from littlehorse.testing import Server
 from littlehorse.worker import LHConnection, Workers
-from littlehorse.worker.slots import PollStream
+from littlehorse.worker._concurrency.slots import PollStream
 from tests.sdk.worker.runs import SECONDS
 
 EXTRA = 12

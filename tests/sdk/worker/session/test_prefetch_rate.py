@@ -6,14 +6,14 @@ from types import SimpleNamespace
 import pytest
 
 from littlehorse.worker import settings
-from littlehorse.worker.session.prefetch import Prefetch
+from littlehorse.worker._concurrency.prefetch import Prefetch
 
 
 @pytest.mark.parametrize(("per_second", "extra_polls"), [(10, 0), (60, 56), (100, 56), (1000, 56)])
 def test_only_rare_tasks_are_not_prefetched(per_second: int, extra_polls: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """A saturated process may finish only 100 tasks per second for each of its functions."""
     now = 0.0
-    monkeypatch.setattr("littlehorse.worker.session.prefetch.time", SimpleNamespace(monotonic=lambda: now))
+    monkeypatch.setattr("littlehorse.worker._concurrency.prefetch.time", SimpleNamespace(monotonic=lambda: now))
     prefetch = Prefetch(on_change=lambda: None)
     prefetch.is_possible = True
 

@@ -17,8 +17,8 @@ from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.durable import CompileError
 from littlehorse.durable.compiler import compile_workflow
 from littlehorse.model import PutWfSpecRequest, VariableType, WfSpec, WfSpecId
+from littlehorse.runs._step_order import steps_of
 from littlehorse.runs.story.program import Program, program_of
-from littlehorse.runs.story.step_order import steps_of
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.dashboard.diagram import shapes_of
 from littlehorse.web.dashboard.diagram.scene import Place, Scene

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, is_resumable
 from littlehorse.model import Node, WfSpec
+from littlehorse.runs._step_order import nodes_in_order, steps_of
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.program import Program
-from littlehorse.runs.story.step_order import nodes_in_order, steps_of
 
 # Name of the ThreadSpec, name of the node.
 NodeKey = tuple[str, str]

@@ -1,1 +1,1 @@
-"""The commands about what is deployed: applications, the versions of workflows, and the signing of their code."""
+"""Commands that deploy definitions and delete them, and those for applications, versions and signed code."""

@@ -96,7 +96,7 @@ def sign(connection: Connection, arguments: argparse.Namespace) -> CommandResult
 
 def _digests_of(source: str) -> Collection[str]:
     """Returns the digests of the code that this release and earlier ones compile from a source."""
-    from littlehorse.cli.commands.deploy import decorated_among
+    from littlehorse.cli.commands._deployed.deploy import decorated_among
     from littlehorse.cli.program import import_program
     from littlehorse.cli.user_code import output_to_stderr
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.many_runs import repair
-from littlehorse.cli.commands.run import get_wf_spec
+from littlehorse.cli.commands.runs._start import get_wf_spec
 from littlehorse.cli.commands.runs.filters import search_request
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
@@ -82,7 +82,7 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
 
 def _plan_table(old: WfSpec, new: WfSpec, plan: PutWorkflowMigrationPlanRequest) -> Table:
     """Lists the steps thread by thread, in the order of the program. The names of steps repeat in other threads."""
-    from littlehorse.runs.story.step_order import steps_of  # slow to import
+    from littlehorse.runs._step_order import steps_of  # slow to import
 
     table = Table(["THREAD", "STEP", "BECOMES"], complete=["STEP", "BECOMES"])
     targets = set()

@@ -29,7 +29,7 @@ from littlehorse.cli.commands.many_runs.causes import (
     replay_of_trial,
     versions_of_reruns,
 )
-from littlehorse.cli.commands.run import get_wf_spec
+from littlehorse.cli.commands.runs._start import get_wf_spec
 from littlehorse.cli.commands.runs.correction import parse_bulk_correction
 from littlehorse.cli.commands.runs.filters import add_variable_filter, search_request
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table

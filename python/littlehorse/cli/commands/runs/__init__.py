@@ -1,1 +1,1 @@
-"""Commands that describe and correct one WfRun."""
+"""Commands that start, list, describe and correct WfRuns."""

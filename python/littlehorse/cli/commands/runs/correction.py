@@ -7,9 +7,14 @@ from itertools import islice
 
 from littlehorse._operations import correct
 from littlehorse._operations import rerun as reruns
+from littlehorse._operations.correct.copies import open_copies
+from littlehorse._operations.correct.effects import describe_tasks, latest_correction, unreached
+from littlehorse._operations.correct.kept_values import kept_values
+from littlehorse._operations.rerun.find_step import find_step
+from littlehorse._operations.rerun.repeated_steps import describe_repeats, repeated_steps
 from littlehorse._operations.rescue.requests import rescue_plan
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.run import split_assignment
+from littlehorse.cli.commands.runs._start import split_assignment
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult, struct_of
 from littlehorse.cli.display.run_status import run_status
@@ -30,15 +35,10 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
+from littlehorse.runs._declared.schemas import fetch_variable_schema, variable_schema
+from littlehorse.runs._declared.variables import declared_variables
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.replays import lines_of
-from littlehorse.runs.story.copies import open_copies
-from littlehorse.runs.story.corrections import describe_tasks, latest_correction, unreached
-from littlehorse.runs.story.declared_variables import declared_variables
-from littlehorse.runs.story.event_schema import fetch_variable_schema, variable_schema
-from littlehorse.runs.story.find_step import find_step
-from littlehorse.runs.story.kept_values import kept_values
-from littlehorse.runs.story.repeated_steps import describe_repeats, repeated_steps
 from littlehorse.runs.story.run_data import fetch_program, list_node_runs
 from littlehorse.runs.versions import version_of_rerun
 from littlehorse.text.run_ids import run_name

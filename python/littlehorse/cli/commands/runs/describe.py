@@ -7,6 +7,7 @@ import argparse
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._operations.correct.effects import describe_tasks
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Sentences, Table
 from littlehorse.cli.display.repair_advice import repair_advice
@@ -42,7 +43,6 @@ from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.signatures import RunSignatures, change_text, read_run_signatures, signer_text
 from littlehorse.runs.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
-from littlehorse.runs.story.corrections import describe_tasks
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.inputs import RunInputs, fetch_inputs
 from littlehorse.runs.story.outcome import root_failure

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import grpc
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.run import get_wf_spec
+from littlehorse.cli.commands.runs._start import get_wf_spec
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.parser import whole_number

@@ -9,7 +9,7 @@ import time
 from collections import Counter
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.run import POLL_SECONDS_MAX
+from littlehorse.cli.commands.runs._start import POLL_SECONDS_MAX
 from littlehorse.cli.display.output import CommandResult, struct_of
 from littlehorse.cli.display.source_listing import Listing
 from littlehorse.cli.input.values import parse_wf_run_id

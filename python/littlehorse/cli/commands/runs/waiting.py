@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.run import FINISHED, RunProgress, ended_result, wait_for_end
+from littlehorse.cli.commands.runs._start import FINISHED, RunProgress, ended_result, wait_for_end
 from littlehorse.cli.display.output import CommandResult, json_for
 from littlehorse.cli.display.wait_reasons import current_reasons
 from littlehorse.cli.errors import CliError

@@ -1,1 +1,1 @@
-"""Commands for tasks: `lh tasks start` executes one, `lh work` runs the workers of a module."""
+"""Commands for tasks: they execute one, control their queues, and list their workers."""

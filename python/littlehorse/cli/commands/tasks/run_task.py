@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands import run
+from littlehorse.cli.commands.runs import _start as run
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.start_options import add_key_arguments

@@ -27,7 +27,7 @@ from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.tracking import mark_changed
 from littlehorse.values.passing.differences import differences
-from littlehorse.worker.calling.written_calls import written_call
+from littlehorse.worker._compatibility.written_calls import written_call
 
 
 def take_call_input(state: RunState, masks: Masks, written: ActivationVariable) -> bool:

@@ -13,12 +13,12 @@ import ast
 from collections import deque
 from collections.abc import Iterator
 
+from littlehorse.durable._services.copies import attributes_in
 from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee
 from littlehorse.durable.machine.operations import Definition
-from littlehorse.durable.services import attributes_in
 
 _IMPORTERS = ("__import__", "import_module", "import_string", "locate", "resolve_name")
 """The functions of Python, Django and Werkzeug that find an object by its path."""

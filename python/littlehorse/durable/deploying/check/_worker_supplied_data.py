@@ -21,6 +21,7 @@ from collections.abc import Iterator, Set
 from types import MappingProxyType, SimpleNamespace
 
 from littlehorse.definitions.spec_extensions import stable_module_name
+from littlehorse.durable._services.copies import members_of
 from littlehorse.durable.activation.worker_supplied import is_settings_class, local_module_name
 from littlehorse.durable.analysis.origins import Origins
 from littlehorse.durable.analysis.sources import Project, globals_of
@@ -32,7 +33,6 @@ from littlehorse.durable.deploying.check.names import words_in
 from littlehorse.durable.format.bundle import LIBRARY_FILE, Bundle
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.format.units import unit_index
-from littlehorse.durable.services import members_of
 from littlehorse.values.notes.messages import passed_encoding
 
 _DATA = (int, float, str, bytes, dict, list, tuple, set, frozenset, MappingProxyType, SimpleNamespace)

@@ -22,7 +22,7 @@ from littlehorse.model import Node, PutWfSpecRequest, TaskDef, WfSpec
 from littlehorse.runs.versions import Version
 from littlehorse.values.converter.json_schema import ALIASES, OWN_DEFAULTS, Schema
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
-from littlehorse.worker.calling.expected_schemas import is_optional_parameter, result_differences
+from littlehorse.worker._compatibility.expected_schemas import is_optional_parameter, result_differences
 
 Schemas = Mapping[str, Any]
 """The JSON Schemas of a task or a workflow, as `definitions/spec_schemas.py` describes them."""

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import NodeRun, StartMultipleThreadsRun, StartThreadRun, WfSpec
+from littlehorse.runs._step_order import nodes_in_order
 from littlehorse.runs.fallback.names import is_internal, node_title, visible_kind
 from littlehorse.runs.story.program import thread_title
-from littlehorse.runs.story.step_order import nodes_in_order
 from littlehorse.web.dashboard.diagram.python_flow import report_name
 from littlehorse.web.dashboard.json_view import version
 from littlehorse.web.dashboard.server_client import ServerClient

@@ -20,11 +20,11 @@ from collections.abc import Iterator
 
 from littlehorse.definitions.spec_extensions import EXCLUSIVE
 from littlehorse.model import ThreadSpec
+from littlehorse.runs._step_order import steps_of
 from littlehorse.runs.calls.graph_loops import loops_of
 from littlehorse.runs.fallback.names import is_caught_error, is_generated, node_title
 from littlehorse.runs.fallback.names import is_listener as is_listener
 from littlehorse.runs.story.program import Frame, Program
-from littlehorse.runs.story.step_order import steps_of
 from littlehorse.web.dashboard.diagram.flow import OTHERWISE, STARTS, Item, Link, in_order, predecessors, simplified
 from littlehorse.web.dashboard.diagram.labels import case_at, edge_labels, line_within, side_of
 

@@ -42,8 +42,8 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.runs.story.declared_variables import declared_variables
-from littlehorse.runs.story.event_schema import fetch_version
+from littlehorse.runs._declared.schemas import fetch_version
+from littlehorse.runs._declared.variables import declared_variables
 from littlehorse.text.run_ids import is_run_name, run_id_of
 from littlehorse.values.notes._senders import typed_by_person
 from littlehorse.values.readers.durations import interval_ms

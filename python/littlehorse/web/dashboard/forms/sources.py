@@ -32,7 +32,7 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.runs.story.event_schema import event_schema_in, fetch_task_schemas, fetch_version, variable_schema
+from littlehorse.runs._declared.schemas import event_schema_in, fetch_task_schemas, fetch_version, variable_schema
 from littlehorse.runs.story.run_data import fetch_source
 from littlehorse.values.converter.json_schema import Schema, record_schema
 from littlehorse.values.readers.schema_values import (

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
+from littlehorse._operations.correct.effects import describe_tasks, unreached
 from littlehorse.client.catalog.signature_export import answer_texts
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
 from littlehorse.connection.admin.scheduled_time import origin_text
 from littlehorse.connection.reads import all_results
 from littlehorse.model import ListUserTaskRunRequest, NodeRunId, UserTaskRun, VariableValue, WfRunId, WfSpecId
+from littlehorse.runs._declared.schemas import variable_schema
 from littlehorse.runs.failed_handlers import state_of
 from littlehorse.runs.fallback.names import is_generated, is_internal, node_title
 from littlehorse.runs.signatures import Signature, change_text, read_run_signatures, signer_text
-from littlehorse.runs.story.corrections import describe_tasks, unreached
-from littlehorse.runs.story.event_schema import variable_schema
 from littlehorse.runs.story.program import variable_title
 from littlehorse.runs.story.run_data import fetch_history
 from littlehorse.runs.versions import version_of_rerun

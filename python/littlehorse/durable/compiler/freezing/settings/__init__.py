@@ -14,7 +14,7 @@ After the compiler, settings are the subject of these modules in `durable/`:
 
 | Module | Job |
 |---|---|
-| `activation/worker_supplied.py`, `services.py`, `policy_settings.py` | give a run the objects of its worker |
+| `activation/worker_supplied.py`, `_services/`, `policy_settings.py` | give a run the objects of its worker |
 | `activation/masks/_worker_objects.py` | keeps their contents out of its Variables |
 | `serving/comparison.py` | replaces the settings that a version stores, or declines it |
 | `deploying/check/_worker_supplied_data.py` | refuses an edit of the settings that open runs read |

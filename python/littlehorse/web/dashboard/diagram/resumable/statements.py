@@ -26,9 +26,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from littlehorse.model import Node, WfSpec
+from littlehorse.runs._step_order import drawn_edges
 from littlehorse.runs.fallback.names import is_internal, node_title
 from littlehorse.runs.story.program import Frame, Function, Program, step_info
-from littlehorse.runs.story.step_order import drawn_edges
 from littlehorse.web.dashboard.diagram.flow import OTHERWISE, Item, Kind, Link
 from littlehorse.web.dashboard.diagram.labels import case_heading
 from littlehorse.web.dashboard.diagram.python_flow import heading

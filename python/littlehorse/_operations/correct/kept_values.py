@@ -1,0 +1,52 @@
+"""Finds the places in a Python workflow that keep the old value of a corrected variable (03/E-1824).
+
+A correction replaces the variable, and the inputs of open tasks that the server reads from it. It cannot reach a value
+that the code has already computed from the variable, as in `charge(total * 2)`, or one that an inner function has
+taken. This module searches the source for such lines, so that the operator can be warned.
+"""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator
+
+from littlehorse._operations.correct.copies import reads
+from littlehorse.connection.reads import ABSENT_CODES, Call, find
+from littlehorse.model import WfSpec, WfSpecId
+from littlehorse.runs.story.run_data import fetch_program
+
+_FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
+
+
+def kept_values(call: Call, id: WfSpecId, name: str) -> list[str]:
+    """Returns a sentence, without a full stop, if inner functions or calls of tasks may keep the old value."""
+    program = fetch_program(call, id)
+    wf_spec: WfSpec | None = find(call, "GetWfSpec", id, *ABSENT_CODES) if program else None
+    if program is None or wf_spec is None or (main := program.definition()) is None:
+        return []
+    shown, nodes = program.variables.get(name, name), wf_spec.thread_specs[wf_spec.entrypoint_thread_name].nodes
+    tasks = {end: nodes[it].task for it, end in program.call_ends.items() if it in nodes and nodes[it].HasField("task")}
+    inner = (it for it in ast.walk(main) if it is not main and isinstance(it, _FUNCTIONS))
+    own = {it for each in ast.iter_child_nodes(main) for it in _mentions(each, shown)}
+    kept = {it for each in inner for it in own.intersection(ast.walk(each))}
+    for node in (it for it in ast.walk(main) if isinstance(it, ast.Call)):
+        if (task := tasks.get((node.end_lineno or 0, node.end_col_offset or 0))) is not None:
+            given = [found for it in (*node.args, *node.keywords) if (found := own.intersection(ast.walk(it)))]
+            # The correction reaches the call if its node reads the variable for each argument that mentions it.
+            is_reached = len(given) <= sum(reads(it, name) for it in task.variables)
+            kept = kept.difference(*given) if is_reached else kept.union(*given)
+    if not (lines := sorted({it.lineno for it in kept})):
+        return []
+    places = f"line{'s' * (len(lines) > 1)} {', '.join(map(str, lines))} of {program.functions[0].file}"
+    return [f"What has already been taken from {shown} in {places} keeps the old value, also in a rescued step"]
+
+
+def _mentions(node: ast.AST, name: str) -> Iterator[ast.Name]:
+    """Yields where a variable is read, except in the body of a function that has a parameter with its name."""
+    if isinstance(node, ast.Name) and node.id == name and isinstance(node.ctx, ast.Load):
+        yield node
+    parts = list(ast.iter_child_nodes(node))
+    if isinstance(node, _FUNCTIONS) and any(isinstance(it, ast.arg) and it.arg == name for it in ast.walk(node.args)):
+        parts = [node.args]
+    for part in parts:
+        yield from _mentions(part, name)

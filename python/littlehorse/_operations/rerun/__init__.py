@@ -1,0 +1,92 @@
+"""Starts a new run with the history of another one up to a step (03/E-755).
+
+`find_step` finds the step that a user names, and `repeated_steps` says what a rerun from there would execute again.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from littlehorse._operations import replays
+from littlehorse._operations.migrate import stored_plans
+from littlehorse.connection.admin.admin_pb2 import (
+    OutdatedRun,
+    RerunWfRunRequest,
+)
+from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
+from littlehorse.connection.reads import Call
+from littlehorse.model import (
+    GetLatestWfSpecRequest,
+    NodeRunId,
+    VariableValue,
+    WfRun,
+    WfRunId,
+    WfSpecId,
+)
+from littlehorse.runs.story.run_data import fetch_history
+from littlehorse.text.run_ids import run_name
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Options:
+    """The choices of a rerun."""
+
+    variables: Mapping[str, VariableValue] = field(default_factory=dict)
+    """New values, which apply from the first step on."""
+    force: bool = False
+    """Reruns although that repeats other work, keeps work that was undone, or changes signed values."""
+    override_signatures: bool = False
+    """Changes signed values, and forces nothing else."""
+    migrate: bool = False
+    """Executes the latest version."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The new run, and its replay if it has had one. That may still wait for a worker."""
+
+    run: WfRun
+    replay_status: ReplayStatus | None
+
+
+def plan(id: WfRunId, step: NodeRunId, options: Options) -> RerunWfRunRequest:
+    """Returns the request for a rerun that begins with this step."""
+    return RerunWfRunRequest(
+        wf_run_id=id,
+        thread_run_number=step.thread_run_number,
+        position=step.position,
+        variables=options.variables,
+        avoids_repeats=not options.force,
+        is_forced=options.force or options.override_signatures,
+        uses_latest=options.migrate,
+    )
+
+
+def check(call: Call, request: RerunWfRunRequest) -> str:
+    """Raises the error that a rerun would get, without starting it. Returns what could not be checked."""
+    if not fetch_history(call, request.wf_run_id).has_dry_reruns:
+        return "The rerun may still be refused: a server of an earlier release cannot check that in advance."
+    dry = copy.copy(request)
+    dry.is_dry = True
+    call("RerunWfRun", dry)
+    if request.uses_latest:
+        return "A worker checks the new code only when the rerun starts, and may still refuse it."
+    return ""
+
+
+def execute(call: Call, request: RerunWfRunRequest) -> Outcome:
+    """Starts a rerun. Raises OperationRefused if it cannot use the latest version although it must."""
+    if request.uses_latest:
+        replays.require_support(call, request.wf_run_id)
+        own: WfSpecId = call("GetWfRun", request.wf_run_id).wf_spec_id
+        latest: WfSpecId = call("GetLatestWfSpec", GetLatestWfSpecRequest(name=own.name)).id
+        if latest != own:
+            stored_plans.put_plans(call, [OutdatedRun(wf_spec_id=own, latest=latest, is_resumable=True)])
+    run: WfRun = call("RerunWfRun", request)
+    if not request.uses_latest or not (status := replays.await_end(call, run.id)).number:
+        return Outcome(run, None)
+    advice = f"The rerun has executed nothing. To force it: lh runs rescue {run_name(run.id)} --migrate --force"
+    replays.require_applied(status, [advice] if any(report.needs_force for report in status.reports) else [])
+    return Outcome(call("GetWfRun", run.id), status)

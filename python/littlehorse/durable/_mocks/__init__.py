@@ -1,0 +1,1 @@
+"""Executes a mock as the task that it replaces. Open `replacements.py` first."""
