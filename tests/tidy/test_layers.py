@@ -257,19 +257,14 @@ def test_the_modules_of_a_folder_have_no_cycle(folder: str) -> None:
     assert cycle({module: others for module, others in ordered_imports().items() if module.startswith(folder)}) == []
 
 
-def test_the_folders_of_durable_have_no_cycle() -> None:
-    """Imports inside functions count, but not those for types. The modules of `machine/` count as one."""
-
-    def part(module: str) -> str:
-        return "durable.machine" if module.startswith("durable.machine.") else module
-
-    ignored = {("durable.compiler.shortcuts.search", "durable.compiler.__init__")}  # it takes a subpackage from there
-    parts: dict[str, set[str]] = {}
-    for module, others in package_imports(with_types=False).items():
-        if module.startswith("durable.") and module != "durable.__init__":
-            parts.setdefault(part(module), set()).update(part(it) for it in others if (module, it) not in ignored)
-    assert len(parts) > 200
-    assert cycle({name: others - {name} for name, others in parts.items()}) == []
+def test_durable_has_no_cycle() -> None:
+    """Imports inside functions count, but not those for types."""
+    imports = package_imports(with_types=False)
+    modules = {name: set(others) for name, others in imports.items() if name.startswith("durable.")}
+    del modules["durable.__init__"]
+    modules["durable.compiler.shortcuts.search"].remove("durable.compiler.__init__")  # it takes a subpackage from there
+    assert len(modules) > 200
+    assert cycle({name: others - {name} for name, others in modules.items()}) == []
 
 
 def test_no_part_of_the_worker_imports_its_exports() -> None:

@@ -17,7 +17,7 @@ from tests.support.driver import DEADLINE_SECONDS
 async def statuses(access: ServerAccess) -> list[str]:
     """Calls an RPC that the server lacks, from a thread and from the event loop."""
     with pytest.raises(grpc.RpcError) as raised:
-        access.shared.connect()[0].unary_unary("/a/B", None, None)(b"", timeout=DEADLINE_SECONDS)
+        access.shared.connect().channel.unary_unary("/a/B", None, None)(b"", timeout=DEADLINE_SECONDS)
     call = access.channel().unary_unary("/a/B", None, None)(b"", timeout=DEADLINE_SECONDS)
     return [raised.value.code().name, (await call.code()).name]
 

@@ -50,6 +50,14 @@ class Part(NamedTuple):
             object.__setattr__(self.holder, self.name, value)  # a frozen dataclass can have a list that grows
 
 
+class _Field(NamedTuple):
+    """A field of the dependencies, at any depth."""
+
+    path: str
+    part: Part
+    data: object
+
+
 class BuiltDeps:
     """The data in the dependencies, by dotted paths. `rebuild` calls their function again, if they have one."""
 
@@ -106,7 +114,7 @@ class BuiltDeps:
                 pending += _items_of(value) if isinstance(value, _COLLECTIONS) else attributes_of(value).values()
         return list(found.values())
 
-    def _walk(self, holder: object, prefix: str, depth: int) -> Iterator[tuple[str, Part, object]]:
+    def _walk(self, holder: object, prefix: str, depth: int) -> Iterator[_Field]:
         for name, value in _fields_of(holder).items():
             is_credential = isinstance(value, str | bytes) and _CREDENTIAL.search(name)
             if name.startswith("_") or "." in name or is_credential or isinstance(value, SECRETS):
@@ -114,14 +122,14 @@ class BuiltDeps:
             if prefix + name in (self._ignored or ()):
                 continue
             if not self._is_applications(value):
-                yield prefix + name, Part(holder, name, value), self._data_of(value)
+                yield _Field(prefix + name, Part(holder, name, value), self._data_of(value))
                 continue
             try:
                 data = encode_exactly(value)
             except _ENCODING_ERRORS:  # it may have data beside its resources
                 yield from self._walk(value, f"{prefix}{name}.", depth - 1) if depth else ()
             else:
-                yield prefix + name, Part(holder, name, value), data
+                yield _Field(prefix + name, Part(holder, name, value), data)
 
     def _data_of(self, value: object) -> object:
         try:

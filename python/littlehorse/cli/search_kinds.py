@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.cli.display.show import error_text
 from littlehorse.cli.input.values import value_text
@@ -43,6 +43,14 @@ class Filter:
             parser.add_argument(self.field, metavar=self.argument, nargs=nargs, **options)
 
 
+class _Details(NamedTuple):
+    """The further columns for which each result is fetched."""
+
+    rpc: str
+    headings: Sequence[str]
+    cells_of: Callable[[Any], list[str]]
+
+
 @dataclass(frozen=True, slots=True)
 class Kind:
     """A kind of object: the RPC that finds it, its filters, and the columns of the results."""
@@ -54,8 +62,7 @@ class Kind:
     has_span: bool = False
     is_reversible: bool = False
     """Whether an index orders the results by time, so that the newest can be found without reading all."""
-    details: tuple[str, Sequence[str], Callable[[Any], list[str]]] | None = None
-    """The RPC that fetches a result, further columns, and their cells."""
+    details: _Details | None = None
 
     def request_of(self, arguments: argparse.Namespace, **page: Any) -> Any:
         """Returns the request with all filters that the command line sets."""
@@ -113,7 +120,7 @@ KINDS = {
         ["WF RUN", "THREAD", "POSITION"],
         lambda found: [run_name(found.wf_run_id), str(found.thread_run_number), str(found.position)],
         has_span=True,
-        details=("GetNodeRun", ["STEP", "STARTED", "ERROR"], _step_cells),
+        details=_Details("GetNodeRun", ["STEP", "STARTED", "ERROR"], _step_cells),
     ),
     "external-event": Kind(
         "SearchExternalEvent",
@@ -125,7 +132,7 @@ KINDS = {
         lambda found: [run_name(found.wf_run_id), found.external_event_def_id.name, found.guid],
         has_span=True,
         is_reversible=True,
-        details=("GetExternalEvent", ["TIME", "CONTENT"], _event_cells),
+        details=_Details("GetExternalEvent", ["TIME", "CONTENT"], _event_cells),
     ),
     "correlated-event": Kind(
         "SearchCorrelatedEvent",
@@ -137,7 +144,7 @@ KINDS = {
         lambda found: [found.external_event_def_id.name, found.key],
         has_span=True,
         is_reversible=True,
-        details=("GetCorrelatedEvent", ["TIME", "CONTENT"], _event_cells),
+        details=_Details("GetCorrelatedEvent", ["TIME", "CONTENT"], _event_cells),
     ),
     "workflow-event": Kind(
         "SearchWorkflowEvent",
@@ -154,7 +161,7 @@ KINDS = {
         lambda found: [run_name(found.wf_run_id), found.workflow_event_def_id.name, str(found.number)],
         has_span=True,
         is_reversible=True,
-        details=("GetWorkflowEvent", ["TIME", "CONTENT"], _event_cells),
+        details=_Details("GetWorkflowEvent", ["TIME", "CONTENT"], _event_cells),
     ),
     "external-event-def": Kind("SearchExternalEventDef", [_PREFIX], ["EXTERNAL EVENT DEF"], _name_cells),
     "workflow-event-def": Kind("SearchWorkflowEventDef", [_PREFIX], ["WORKFLOW EVENT DEF"], _name_cells),

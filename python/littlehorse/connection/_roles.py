@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse.connection._version_key import VersionKey
 from littlehorse.connection.reads import PERMISSION_DENIED, Call, all_results, ignoring
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
@@ -55,8 +56,8 @@ def has_right(acls: Sequence[ServerACL], resource: int, action: int) -> bool:
 
 def named_versions(call: Call, tenant: str) -> list[WfSpecId]:
     """Returns the versions of the workflows that the caller's rights name, for a caller who may not search them all."""
-    found: dict[tuple[str, int, int], WfSpecId] = {}
+    found: dict[VersionKey, WfSpecId] = {}
     for search in permitted_searches(acls_in(call("Whoami", Empty()), tenant)):
         with ignoring(PERMISSION_DENIED):  # a server of an earlier release has no requesters
-            found |= {(id.name, id.major_version, id.revision): id for id in all_results(call, "SearchWfSpec", search)}
+            found |= {VersionKey.from_id(id): id for id in all_results(call, "SearchWfSpec", search)}
     return [found[key] for key in sorted(found)]

@@ -12,14 +12,20 @@ import threading
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from typing import Any
+from typing import Any, NamedTuple
 
 logger = logging.getLogger(__name__)
 
 TEXT_TYPE = "text/plain; charset=utf-8"
 
-Response = tuple[HTTPStatus, str, bytes]
-"""Status, content type and body."""
+
+class Response(NamedTuple):
+    """The response to a request for a fixed path."""
+
+    status: HTTPStatus
+    content_type: str
+    body: bytes
+
 
 # Enough for probes and a few Prometheus servers: each connection is closed after one response.
 _PATH_CONNECTIONS_MAX = 16
@@ -155,7 +161,7 @@ class _PathHandler(BaseHTTPRequestHandler):
             response = handler()
         except Exception:  # a bug here must not look like a failure of the server
             self.server.log.exception("cannot answer %s", self.path)
-            response = HTTPStatus.INTERNAL_SERVER_ERROR, TEXT_TYPE, b"Internal server error"
+            response = Response(HTTPStatus.INTERNAL_SERVER_ERROR, TEXT_TYPE, b"Internal server error")
         return self._send(*response)
 
     def do_HEAD(self) -> None:

@@ -445,7 +445,8 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         Events that it has not taken yet remain. Only the workflow's own function, or one that it awaits, can do this.
         A running handler fails the run, so `await finish_handlers()` first. A cancelled run gets CancelledError here.
         """
-        if (current_call.get() or ())[1:] != (self.name, asyncio.current_task()):
+        caller = current_call.get()
+        if caller is None or caller.workflow != self.name or caller.task is not asyncio.current_task():
             raise RuntimeError(
                 f"Only {self.__name__} itself can continue as new, and not in a handler or another branch"
             )

@@ -300,11 +300,19 @@ class Mailbox:
 
 current_mailbox: contextvars.ContextVar[Mailbox | None] = contextvars.ContextVar("mailbox", default=None)
 
-current_call: contextvars.ContextVar[tuple[str, str, object] | None] = contextvars.ContextVar("call", default=None)
-"""The id of the innermost direct call of a workflow, the name of that workflow, and its asyncio task.
 
-An empty name means that a `DirectRun` has chosen the id, which the first call of a workflow then takes as its own.
-"""
+class DirectCall(NamedTuple):
+    """The direct call of a workflow."""
+
+    run_id: str
+    workflow: str
+    """Empty if a `DirectRun` has chosen the id, which the first call of a workflow then takes as its own."""
+    task: object
+    """Its asyncio task."""
+
+
+current_call: contextvars.ContextVar[DirectCall | None] = contextvars.ContextVar("call", default=None)
+"""The innermost direct call of a workflow."""
 
 _keyed_children = contextvars.ContextVar[dict[str, tuple[str, asyncio.Task[object]]] | None]("children", default=None)
 """The child runs of the current call by their keys, each with the name of its workflow and its asyncio task."""
@@ -313,9 +321,9 @@ _mailboxes: WeakValueDictionary[tuple[object, str], Mailbox] = WeakValueDictiona
 """The mailboxes of the direct runs, by event loop and run id."""
 
 
-def id_of_call(call: tuple[str, str, object] | None) -> str:
+def id_of_call(call: DirectCall | None) -> str:
     """Returns the id of the run in a value of `current_call`."""
-    return call[0] if call else ""
+    return call.run_id if call else ""
 
 
 def require_uncancelled() -> None:
@@ -345,8 +353,8 @@ async def run_directly(name: str, key: str | None, call: Callable[[], Awaitable[
 async def _run_generations(name: str, key: str | None, call: Callable[[], Awaitable[R]]) -> R:
     """Executes the call of a workflow, and then each call with which it continues as new."""
     parent, mailbox, own = current_call.get(), current_mailbox.get(), key or uuid.uuid4().hex
-    id = own if parent is None else f"{parent[0]}_{own}" if parent[1] else parent[0]
-    token = current_call.set((id, name, asyncio.current_task()))
+    id = own if parent is None else f"{parent.run_id}_{own}" if parent.workflow else parent.run_id
+    token = current_call.set(DirectCall(id, name, asyncio.current_task()))
     children_token = _keyed_children.set({})
     try:
         while True:
@@ -408,7 +416,7 @@ class DirectRun(Generic[R]):
         loop, context = asyncio.get_running_loop(), contextvars.copy_context()
         self._mailbox = mailbox = _mailboxes[loop, self.id] = Mailbox(objects, resources, started_by)
         context.run(current_mailbox.set, mailbox)
-        context.run(current_call.set, (self.id, "", None))
+        context.run(current_call.set, DirectCall(self.id, workflow="", task=None))
         self._task = loop.create_task(call, context=context)
         self._task.add_done_callback(lambda _: setattr(mailbox, "has_ended", True))
 

@@ -171,7 +171,7 @@ def current_run() -> RunIdentity:
     """Returns the id, key and schedule of the run that executes this code. Raises RuntimeError outside a workflow."""
     if (call := current_call.get()) is None:
         raise RuntimeError("current_run() works only in a workflow. A task has the id of its run in its WorkerContext")
-    return RunIdentity(call[0])
+    return RunIdentity(call.run_id)
 
 
 def started_by() -> str:
@@ -232,9 +232,9 @@ async def wait_for_handlers() -> None:
 def _own_run() -> tuple[str, Mailbox]:
     """Returns the id and the mailbox of the run whose workflow function is executing. Raises RuntimeError."""
     call = current_call.get()
-    if call is None or call[2] is not asyncio.current_task():
+    if call is None or call.task is not asyncio.current_task():
         raise RuntimeError("Only the workflow function itself can wait for its handlers")
-    return call[0], current_mailbox.get() or Mailbox()
+    return call.run_id, current_mailbox.get() or Mailbox()
 
 
 async def finish_handlers() -> None:

@@ -11,7 +11,7 @@ from pydantic import BaseModel, ValidationError
 from pydantic_core import to_json
 
 from littlehorse.agents.approvals import Decision, InvalidAnswer, changed_names, refuse_invalid_edit, require_same_types
-from littlehorse.langgraph.recorded_calls import GraphLoop, current_interrupt
+from littlehorse.langgraph.recorded_calls import DecidedCall, GraphLoop, current_interrupt
 
 _DEFAULT_DESCRIPTION = "Tool execution requires approval"
 """The beginning of a description that only repeats the call."""
@@ -55,7 +55,7 @@ async def _review(loop: GraphLoop, action: Action, id: str, allowed: Collection[
         kind = "edit" if decision.is_edited else "approve" if decision.approved else refusal
         if problem or kind not in allowed:
             raise InvalidAnswer(problem or f"this tool allows only these decisions: {', '.join(allowed)}")
-        loop.decided_calls.append((action["name"], action["args"], kind == "approve"))
+        loop.decided_calls.append(DecidedCall(action["name"], action["args"], is_approved=kind == "approve"))
         if kind == "edit":
             return {"type": kind, "edited_action": {"name": action["name"], "args": decision.arguments}}
         return {"type": kind} if decision.approved else {"type": kind, "message": decision.reason}

@@ -14,7 +14,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import cache, partial, wraps
-from typing import Any
+from typing import Any, NamedTuple
 
 from langchain_core.language_models import BaseChatModel
 from langchain_core.messages import BaseMessage
@@ -43,6 +43,15 @@ _CONTEXT = "context"
 _HOOKS = (".before_agent", ".before_model", ".after_model", ".after_agent")
 
 
+class DecidedCall(NamedTuple):
+    """The call of a tool that an approver has seen."""
+
+    tool: str
+    arguments: object
+    is_approved: bool
+    """Whether it was approved as it was."""
+
+
 class GraphLoop(Loop):
     """A loop that replays the steps of each execution of a node separately, since only unfinished nodes run again."""
 
@@ -58,8 +67,8 @@ class GraphLoop(Loop):
         self.tool_paths = ToolPaths(self._steps.journal, self.values)
         self.tools: dict[str, BaseTool] = {}
         """The tools that the graph shows, by their names."""
-        self.decided_calls: list[tuple[str, object, bool]] = []
-        """The calls of the latest response that an approver has seen, and whether each was approved as it was."""
+        self.decided_calls: list[DecidedCall] = []
+        """The calls of the latest response that an approver has seen."""
 
     def node_context(self) -> StepContext | None:
         """Returns the context of the running node, whose idempotency key is the same in all attempts."""
@@ -173,7 +182,8 @@ async def _tool_call(
     if isinstance(tool_input, dict):  # LangGraph injects further arguments, such as the state
         arguments = {name: tool_input[name] for name in tool.args if name in tool_input}
     # A release may have dropped the approval while its form was open. A call that was refused or edited must not run.
-    if {is_approved for *decided, is_approved in loop.decided_calls if decided == [tool.name, arguments]} == {False}:
+    same_calls = (it for it in loop.decided_calls if (it.tool, it.arguments) == (tool.name, arguments))
+    if {it.is_approved for it in same_calls} == {False}:
         await loop._steps.interrupt(Diverged(f"it calls {tool.name} with arguments that an approver has not accepted"))
     function = loop.tool_paths.isolate(call)
     step = loop._tool_call(tool.name, arguments, function, str(options.get("tool_call_id") or ""))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum
+from typing import NamedTuple
 
 from littlehorse.connection.admin.admin_pb2 import FailedHandler, WfRunHistory
 from littlehorse.text.run_ids import run_name
@@ -56,11 +57,20 @@ class HandlerIncident:
         return advice_for(self.runs[0], self.state)
 
 
+class _IncidentKey(NamedTuple):
+    """What the handlers of one incident have in common."""
+
+    workflow: str
+    event: str
+    is_held: bool
+
+
 def incidents_of(handlers: Iterable[FailedHandler]) -> list[HandlerIncident]:
     """Groups handlers that are in the order of ListFailedHandlers."""
-    groups: dict[tuple[str, str, bool], list[FailedHandler]] = {}
+    groups: dict[_IncidentKey, list[FailedHandler]] = {}
     for handler in handlers:
-        groups.setdefault((handler.wf_spec, handler.event.partition("/")[0], handler.is_held), []).append(handler)
+        key = _IncidentKey(handler.wf_spec, handler.event.partition("/")[0], handler.is_held)
+        groups.setdefault(key, []).append(handler)
     return [
         HandlerIncident(
             workflow,

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from littlehorse.connection._version_key import VersionKey
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, ListSchedulesRequest, Schedule
 from littlehorse.connection.reads import PERMISSION_DENIED, find, ignoring
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, is_resumable, needs_worker, step_queue
@@ -118,7 +119,7 @@ class VersionsInUse:
         callers: Iterable[WfSpec] = (),
     ) -> None:
         self._call, self._is_replaced = call, is_replaced
-        self._found: dict[tuple[str, int, int], Version] = {}
+        self._found: dict[VersionKey, Version] = {}
         self._latest: dict[bytes, Version | None] = {}
         self.following: list[Schedule] = []
         """The schedules that always start the latest version, if that is being replaced or does not exist."""
@@ -155,7 +156,7 @@ class VersionsInUse:
             version.schedules.append(row.schedule.id.id)
 
     def _version(self, name: str, major: int, revision: int) -> Version | None:
-        if (key := (name, major, revision)) in self._found:
+        if (key := VersionKey(name, major, revision)) in self._found:
             return self._found[key]
         return self._add(find(self._call, "GetWfSpec", WfSpecId(name=name, major_version=major, revision=revision)))
 
@@ -168,7 +169,7 @@ class VersionsInUse:
     def _add(self, spec: WfSpec | None) -> Version | None:
         if spec is None:
             return None
-        return self._found.setdefault((spec.id.name, spec.id.major_version, spec.id.revision), Version(spec))
+        return self._found.setdefault(VersionKey.from_id(spec.id), Version(spec))
 
 
 def version_of_rerun(call: Call, own: WfSpecId) -> str:

@@ -231,7 +231,7 @@ class Server:
         self.lifecycle.samples = lambda: MetricSamples([*self._engine.metrics(), *self._spans.samples()])
         self.lifecycle.sources.append(self.damage.problems)
         certificates = [listener.certificate for listener in self._listeners if listener.certificate]
-        certificates += self._peers.files[:1] if self._peers.files else []
+        certificates += [self._peers.files.certificate] if self._peers.files else []
         expiry = CertificateExpiry(certificates, engine.certificate_valid_until)
         backups = BackupList(self._config.data_dir)
         self.lifecycle.sources += [expiry.problems, self._replicas.warnings]

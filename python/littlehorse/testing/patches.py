@@ -16,15 +16,22 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache, partial
 from types import FunctionType, ModuleType, NoneType
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.durable import TaskDefinition
 from littlehorse.durable._mocks.replacements import task_behind, with_replacement
 from littlehorse.durable.declarations import declared
 from littlehorse.durable.discovery import location, task_below
 
-_Name = tuple[dict[str, Any], str, object]
-"""One variable of a module: the module's globals, the variable's name, and its original value."""
+
+class _Name(NamedTuple):
+    """One variable of a module."""
+
+    variables: dict[str, Any]
+    """The globals of the module."""
+    name: str
+    original: object
+
 
 _PLAIN_CLASS_IDS = frozenset(map(id, (type, ModuleType, NoneType, str, int, float, dict, list, tuple)))
 """The classes of most variables, none of which is a task or its replacement. Other classes may not be hashable."""
@@ -69,7 +76,7 @@ class PatchedHelpers:
     def __init__(self, deploy: Callable[[], object]) -> None:
         self._deploy = deploy
         self._deployed: list[_Name] = [
-            (variables, name, value)
+            _Name(variables, name, value)
             for variables in variables_of_program()
             for name, value in list(variables.items())
             if name.isupper() or (type(value) is FunctionType and task_below(value) is None)
@@ -78,7 +85,7 @@ class PatchedHelpers:
     def follow(self) -> None:
         """Deploys if anything has been replaced or restored since the last deployment."""
         if any(variables.get(name) is not value for variables, name, value in self._deployed):
-            self._deployed = [(variables, name, variables.get(name)) for variables, name, _ in self._deployed]
+            self._deployed = [it._replace(original=it.variables.get(it.name)) for it in self._deployed]
             self._deploy()
 
 
@@ -94,10 +101,10 @@ def _names_of_tasks() -> dict[tuple[str, str], list[_Name]]:
             if id(type(value)) in _PLAIN_CLASS_IDS:
                 continue
             if (replaced := task_behind(value)) is not None:
-                names[_identity(replaced)].append((variables, name, replaced))
+                names[_identity(replaced)].append(_Name(variables, name, replaced))
             task = task_below(value) if type(value) is FunctionType and hasattr(value, "__wrapped__") else value
             if type(task) is TaskDefinition:
-                names[_identity(task)].append((variables, name, value))
+                names[_identity(task)].append(_Name(variables, name, value))
     return names
 
 

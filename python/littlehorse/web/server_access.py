@@ -47,7 +47,7 @@ OPEN_SERVER = (
 def check_demands_tokens(channel: ServerChannel) -> bool:
     """Returns whether the server refuses a call without a token. Raises RequestError if it does not answer."""
     try:
-        channel.connect()[1].Whoami(Empty(), timeout=CHECK_SECONDS)
+        channel.connect().stub.Whoami(Empty(), timeout=CHECK_SECONDS)
     except grpc.RpcError as error:
         if error.code() is grpc.StatusCode.UNAUTHENTICATED:
             return True

@@ -18,7 +18,7 @@ import functools
 import inspect
 from collections.abc import Callable, Iterator
 from types import CellType
-from typing import Any
+from typing import Any, NamedTuple
 
 _CONTAINERS_MAX = 200
 """Maximum number of variables and containers that are examined for one function. The nearest ones come first."""
@@ -26,17 +26,25 @@ _CONTAINERS_MAX = 200
 _Container = CellType | list[Any] | dict[Any, Any] | set[Any]
 
 
+class _Change(NamedTuple):
+    """A container with its contents when the function was named, and when its thread was complete."""
+
+    container: _Container
+    early: Any
+    late: Any
+
+
 class CapturedState:
     """The variables and containers that a function can reach through its closure, with their contents at creation."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
         self._early = [(container, _content(container)) for container in _containers(function)]
-        self._changes: list[tuple[_Container, Any, Any]] = []
+        self._changes: list[_Change] = []
 
     def close(self) -> None:
         """Records what has changed since. Called when the thread that has named the function is complete."""
-        contents = ((container, early, _content(container)) for container, early in self._early)
-        self._changes = [(container, early, late) for container, early, late in contents if _is_progress(early, late)]
+        contents = (_Change(container, early, _content(container)) for container, early in self._early)
+        self._changes = [change for change in contents if _is_progress(change.early, change.late)]
 
     @property
     def has_changed(self) -> bool:
@@ -49,18 +57,16 @@ class CapturedState:
 
         Containers that other threads have changed since stay as they are: they are shared on purpose, e.g. a counter.
         """
-        changes = [
-            (container, early, late) for container, early, late in self._changes if _is_same(_content(container), late)
-        ]
-        for container, early, _ in changes:
-            _set_content(container, early)
+        changes = [change for change in self._changes if _is_same(_content(change.container), change.late)]
+        for change in changes:
+            _set_content(change.container, change.early)
         try:
             yield
-            if not all(_is_same(_content(container), early) for container, early, _ in changes):
+            if not all(_is_same(_content(change.container), change.early) for change in changes):
                 raise RuntimeError("The function changes what it has captured")
         finally:
-            for container, _, late in changes:
-                _set_content(container, late)
+            for change in changes:
+                _set_content(change.container, change.late)
 
 
 def _containers(function: Callable[..., Any]) -> Iterator[_Container]:

@@ -7,7 +7,7 @@ would be the same in all runs, and every deployment would create a new version.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.type_definition_pb2 import VariableValue
@@ -37,13 +37,21 @@ def _subject(where: tuple[str, ...]) -> str:
     return f"A variable of thread {thread}" if path[:1] == ["variable_defs"] else f"Thread {thread}"
 
 
-def _differences(one: Any, other: Any, where: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], Any, Any]]:
-    """Yields the innermost parts that differ, each with its position and both values; None means that it is missing."""
+class _Difference(NamedTuple):
+    """A part that differs between two compilations. None means that the part is missing."""
+
+    where: tuple[str, ...]
+    one: Any
+    other: Any
+
+
+def _differences(one: Any, other: Any, where: tuple[str, ...]) -> Iterator[_Difference]:
+    """Yields the innermost parts that differ."""
     if one == other:
         return
     ours, theirs = parts_of(one), parts_of(other)
     if ours is None or theirs is None:
-        yield where, one, other
+        yield _Difference(where, one, other)
         return
     for name in sorted(ours.keys() | theirs.keys(), key=_position):
         yield from _differences(ours.get(name), theirs.get(name), (*where, name))

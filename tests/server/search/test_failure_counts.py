@@ -112,9 +112,12 @@ def test_old_failures_do_not_hide_a_new_cause(
     monkeypatch.setattr(failure_counts, "EXAMINATION_SECONDS", PER_REQUEST)
     monkeypatch.setattr(failure_counts, "open_stores", lambda *_, **__: nullcontext({}))
     monkeypatch.setattr(failure_counts, "RunIndex", lambda *_: index)
-    monkeypatch.setattr(
-        failure_counts, "_failed_days", lambda *_: [(0, b"", b"%d" % len(index.records), len(index.records))]
-    )
+
+    def failed_days(*_: object) -> list[failure_counts._FailedDay]:
+        started, failed = failure_counts.StartKey("orders", 0, 0, day=0), len(index.records)
+        return [failure_counts._FailedDay(0, b"", started, counts=b"%d" % failed, failed=failed)]
+
+    monkeypatch.setattr(failure_counts, "_failed_days", failed_days)
     counts = FailureCounts()
 
     def request() -> tuple[dict[str, int], int]:

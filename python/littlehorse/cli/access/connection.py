@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
 from types import TracebackType
-from typing import Any
+from typing import Any, NamedTuple
 
 import grpc
 from google.protobuf.message import Message
@@ -23,6 +23,7 @@ from littlehorse.cli.access.stored_login import LoginCredentials, LoginStore
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.client_interceptors import OAuthCredentialsProvider, retry_delay_seconds
 from littlehorse.connection import proxies
+from littlehorse.connection._channel_clients import ChannelClients
 from littlehorse.connection.admin.client import AdminClient, is_admin_rpc
 from littlehorse.connection.call_watch import CallWatch
 from littlehorse.connection.client_settings import OAUTH_AUDIENCE, OAUTH_SCOPE, ClientSettings
@@ -179,9 +180,9 @@ class Connection:
         return AdminClient(self._channel)
 
     @property
-    def clients(self) -> tuple[grpc.Channel, LittleHorseStub, AdminClient]:
+    def clients(self) -> ChannelClients:
         """The channel and its two clients, for code that calls them itself. Their calls name no tenant."""
-        return self._channel, self._stub, self._admin
+        return ChannelClients(self._channel, self._stub, self._admin)
 
     def call(
         self, rpc: str, request: Any, seconds: float = CALL_SECONDS, metadata: tuple[tuple[str, str], ...] = ()
@@ -265,8 +266,16 @@ def _oauth(settings: ClientSettings) -> tuple[str | None, ...] | None:
     return values if values[0] else None
 
 
-def read_certificates(settings: ConnectionSettings) -> tuple[bytes | None, bytes | None, bytes | None]:
-    """Returns authority, key and certificate as gRPC takes them. Raises CliError for files that cannot be used."""
+class Certificates(NamedTuple):
+    """The contents of the files for TLS, in the order in which gRPC takes them."""
+
+    authority: bytes | None
+    key: bytes | None
+    certificate: bytes | None
+
+
+def read_certificates(settings: ConnectionSettings) -> Certificates:
+    """Reads the files for TLS. Raises CliError for files that cannot be used."""
 
     def content(name: str, path: Path | None) -> bytes | None:
         try:
@@ -274,7 +283,7 @@ def read_certificates(settings: ConnectionSettings) -> tuple[bytes | None, bytes
         except OSError as error:
             raise CliError(f"{name} names {path}, which cannot be read: {error.strerror}.") from error
 
-    found = (
+    found = Certificates(
         content("LHC_CA_CERT", settings.ca_cert),
         content("LHC_CLIENT_KEY", settings.client_key),
         content("LHC_CLIENT_CERT", settings.client_cert),

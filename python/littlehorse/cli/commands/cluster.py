@@ -107,7 +107,7 @@ def _collected_status(connection: Connection) -> ClusterStatusResponse:
     # The connections are closed first, which ends the calls that are no longer needed.
     with ThreadPoolExecutor(len(others) or 1) as executor, contextlib.ExitStack() as stack:
         for other in others:
-            stack.callback(other.clients[0].close)
+            stack.callback(other.clients.channel.close)
         calls = [executor.submit(other.call_admin, "ClusterStatus", request, COLLECT_TIMEOUT) for other in others]
         try:
             return cast(ClusterStatusResponse, connection.call_admin("ClusterStatus", request, COLLECT_TIMEOUT))

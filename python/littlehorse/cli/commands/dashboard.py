@@ -66,7 +66,7 @@ def _settings(connection: Connection, arguments: argparse.Namespace) -> WebSetti
     own = connection.settings
     settings = web_settings_of(arguments, ServerTarget(own.address, tenant=own.tenant or ""))
     if settings.is_published or settings.provider is not None:
-        trust = grpc.ssl_channel_credentials(read_certificates(own)[0]) if own.is_tls else None
+        trust = grpc.ssl_channel_credentials(read_certificates(own).authority) if own.is_tls else None
         return replace(settings, server=replace(settings.server, credentials=trust))
     is_authenticated = own.client_cert is not None or own.has_token
     code = "".join(secrets.choice(LETTERS) for _ in range(CODE_LENGTH)) if is_authenticated else ""

@@ -6,7 +6,7 @@ import json
 from collections import Counter
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -30,6 +30,14 @@ if TYPE_CHECKING:
 RUNS_MAX = 30
 
 
+class _Outcome(NamedTuple):
+    """What has happened to some runs of a workflow."""
+
+    tenant: str
+    workflow: str
+    fate: str
+
+
 def compare_moments(archive: Path | str, first: Timestamp, last: Timestamp | None) -> CommandResult:
     """Restores both moments to temporary directories, and compares them. `last` None = the end of the archive."""
     # Imported here, because a machine with the command line only may lack the extension.
@@ -37,7 +45,7 @@ def compare_moments(archive: Path | str, first: Timestamp, last: Timestamp | Non
     from littlehorse.server.backup.archive_moments import last_moment_ms
 
     definitions: list[DefinitionChange] = []
-    summary: Counter[tuple[str, str, str]] = Counter()
+    summary: Counter[_Outcome] = Counter()
     runs: list[dict[str, Any]] = []
     with explaining_copy_errors():
         if last is None:
@@ -50,7 +58,7 @@ def compare_moments(archive: Path | str, first: Timestamp, last: Timestamp | Non
                 continue
             state = change.after or change.before
             assert state is not None, "it exists at one of the moments"
-            summary[change.tenant, state.wf_run.wf_spec_id.name, _fate(change)] += 1
+            summary[_Outcome(change.tenant, state.wf_run.wf_spec_id.name, _fate(change))] += 1
             if len(runs) < RUNS_MAX:
                 words = [_fate(change), *_changed_variables(change)]
                 runs.append({"tenant": change.tenant, "id": run_name(state.wf_run.id), "changes": words})
@@ -58,7 +66,7 @@ def compare_moments(archive: Path | str, first: Timestamp, last: Timestamp | Non
 
 
 def _result(
-    title: str, definitions: list[DefinitionChange], summary: Counter[tuple[str, str, str]], runs: list[dict[str, Any]]
+    title: str, definitions: list[DefinitionChange], summary: Counter[_Outcome], runs: list[dict[str, Any]]
 ) -> CommandResult:
     counts = summary.most_common()
     content: dict[str, Any] = {

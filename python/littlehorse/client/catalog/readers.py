@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable
 from datetime import date, datetime, time
 from decimal import Decimal
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import ALIASES, PATTERNS, Schema
@@ -28,38 +28,48 @@ _ABSENT = object()
 _DAY = "[0-9]{4}-[0-9]{2}-[0-9]{2}"
 _INSTANT = rf"{_DAY}[Tt][0-9]{{2}}:[0-9]{{2}}:[0-9]{{2}}(\.[0-9]{{1,30}})?([Zz]|[+-][0-9]{{2}}:[0-5][0-9])"
 _UUID = "[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
-_FORMATS: dict[str, tuple[Callable[[str], object], Callable[[str], str], str]] = {
-    "byte": (re.compile(PATTERNS["byte"]).fullmatch, str, 'base64, such as "aGVsbG8="'),
-    "date": (
+
+
+class _Format(NamedTuple):
+    """A format of texts."""
+
+    matches: Callable[[str], object]
+    to_stored: Callable[[str], str]
+    expected: str
+    """What an error says that a value must be."""
+
+
+_FORMATS: dict[str, _Format] = {
+    "byte": _Format(re.compile(PATTERNS["byte"]).fullmatch, str, 'base64, such as "aGVsbG8="'),
+    "date": _Format(
         re.compile(_DAY).fullmatch,
         lambda text: date.fromisoformat(text).isoformat(),
         'a date such as "2026-12-20"',
     ),
-    "date-time": (
+    "date-time": _Format(
         re.compile(_INSTANT).fullmatch,
         lambda text: datetime.fromisoformat(text.upper()).isoformat(),
         'a time with its zone, such as "2026-12-20T14:30:00Z"',
     ),
-    "day-duration": (
+    "day-duration": _Format(
         re.compile(PATTERNS["day-duration"]).fullmatch,
         lambda text: duration_text(duration_of(text)),
         'a duration such as "PT90S" or "P1DT12H"',
     ),
-    "decimal": (
+    "decimal": _Format(
         re.compile(PATTERNS["decimal"]).fullmatch,
         lambda text: str(Decimal(text)),
         'a decimal number as text, such as "9.90"',
     ),
-    "integer-text": (re.compile(PATTERNS["integer-text"]).fullmatch, str, "a whole number of at most 18 digits"),
-    "run-id": (re.compile(PATTERNS["run-id"]).fullmatch, str, "the id of a run"),
-    "time-of-day": (
+    "integer-text": _Format(re.compile(PATTERNS["integer-text"]).fullmatch, str, "a whole number of at most 18 digits"),
+    "run-id": _Format(re.compile(PATTERNS["run-id"]).fullmatch, str, "the id of a run"),
+    "time-of-day": _Format(
         re.compile(PATTERNS["time-of-day"]).fullmatch,
         lambda text: time.fromisoformat(text).isoformat(),
         'a time of day such as "14:30:00"',
     ),
-    "uuid": (re.compile(_UUID).fullmatch, str.lower, "a UUID with hyphens"),
+    "uuid": _Format(re.compile(_UUID).fullmatch, str.lower, "a UUID with hyphens"),
 }
-"""For each format: its check, the function that returns the stored form, and what an error says a value must be."""
 
 _BOUNDS: dict[str, tuple[Callable[[Any, Any], bool], str]] = {
     "minimum": (operator.ge, "must be at least {}"),

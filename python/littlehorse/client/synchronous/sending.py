@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import time
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
 from littlehorse.client._outgoing_events import MISSING_RUN, OutgoingEvent, Recipient, warn_of_ambiguous_key
@@ -194,29 +194,35 @@ def follow_event(connection: Connection, event: ExternalEvent | None, is_new: bo
     return sent
 
 
-def _fate_of(connection: Connection, event: ExternalEvent) -> tuple[ExternalEvent | None, bool, bool | None]:
-    """Returns the present state of an event, whether it is taken, and whether its run is over (03/E-1671).
+class _Fate(NamedTuple):
+    """What has become of an event (03/E-1671)."""
 
-    If another run has taken over the key and inherited the event, the result describes that run. A run is over if it
-    has ended so that no rescue can continue it. The event or the last item is None if it cannot be read.
-    """
+    event: ExternalEvent | None
+    """Its present state; None if it cannot be read."""
+    is_taken: bool
+    is_over: bool | None
+    """Whether its run has ended so that no rescue can continue it; None if the run cannot be read."""
+
+
+def _fate_of(connection: Connection, event: ExternalEvent) -> _Fate:
+    """Reads the fate of an event. If another run has taken over the key and inherited it, that run counts."""
     rpcs, definition, guid = connection.rpcs, event.id.external_event_def_id, event.id.guid
     while True:
         run = connection.read(rpcs.GetWfRun, event.id.wf_run_id)
         if run is None or not (event.claimed or run.status in ENDS):
-            return event, event.claimed, None if run is None else False
+            return _Fate(event, is_taken=event.claimed, is_over=None if run is None else False)
         history = history_of(connection, run.id)
         if (found := connection.read(rpcs.GetExternalEvent, event.id)) is None:
-            return None, False, None
+            return _Fate(None, is_taken=False, is_over=None)
         if found != event:  # the run has taken it just before its end, or has continued as new
             event = found
             continue
         is_taken = found.claimed and f"{definition.name}/{guid}" not in history.unfinished_events
         if is_taken or run.status not in ENDS or not history.HasField("taken_over_by"):
-            return found, is_taken, run.status in ENDS and run.status != ERROR
+            return _Fate(found, is_taken, is_over=run.status in ENDS and run.status != ERROR)
         copy = ExternalEventId(wf_run_id=history.taken_over_by, external_event_def_id=definition, guid=guid)
         if (inherited := connection.read(rpcs.GetExternalEvent, copy)) is None:
-            return found, False, True
+            return _Fate(found, is_taken=False, is_over=True)
         event = inherited
 
 
@@ -246,8 +252,8 @@ def has_closed_handler(connection: Connection, run: WfRun, request: ExternalEven
     event = connection.read(connection.rpcs.GetExternalEvent, request)
     if event is None:
         return False
-    _, is_taken, _ = _fate_of(connection, event)
-    return not is_taken
+    fate = _fate_of(connection, event)
+    return not fate.is_taken
 
 
 def send_to_key(

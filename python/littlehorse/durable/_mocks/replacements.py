@@ -25,7 +25,7 @@ from contextlib import contextmanager
 from functools import cache, partial, update_wrapper
 from importlib.util import resolve_name
 from types import BuiltinMethodType, FunctionType, MethodType, ModuleType
-from typing import Any
+from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 from littlehorse.durable.analysis.objects import is_mock
@@ -40,8 +40,18 @@ AnyTask = TaskDefinition[..., Any]
 _mocks_of_tasks: WeakKeyDictionary[AnyTask, tuple[dict[str, Any], str]] = WeakKeyDictionary()
 """For each task in whose place a mock was found: the variables of the module with the mock, and its name there."""
 
-_fakes: dict[int, list[tuple[dict[str, Any], str, AnyTask]]] = {}
-"""By the id of each fake that a test server has found: the variables of a module, the name, and the replaced task."""
+
+class _FakedName(NamedTuple):
+    """A variable in which a fake has replaced a task."""
+
+    variables: dict[str, Any]
+    """The globals of its module."""
+    name: str
+    task: AnyTask
+
+
+_fakes: dict[int, list[_FakedName]] = {}
+"""By the id of each fake that a test server has found: the variables that hold it."""
 _FAKE_CLASSES = (FunctionType, MethodType, BuiltinMethodType, partial)
 
 
@@ -56,7 +66,7 @@ def record_fakes(modules: Iterable[dict[str, Any]]) -> None:
                 continue
             is_candidate = name in task_names or getattr(value, "__name__", "") != name
             if is_candidate and (task := _task_named(variables, name, tasks)) is not None:
-                _fakes.setdefault(id(value), []).append((variables, name, task))
+                _fakes.setdefault(id(value), []).append(_FakedName(variables, name, task))
 
 
 def task_behind_fake(value: object) -> AnyTask | None:
@@ -150,11 +160,19 @@ def _origins_of(variables: dict[str, Any], name: str) -> Iterator[tuple[str, str
             yield resolve_name(module, variables["__package__"]), name if original == "*" else original
 
 
+class _ImportedName(NamedTuple):
+    """One name in a `from ... import`."""
+
+    module: str
+    original: str
+    bound: str
+
+
 @cache
-def _imported_names(source: str) -> list[tuple[str, str, str]]:
-    """Returns the module, the original name and the bound name for each name in a `from ... import`."""
+def _imported_names(source: str) -> list[_ImportedName]:
+    """Returns the names of each `from ... import`."""
     return [
-        ("." * statement.level + (statement.module or ""), alias.name, alias.asname or alias.name)
+        _ImportedName("." * statement.level + (statement.module or ""), alias.name, alias.asname or alias.name)
         for statement in ast.walk(parse_module(source))
         if isinstance(statement, ast.ImportFrom)
         for alias in statement.names

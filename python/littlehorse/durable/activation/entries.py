@@ -40,7 +40,7 @@ import weakref
 from collections import defaultdict, deque
 from collections.abc import Mapping
 from types import CodeType, FunctionType, MappingProxyType, ModuleType
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from littlehorse.connection.debugger import is_debugged
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
@@ -108,6 +108,14 @@ def _common_variables(units: list[StoredUnit], own: OwnCode) -> dict[Entry, tupl
     }
 
 
+class _SharedDefaultdict(NamedTuple):
+    """A defaultdict that all runs share, and that grows when it is read."""
+
+    entry: str
+    table: defaultdict[object, object]
+    loaded_items: dict[object, object]
+
+
 class Entries(Table):
     """The objects of a version, by their entries. Creating it executes the frozen code, and raises CannotExecute.
 
@@ -159,8 +167,7 @@ class Entries(Table):
         """The containers that all runs share."""
         self._originals: list[tuple[str, list[object]]] = []
         """The entry of each container in `_constants`, and the objects that it held after loading."""
-        self._defaulting: list[tuple[str, defaultdict[object, object], dict[object, object]]] = []
-        """The shared defaultdicts, which grow when they are read. Each item has the entry, the dict and its content."""
+        self._defaulting: list[_SharedDefaultdict] = []
         self._class_attributes: list[tuple[type, str]] = []
         number = next(_programs)
         self._modules = [
@@ -211,7 +218,7 @@ class Entries(Table):
         self._attribute_names = [name for _, name in self._class_attributes]
         # `_share` has recorded only empty contents, because loading may still change the containers.
         self._unchanged = self._shared_parts()
-        self._defaulting = [(name, table, dict(table)) for name, table, _ in self._defaulting]
+        self._defaulting = [it._replace(loaded_items=dict(it.table)) for it in self._defaulting]
         self._originals = [
             (name, gc.get_referents(constant))
             for (name, _), constant in zip(self._originals, self._constants, strict=True)
@@ -315,7 +322,7 @@ class Entries(Table):
             if id(value) in options:
                 continue
             if type(value) is defaultdict:
-                self._defaulting.append((name, value, {}))
+                self._defaulting.append(_SharedDefaultdict(name, value, {}))
                 continue
             if isinstance(value, _CONTAINERS):
                 self._constants.append(value)

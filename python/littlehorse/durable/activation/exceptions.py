@@ -297,7 +297,7 @@ class ExceptionReader:
                 case ["registered", name, data, details] if (encoding := encoding_named(name)).is_passed:
                     return encoding.build(self._value(data, what), self._value(details, what))
                 case [tag, text] if tag in TEXT_ENCODINGS:
-                    return TEXT_ENCODINGS[tag][2](text)
+                    return TEXT_ENCODINGS[tag].read(text)
                 case [tag, *parts] if tag in CONTAINERS:
                     items = [self._value(item, f"{what}[...]") for item in parts]
                     return CONTAINERS[tag](pairs(items) if tag == "dict" else items)

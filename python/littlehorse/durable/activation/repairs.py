@@ -40,7 +40,7 @@ from asyncio import CancelledError
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import PurePath
 from types import MethodType, NoneType
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.connection.admin.workflow_activation_pb2 import (
     ActivationFailure,
@@ -88,12 +88,18 @@ def _dependants(future: Future) -> list[Any]:
     return found
 
 
-def _ways_up(operation: Operation) -> Iterator[tuple[Future, list[Future], list[object]]]:
-    """Yields an operation, and then each future above it that its error could reach.
+class _ErrorPath(NamedTuple):
+    """A future that an error can reach, and those that depend on it."""
 
-    Each future comes with two lists: the futures that get its error next, and its *watchers*. A watcher, such as
-    `asyncio.wait`, only learns that the future has ended, and does not raise its error.
-    """
+    future: Future
+    raising: list[Future]
+    """The futures that get its error next."""
+    watchers: list[object]
+    """Those that only learn that it has ended, such as `asyncio.wait`, and do not raise its error."""
+
+
+def _ways_up(operation: Operation) -> Iterator[_ErrorPath]:
+    """Yields an operation, and then each future above it that its error could reach."""
     passed: list[Future] = [operation]
     for future in passed:
         raising: list[Future] = []
@@ -104,14 +110,14 @@ def _ways_up(operation: Operation) -> Iterator[tuple[Future, list[Future], list[
                 raising.append(dependant)
             elif not hasattr(dependant, "returns_exceptions"):
                 watchers.append(dependant)
-        yield future, raising, watchers
+        yield _ErrorPath(future, raising, watchers)
         for above in raising:
             if above not in passed:
                 passed.append(above)
 
 
 def _watchers(operation: Operation) -> set[int]:
-    return {id(watcher) for _, _, watchers in _ways_up(operation) for watcher in watchers}
+    return {id(watcher) for path in _ways_up(operation) for watcher in path.watchers}
 
 
 def _may_limit_work(timer: Operation) -> bool:
@@ -252,7 +258,7 @@ class Repairs:
         for operation in self._loop.operations.values():
             if operation.kind in (DEADLINE, HANDLE):
                 continue
-            if all(future is not self._loop.main for future, _, _ in _ways_up(operation)):
+            if all(path.future is not self._loop.main for path in _ways_up(operation)):
                 return True
         return False
 

@@ -14,7 +14,7 @@ import threading
 import uuid
 from collections.abc import Iterator
 from types import ModuleType
-from typing import Any, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from littlehorse.durable.machine.scope import scope
 
@@ -59,10 +59,19 @@ def drawn(kind: str, value: Number) -> Number:
     return value
 
 
-def read_recorded_values(recorded_values: bytes) -> Iterator[tuple[tuple[int, int], str, float]]:
-    """Yields the NodeRun, the kind and the value of each line."""
+class RecordedValue(NamedTuple):
+    """One line of the recorded values."""
+
+    node_run: tuple[int, int]
+    """Its thread and position."""
+    kind: str
+    value: float
+
+
+def read_recorded_values(recorded_values: bytes) -> Iterator[RecordedValue]:
+    """Parses the lines."""
     for thread, position, kind, value in map(json.loads, recorded_values.splitlines()):
-        yield (thread, position), kind, value
+        yield RecordedValue((thread, position), kind, value)
 
 
 _BITS_MAX = 4_096

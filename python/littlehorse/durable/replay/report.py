@@ -10,6 +10,7 @@ from __future__ import annotations
 import copy
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from littlehorse.connection.admin.workflow_activation_pb2 import (
     ActivationVariable,
@@ -37,8 +38,14 @@ _VALUE_BYTES_MAX = 1 << 10
 
 _ENDS = {RETURN_NODE: "The run completes without a further step.", RAISE: "The run ends with an exception of its own."}
 
-_Entry = tuple["ReplayedCall.Role", PlayedCall | None, RecordedCall | None]
-"""A line of the report: its role, the call of the new code, and the recorded call."""
+
+class _Entry(NamedTuple):
+    """A line of the report."""
+
+    role: ReplayedCall.Role
+    call: PlayedCall | None
+    """The call of the new code."""
+    recorded: RecordedCall | None = None
 
 
 def report_of(verdict: Verdict, operations: Sequence[ReplayedOperation], is_forced: bool) -> ReplayReport:
@@ -70,17 +77,18 @@ def _entries(play: Play, operations: Sequence[ReplayedOperation]) -> Iterator[_E
         if call.open.kind in (DEADLINE, HANDLE) or (call.differs and call.keeps_work):
             continue
         if operation.is_adopted:
-            yield ReplayedCall.ADOPTED, call, None
+            yield _Entry(ReplayedCall.ADOPTED, call)
         elif call.recorded is None or call.kind not in WORK:
-            yield ReplayedCall.NEW, call, None
+            yield _Entry(ReplayedCall.NEW, call)
         else:
-            yield ReplayedCall.CHANGED if call.differs else ReplayedCall.RETRIED, call, call.recorded
+            yield _Entry(ReplayedCall.CHANGED if call.differs else ReplayedCall.RETRIED, call, call.recorded)
     for recorded, instead in unmatched_work(play):
         if instead is not None and recorded.kind == RecordedStep.CHILD and recorded in play.script.withheld:
             continue  # the first loop has listed it as a changed call
-        yield ReplayedCall.UNMATCHED if recorded.has_ended or instead else ReplayedCall.ABANDONED, instead, recorded
+        role = ReplayedCall.UNMATCHED if recorded.has_ended or instead else ReplayedCall.ABANDONED
+        yield _Entry(role, instead, recorded)
     for call in play.omitted:
-        yield ReplayedCall.OMITTED, call, None
+        yield _Entry(ReplayedCall.OMITTED, call)
 
 
 def _described(role: ReplayedCall.Role, call: PlayedCall | None, recorded: RecordedCall | None) -> ReplayedCall:

@@ -8,6 +8,7 @@ It knows nothing about the fields of a result, so it also finds parts of a value
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, PackedResult
 from littlehorse.model import VariableValue
@@ -57,8 +58,16 @@ def pack(result: bytes, output: VariableValue) -> PackedResult:
     return packed
 
 
-def _repeat_around(data: bytes, sampled: int, done: int, result_start: int) -> tuple[int, int, int] | None:
-    """Returns the source, the start and the length of a repeat that contains a sample; None if there is none.
+class _Repeat(NamedTuple):
+    """A range of the data that equals an earlier one."""
+
+    source: int
+    start: int
+    length: int
+
+
+def _repeat_around(data: bytes, sampled: int, done: int, result_start: int) -> _Repeat | None:
+    """Returns a repeat that contains a sample; None if there is none.
 
     The repeat begins at `done` or later. Its source ends before it, and does not cross `result_start`.
     """
@@ -75,7 +84,7 @@ def _repeat_around(data: bytes, sampled: int, done: int, result_start: int) -> t
         lambda skipped, size: data.endswith(view[found - skipped - size : found - skipped], 0, sampled - skipped),
         min(found - first, sampled - done, sampled - found - after),
     )
-    return (found - before, sampled - before, before + after) if before + after >= _REPEAT_BYTES_MIN else None
+    return _Repeat(found - before, sampled - before, before + after) if before + after >= _REPEAT_BYTES_MIN else None
 
 
 def _equal_length(are_equal: Callable[[int, int], bool], most: int) -> int:

@@ -41,8 +41,9 @@ class RunCache:
         with self._lock:
             if (cached := self._runs.pop(run_id, None)) is None:
                 return None
-            self._bytes -= cached[1]
-        return cached[0]
+            state, size, _ = cached
+            self._bytes -= size
+        return state
 
     def put(self, run_id: str, state: RunState) -> None:
         """Adds a run, and drops the oldest ones if the cache is full."""

@@ -170,7 +170,8 @@ def _container_parts(value: object) -> list[object]:
 def _fill_container(value: object, parts: list[Any]) -> None:
     fill = BY_CLASS[_native_base(type(value))].fill
     assert fill is not None
-    end_of_items = 2 + parts[1]
+    item_count = parts[1]  # follows the class, and precedes the items and then the attributes
+    end_of_items = 2 + item_count
     fill(value, parts[2:end_of_items])
     _set_attributes(value, parts, end_of_items)
 
@@ -345,7 +346,8 @@ def _mapped_model(cls: type) -> object:
 def _fill_mapped(model: object, parts: list[Any]) -> None:
     orm().fill_retained(model, dict(pairs(parts, 2)))
     if not is_declarative_class(type(model)):
-        object.__setattr__(model, "__pydantic_fields_set__", set(parts[1]))
+        set_fields = parts[1]
+        object.__setattr__(model, "__pydantic_fields_set__", set(set_fields))
 
 
 def _blank_related(row: object, name: str | None, is_default: bool) -> object:

@@ -3,11 +3,22 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from littlehorse.runs.display.terminal import ANYWHERE, Screen, wrap
 
 # Minimum text width next to the lines of the tree, at any depth.
 _TEXT_COLUMNS_MIN = 24
+
+
+class _PendingBranch(NamedTuple):
+    """A branch that is still to be drawn."""
+
+    branch: Branch
+    first_prefix: str
+    """What precedes its first line."""
+    later_prefix: str
+    """What precedes all further lines, including those of its children."""
 
 
 @dataclass(slots=True)
@@ -27,7 +38,7 @@ class Branch:
         """Returns the whole tree as text."""
         lines: list[str] = []
         # Depth first with an explicit stack: threads may be nested deeper than Python's recursion limit.
-        pending: list[tuple[Branch, str, str]] = [(self, "", "")]
+        pending = [_PendingBranch(self, "", "")]
         while pending:
             branch, first, rest = pending.pop()
             indent = rest + ("│  " if branch.below else "   ")
@@ -37,5 +48,6 @@ class Branch:
             lines.extend((indent + line).rstrip() for line in more)
             for number, child in enumerate(reversed(branch.below)):
                 is_last = number == 0
-                pending.append((child, rest + ("└─ " if is_last else "├─ "), rest + ("   " if is_last else "│  ")))
+                corner, below = ("└─ ", "   ") if is_last else ("├─ ", "│  ")
+                pending.append(_PendingBranch(child, rest + corner, rest + below))
         return screen.finish("\n".join(lines))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from itertools import takewhile
+from typing import NamedTuple
 
 from littlehorse.runs.story.model import Step, Story, Thread
 from littlehorse.runs.story.outcome import FAILED, failure_path
@@ -20,23 +21,31 @@ class Position:
     frames: tuple[Frame, ...]
 
 
+class _Standing(NamedTuple):
+    """The step at which a thread stands, and its state there."""
+
+    thread: Thread
+    step: Step
+    state: str
+
+
 def positions(story: Story) -> list[Position]:
     """Returns where the threads stand, or where the failure of the run arose; nothing for a completed run.
 
     A thread that still has an older version than the run has no position in its source.
     """
-    found: list[tuple[Thread, Step, str]] = []
+    found: list[_Standing] = []
     if story.status in FAILED:
         state = "failed" if story.cancellation is None else story.cancellation.name
         path = list(failure_path(story))
         # An exit only passes on the failure of an earlier step of its thread.
         last = {thread.number: (thread, step) for thread, step in path}
-        found = [(thread, step, state) for thread, step in last.values()]
+        found = [_Standing(thread, step, state) for thread, step in last.values()]
     elif story.status != "COMPLETED":
         # A thread that is halted without a stop waits for a handler, or has lost a race.
         open_threads = (it for it in story.threads if it.steps and it.status not in ("COMPLETED", *FAILED))
         found = [
-            (thread, _current(thread), "stopped" if thread.is_stopped else "running")
+            _Standing(thread, _current(thread), "stopped" if thread.is_stopped else "running")
             for thread in open_threads
             if thread.is_stopped or not thread.is_abandoned
         ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from google.protobuf.message import Message
 
@@ -37,8 +38,13 @@ KINDS: dict[Kind, tuple[str, type[Message] | None]] = {
 # Fields in which any two versions of a definition differ.
 IDENTIFYING_FIELDS = ("id", "version", "created_at")
 
-# Tenant, name and version numbers.
-_Id = tuple[str, str, tuple[int, ...]]
+
+class _Id(NamedTuple):
+    """The identity of a stored definition."""
+
+    tenant: str
+    name: str
+    version_numbers: tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,26 +67,27 @@ def definition_changes(before: View, after: View) -> Iterator[DefinitionChange]:
     for kind, (label, message) in KINDS.items():
         old, new = _definitions(before, kind), _definitions(after, kind)
         # The version before the current one, which has a lower id.
-        previous: tuple[_Id, bytes] | None = None
+        previous: _Id | None = None
         for id in sorted(old.keys() | new.keys()):
             tenant, name, numbers = id
             title = f"{name} {'.'.join(map(str, numbers))}".rstrip()
             if id not in new:
                 yield DefinitionChange(tenant, label, title, "deleted")
             elif id not in old:
-                earlier = previous[1] if previous is not None and previous[0][:2] == id[:2] else None
+                is_later_version = previous is not None and (previous.tenant, previous.name) == (tenant, name)
+                earlier = new.get(previous) or old.get(previous, b"") if previous and is_later_version else None
                 details = () if message is None or earlier is None else _differences(message, earlier, new[id])
                 yield DefinitionChange(tenant, label, title, "created", details)
             elif message is not None and (details := _differences(message, old[id], new[id])):
                 yield DefinitionChange(tenant, label, title, "changed", details)
-            previous = id, new.get(id) or old.get(id, b"")
+            previous = id
 
 
 def _definitions(view: View, kind: Kind) -> dict[_Id, bytes]:
     found = {}
     for key, entry in view.scan(METADATA + bytes([kind]), METADATA + bytes([kind + 1])):
         _, tenant, name, numbers = engine.keys.parse_meta_key(key.removeprefix(METADATA), kind.version_numbers)
-        found[tenant, name, tuple(numbers)] = MetaEntry.FromString(entry.removeprefix(FORMAT)).value
+        found[_Id(tenant, name, tuple(numbers))] = MetaEntry.FromString(entry.removeprefix(FORMAT)).value
     return found
 
 

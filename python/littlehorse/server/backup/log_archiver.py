@@ -31,7 +31,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from littlehorse.connection.admin.admin_pb2 import ServerArchive
 from littlehorse.server.backup.archive_files import (
@@ -47,6 +47,7 @@ from littlehorse.server.backup.archive_files import (
     segment_name,
 )
 from littlehorse.server.backup.archive_targets import open_archive
+from littlehorse.server.backup.restore.sources import LogExtent
 from littlehorse.server.engine import Identity
 from littlehorse.server.errors import CopyError, RpcError
 from littlehorse.server.monitoring.metric_samples import MetricSamples, Sample
@@ -112,14 +113,22 @@ class ArchivedEngine(Protocol):
 def retained_from(data_dir: Path) -> int | None:
     """Returns the first log segment that the archive lacks; None if the log is not archived."""
     state = _read_state(data_dir)
-    return None if state is None else state[1]
+    return None if state is None else state.last_segment
 
 
-def _read_state(data_dir: Path) -> tuple[str, int, int | None] | None:
-    """Returns the address of the part, its last segment, and `copied_ms` of the directory that wrote it."""
+class _State(NamedTuple):
+    """What a data directory has stored about its archive."""
+
+    part_address: str
+    last_segment: int
+    copied_ms: int | None
+    """That of the directory that has written the state."""
+
+
+def _read_state(data_dir: Path) -> _State | None:
     try:
         content = json.loads((data_dir / STATE_FILE).read_text("utf-8"))
-        return str(content["part"]), int(content["last"]), content.get("copied_ms")
+        return _State(str(content["part"]), int(content["last"]), content.get("copied_ms"))
     except FileNotFoundError:
         return None
     except (OSError, ValueError, KeyError, TypeError) as error:
@@ -313,13 +322,13 @@ class LogArchiver:
         A copy of the data directory leaves the part to the original, which may still be in use.
         """
         state = _read_state(self._data_dir)
-        if state is None or not _is_in(archive, state[0]) or state[2] != self._copied_ms:
+        if state is None or not _is_in(archive, state.part_address) or state.copied_ms != self._copied_ms:
             return None
-        extent = self._engine.retain_log(state[1])
+        extent = self._engine.retain_log(state.last_segment)
         try:
-            part = archive.read(state[0].rpartition("/")[2])
+            part = archive.read(state.part_address.rpartition("/")[2])
         except ValueError as error:
-            logger.warning("%s is damaged, so the archive begins a new part: %s", state[0], error)
+            logger.warning("%s is damaged, so the archive begins a new part: %s", state.part_address, error)
             return None
         if part is None:
             return None
@@ -342,7 +351,9 @@ class LogArchiver:
             return None
         archive.prepare(self._data_dir)
         identity = self._identity
-        manifest = Manifest(identity.cluster.hex(), identity.server, identity.run_shards, last=extent[0])
+        manifest = Manifest(
+            identity.cluster.hex(), identity.server, identity.run_shards, last=LogExtent(*extent).first_segment
+        )
         part = archive.create(manifest, self._clock_ms())
         logger.info("the log is archived in %s", part.address)
         self._write_state(part)
@@ -420,7 +431,7 @@ class LogArchiver:
         """`expires_log`: the copy should need no segment with earlier entries, which may be months old."""
         part.delete_unlisted()
         extent = self._engine.retain_log(part.manifest.last)
-        log_from = part.manifest.last if extent is None else extent[0]
+        log_from = part.manifest.last if extent is None else LogExtent(*extent).first_segment
         copy = StoresCopy(f"{kind}-{moment_name(self._clock_ms())}", 0, log_from)
         run_shards, last = shards - {self.run_shards}, part.manifest.last
 

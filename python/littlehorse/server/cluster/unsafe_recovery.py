@@ -10,6 +10,7 @@ from __future__ import annotations
 import shutil
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from littlehorse.server import engine
 from littlehorse.server.cluster.membership.expulsion import require_no_expulsion
@@ -24,14 +25,21 @@ from littlehorse.shard.durable import sync
 from littlehorse.shard.store import Store
 
 
+class _LogEnd(NamedTuple):
+    """The last entry of a shard."""
+
+    shard_name: str
+    term: int
+    entry_index: int
+
+
 @dataclass(frozen=True, slots=True)
 class Survivor:
     """A stopped server that has no majority by itself."""
 
     server: int
     """Its number in the cluster."""
-    ends: list[tuple[str, int, int]]
-    """Name of each shard, with term and index of its last entry."""
+    ends: list[_LogEnd]
 
 
 def inspect(data_dir: Path) -> Survivor:
@@ -58,7 +66,7 @@ def inspect(data_dir: Path) -> Survivor:
         lock.release()
     if is_alone:
         raise CopyError(f"{data_dir} belongs to a server without a cluster, which needs no other server: start it.")
-    return Survivor(identity.server, [(shard_name(shard), term, index) for shard, term, index in ends])
+    return Survivor(identity.server, [_LogEnd(shard_name(shard), term, index) for shard, term, index in ends])
 
 
 def _require_startable(directory: DataDir) -> None:

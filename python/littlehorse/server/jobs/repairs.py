@@ -28,7 +28,7 @@ import json
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse._operations.rerun.repeated_steps import repeated_steps
 from littlehorse.connection.admin.admin_pb2 import RescuePlan
@@ -113,8 +113,15 @@ IN_PROGRESS_MAX = 100
 # Maximum number of runs that the trial of a migration passes in one step because they are refused.
 REFUSALS_PER_STEP_MAX = 20
 
-# An examined run. It has no FailurePoint if the repair does not apply to it, and no row if it is gone.
-Candidate = tuple[Position, FailurePoint | None, RunWithNodes | None]
+
+class Candidate(NamedTuple):
+    """An examined run."""
+
+    position: Position
+    failure: FailurePoint | None
+    """None if the repair does not apply to the run."""
+    row: RunWithNodes | None
+    """None if the run is gone."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +144,14 @@ class PlannedAction:
     rescue: Rescue | None = None
 
 
+class _ActiveRepair(NamedTuple):
+    """A repair that has work left."""
+
+    tenant: str
+    stored: StoredDefinition
+    job: RepairJob
+
+
 class RepairRunner:
     """Runs the repairs of all tenants; `step` is for a `JobThread`."""
 
@@ -151,8 +166,8 @@ class RepairRunner:
     def step(self) -> float | None:
         """Advances every active repair. Returns the seconds to pause, None if there is none."""
         found = list(self._active())
-        self._touched = {repair.id: self._touched[repair.id] for _, _, repair in found if repair.id in self._touched}
-        active = {repair.id for _, _, repair in found}
+        active = {repair.job.id for repair in found}
+        self._touched = {id: runs for id, runs in self._touched.items() if id in active}
         self._with_handlers = {id: runs for id, runs in self._with_handlers.items() if id in active}
         if found:
             # A repair takes the runs of all shards in one order, so it would skip a stopped shard's runs for good.
@@ -220,11 +235,11 @@ class RepairRunner:
     def _first_step(self, repair: RepairJob, id: WfRunId, nodes: list[NodeRun]) -> NodeRun | None:
         return latest_step(nodes, repair.step) if repair.step else self._touched[repair.id].first_step(id, nodes)
 
-    def _active(self) -> Iterator[tuple[str, StoredDefinition, RepairJob]]:
+    def _active(self) -> Iterator[_ActiveRepair]:
         for tenant, stored in self._services.definitions.in_all_tenants(Kind.REPAIR):
             repair = RepairJob.from_json(stored)
             if repair.watched or repair.state in (TRIAL, ACTIVE):
-                yield tenant, stored, repair
+                yield _ActiveRepair(tenant, stored, repair)
 
     def _check_in_progress(self, index: RunIndex, repair: RepairJob) -> None:
         """Checks the runs in progress. The store no longer has their earlier failures, so `watched` keeps these."""
@@ -323,14 +338,14 @@ class RepairRunner:
             touched = self._touched[repair.id].after(last)
             found = (_candidate_at(index, repair, search, position) for position in touched)
         if selects_handlers(repair):
-            found = heapq.merge(found, self._handler_candidates(index, repair, last), key=lambda it: it[0])
+            found = heapq.merge(found, self._handler_candidates(index, repair, last), key=lambda it: it.position)
         for position, failure, row in found:
             if position != last:
                 is_rerun = failure is not None and repair.does == RERUN
                 is_covered = is_rerun and self._is_covered(index, repair, search, position)
                 if failure is not None and row is not None and repair.does == RESCUE:
                     is_covered = self._is_taken_over(index, row[0].id)
-                yield position, None if is_covered else failure, row
+                yield Candidate(position, None if is_covered else failure, row)
 
     def _handler_candidates(self, index: RunIndex, repair: RepairJob, last: Position) -> Iterator[Candidate]:
         """Yields the open runs after `last` that have failed handlers, and match the other filters."""
@@ -339,9 +354,9 @@ class RepairRunner:
         positions = self._with_handlers[repair.id]
         search = self._search(index, repair, (RUNNING,))
         for position in positions[bisect.bisect_right(positions, last) :]:
-            _, _, row = _candidate_at(index, repair, search, position)
+            row = _candidate_at(index, repair, search, position).row
             if row is not None:
-                yield position, self._handler_failure(index, repair, row), row
+                yield Candidate(position, self._handler_failure(index, repair, row), row)
 
     def _handler_failure(self, index: RunIndex, repair: RepairJob, row: RunWithNodes) -> FailurePoint | None:
         record = RetriedSteps(self._services.keys, index).record(row[0].id) if selects_handlers(repair) else None
@@ -389,7 +404,7 @@ class RepairRunner:
             if run not in repaired:
                 row = index.find_run(run_id_of(run))
                 failure = row and (repair.matching_failure(*row) or self._handler_failure(index, repair, row))
-                yield Position(number, run.encode()), failure, row
+                yield Candidate(Position(number, run.encode()), failure, row)
 
     def _action(self, index: RunIndex, repair: RepairJob, action: PlannedAction, run: WfRun) -> PlannedAction:
         """Adds the commands for a run, which apply only if the run still has its present status."""
@@ -504,7 +519,7 @@ class RepairRunner:
 
 def _candidate(index: RunIndex, repair: RepairJob, position: Position, match: WfRunId | None) -> Candidate:
     row = None if match is None else index.find_run(match)
-    return position, None if row is None else repair.matching_failure(*row), row
+    return Candidate(position, None if row is None else repair.matching_failure(*row), row)
 
 
 def _candidate_at(index: RunIndex, repair: RepairJob, search: WfRunSearch, position: Position) -> Candidate:

@@ -11,14 +11,14 @@ from http import HTTPStatus
 from pathlib import Path
 
 from littlehorse.connection.admin.admin_pb2 import ArchiveStatus
-from littlehorse.connection.http_server import TEXT_TYPE
+from littlehorse.connection.http_server import TEXT_TYPE, Response
 from littlehorse.own_version import own_commit, own_version
 from littlehorse.server.monitoring.metrics import Exposition
 from littlehorse.server.monitoring.server_status import Status
 
 _JSON = "application/json"
 
-HttpResponse = tuple[HTTPStatus, str, bytes]
+HttpResponse = Response
 
 
 class Health:
@@ -47,17 +47,17 @@ class Health:
     def _liveness(self) -> HttpResponse:
         status = self._status()
         if status.state.is_alive:
-            return HTTPStatus.OK, TEXT_TYPE, b"OK!"
-        return HTTPStatus.INTERNAL_SERVER_ERROR, TEXT_TYPE, b"The server has failed and must be restarted"
+            return HttpResponse(HTTPStatus.OK, TEXT_TYPE, b"OK!")
+        return HttpResponse(HTTPStatus.INTERNAL_SERVER_ERROR, TEXT_TYPE, b"The server has failed and must be restarted")
 
     def _readiness(self) -> HttpResponse:
         status = self._status()
         if status.is_ready:
-            return HTTPStatus.OK, TEXT_TYPE, "\n".join(["OK!", *status.problems]).encode()
+            return HttpResponse(HTTPStatus.OK, TEXT_TYPE, "\n".join(["OK!", *status.problems]).encode())
         state = f"The server is {status.state.lower()}{', but not ready' if status.obstacle else ''}"
         reasons = "\n".join(filter(None, [status.obstacle, *status.problems]))
         text = f"{state}: {reasons}" if reasons else state
-        return HTTPStatus.INTERNAL_SERVER_ERROR, TEXT_TYPE, text.encode()
+        return HttpResponse(HTTPStatus.INTERNAL_SERVER_ERROR, TEXT_TYPE, text.encode())
 
     def _status_response(self) -> HttpResponse:
         status = self._status()
@@ -81,7 +81,7 @@ class Health:
             "standbyTasks": [],
             "restorations": [{"partition": shard, "remaining": lag} for shard, lag in lags.items() if lag],
         }
-        return HTTPStatus.OK, _JSON, json.dumps(content, indent=2).encode()
+        return HttpResponse(HTTPStatus.OK, _JSON, json.dumps(content, indent=2).encode())
 
     def _standbys_response(self) -> HttpResponse:
         samples = self._status().samples
@@ -92,13 +92,13 @@ class Health:
             }
             for labels, applied in samples.by_name("lh_shard_applied_index")
         }
-        return HTTPStatus.OK, _JSON, json.dumps(content, indent=2).encode()
+        return HttpResponse(HTTPStatus.OK, _JSON, json.dumps(content, indent=2).encode())
 
     def _metrics_response(self) -> HttpResponse:
-        return HTTPStatus.OK, *self._metrics.text()
+        return HttpResponse(HTTPStatus.OK, *self._metrics.text())
 
     def _disk_usage(self) -> HttpResponse:
-        return HTTPStatus.OK, _JSON, json.dumps({"diskUsageBytes": _bytes_below(self._data_dir)}).encode()
+        return HttpResponse(HTTPStatus.OK, _JSON, json.dumps({"diskUsageBytes": _bytes_below(self._data_dir)}).encode())
 
 
 def _archive_content(archive: ArchiveStatus) -> dict[str, object] | None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Callable
+from typing import NamedTuple
 
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.server.monitoring.server_status import SLOW_WRITE_SECONDS, clock_problem, disk_space_problem
@@ -28,6 +29,14 @@ SLOW_TOTAL_SECONDS = 3.0
 SLOW_WINDOW_SECONDS = 15.0
 
 
+class _SlowWrites(NamedTuple):
+    """The slow writes between two checks."""
+
+    checked_at: float
+    writes: float
+    seconds: float
+
+
 class ProblemLog:
     """Compares the metrics of a server with those of some seconds before."""
 
@@ -37,8 +46,7 @@ class ProblemLog:
         self.problems: list[str] = []
         """Problems that only such a comparison reveals, for `littlehorse.server.monitoring.server_status`."""
         self._writes = self._write_seconds = 0.0
-        # Time of a check, and the number and duration of the slow writes since the one before.
-        self._slow_writes: deque[tuple[float, float, float]] = deque()
+        self._slow_writes: deque[_SlowWrites] = deque()
         self._next_lines = now + EVERY_SECONDS
         self._next_check = self._next_space_line = now
         self._rejected: dict[str, float] = {}
@@ -69,10 +77,11 @@ class ProblemLog:
         self._writes += writes
         self._write_seconds += seconds
         if writes and seconds / writes >= SLOW_MEAN_SECONDS:
-            self._slow_writes.append((now, writes, seconds))
-        while self._slow_writes and now - self._slow_writes[0][0] > SLOW_WINDOW_SECONDS:
+            self._slow_writes.append(_SlowWrites(now, writes, seconds))
+        while self._slow_writes and now - self._slow_writes[0].checked_at > SLOW_WINDOW_SECONDS:
             self._slow_writes.popleft()
-        writes, seconds = (sum(slow[column] for slow in self._slow_writes) for column in (1, 2))
+        writes = sum(slow.writes for slow in self._slow_writes)
+        seconds = sum(slow.seconds for slow in self._slow_writes)
         is_slow = seconds >= SLOW_TOTAL_SECONDS
         self.problems = [f"the disk is slow: a write of the log takes {seconds / writes:.1f} s"] if is_slow else []
 

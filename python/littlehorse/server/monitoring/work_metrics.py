@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX
 from littlehorse.server.definitions import Kind
@@ -20,7 +20,7 @@ Name = tuple[str, str]
 """The tenant and the name of a definition."""
 
 TaskLoadRow = tuple[Name, int, int, int, int]
-"""A TaskDef in one shard: its waiting tasks, the wait of the oldest in ms, its running tasks, and its workers."""
+"""The fields of `_ShardLoad`, as the extension returns them."""
 
 FailingCalls = Callable[[Collection[Name]], Mapping[Name, int]]
 """Takes TaskDefs, and counts the retrying calls of the tasks that keep failing (04/E-4802)."""
@@ -51,6 +51,17 @@ class WorkCounts(Protocol):
     def ended_runs(self, /) -> list[tuple[Name, str, int]]: ...
     def task_loads(self, timeout_ms: int, /) -> list[TaskLoadRow]: ...
     def known_metadata_keys(self, prefix: bytes, /) -> list[bytes]: ...
+
+
+class _ShardLoad(NamedTuple):
+    """The tasks of a TaskDef in one shard."""
+
+    name: Name
+    waiting: int
+    waited_ms: int
+    """The wait of the oldest task."""
+    running: int
+    workers: int
 
 
 class WorkMetrics:
@@ -90,10 +101,11 @@ class WorkMetrics:
 
     def _task_samples(self) -> Iterator[Sample]:
         """Yields the gauges of tasks. If there are too many TaskDefs, those with tasks get their own series first."""
-        rows = sorted(self._engine.task_loads(_TIMEOUT_MS), key=lambda row: (not (row[1] or row[3]), row[0]))
-        rows = [row for row in rows if not row[0][1].startswith(APPLICATION_PREFIX)]  # applications, not TaskDefs
+        rows = [_ShardLoad(*row) for row in self._engine.task_loads(_TIMEOUT_MS)]
+        rows.sort(key=lambda row: (not (row.waiting or row.running), row.name))
+        rows = [row for row in rows if not row.name[1].startswith(APPLICATION_PREFIX)]  # applications, not TaskDefs
         defined = list(self._defined(Kind.TASK_DEF))
-        names = _first_names([*(row[0] for row in rows), *defined])
+        names = _first_names([*(row.name for row in rows), *defined])
         loads = {name: _TaskLoad() for name in names}
         for name, waiting, waited_ms, running, workers in rows:
             load = loads.get(name) or loads[OTHERS]

@@ -6,6 +6,7 @@ import logging
 import time
 from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
 from littlehorse.server.definitions import Kind
 from littlehorse.server.delivery.errors import DeliveryRejected
@@ -35,6 +36,14 @@ RESOLUTION_MS = 5 * 60_000
 BACKOFF = Backoff(first_ms=10_000, max_ms=600_000)
 
 
+class _ProblemId(NamedTuple):
+    """The identity of a problem among those of all tenants."""
+
+    tenant: str
+    topic: str
+    key: str
+
+
 class Notifier:
     """Notifies the channels of all tenants; `step` is for a `JobThread`."""
 
@@ -43,11 +52,11 @@ class Notifier:
         self._loop = RetryLoop(
             services, Kind.NOTIFICATION_CHANNEL, NotificationChannel, "notification channel", BACKOFF
         )
-        # When each present problem was found first, by tenant, topic and key.
-        self._found_ms: dict[tuple[str, str, str], int] = {}
+        # When each present problem was found first.
+        self._found_ms: dict[_ProblemId, int] = {}
         # Since when the problem of each open alert is certainly absent, and the alerts that can be resolved.
-        self._absent_ms: dict[tuple[str, str, str], int] = {}
-        self._ended: set[tuple[str, str, str]] = set()
+        self._absent_ms: dict[_ProblemId, int] = {}
+        self._ended: set[_ProblemId] = set()
         self._deferred = DeferredMails(BACKOFF)
         self._present: dict[str, list[Problem]] = {}
         self._next_search = 0.0
@@ -87,7 +96,7 @@ class Notifier:
         """Finds the present problems of each tenant with a channel."""
         start = time.monotonic()
         now_ms = self._services.clock_ms()
-        found_ms: dict[tuple[str, str, str], int] = {}
+        found_ms: dict[_ProblemId, int] = {}
         complete: set[tuple[str, str]] = set()
         for tenant in {tenant for tenant, _ in channels}:
             topics = {topic for key, it in channels.items() if key[0] == tenant for topic in it.selected_topics}
@@ -95,14 +104,15 @@ class Notifier:
             results = {topic: self._find(tenant, topic) for topic in topics}
             complete |= {(tenant, topic) for topic, (_, is_complete) in results.items() if is_complete}
             for problem in (problem for found, _ in results.values() for problem in found):
-                key = (tenant, problem.topic, problem.key)
+                key = _ProblemId(tenant, problem.topic, problem.key)
                 found_ms[key] = self._found_ms.get(key, now_ms)
                 if problem.topic in (Topic.FAILURES, Topic.SCHEDULES) or now_ms - found_ms[key] >= PERSISTENCE_MS:
                     present.append(problem)
             self._present[tenant] = present
         self._found_ms = found_ms
-        alerts = {(key[0], *alert) for key, channel in channels.items() for alert in channel.alerts()}
-        self._absent_ms = {it: self._absent_ms.get(it, now_ms) for it in alerts - found_ms.keys() if it[:2] in complete}
+        alerts = {_ProblemId(key[0], *alert) for key, channel in channels.items() for alert in channel.alerts()}
+        absent = (it for it in alerts - found_ms.keys() if (it.tenant, it.topic) in complete)
+        self._absent_ms = {it: self._absent_ms.get(it, now_ms) for it in absent}
         self._ended = {it for it, since_ms in self._absent_ms.items() if now_ms - since_ms >= RESOLUTION_MS}
         self._found_channels = {key: self._found_channels.get(key, time.time_ns()) for key in channels}
         cost = time.monotonic() - start
@@ -140,7 +150,7 @@ class Notifier:
             return False
         if (new := channel.new_problems(self._present.get(key[0], []))) or is_first:
             self._send_new(key, channel, new)
-        elif ended := [it for it in channel.alerts() if (key[0], *it) in self._ended][:PROBLEMS_MAX]:
+        elif ended := [it for it in channel.alerts() if _ProblemId(key[0], *it) in self._ended][:PROBLEMS_MAX]:
             id = message_id(key, channel.target, channel.last_sent_ms, ended)
             message = compose_resolution(id, key[0], ended, channel.dashboard)
             self._loop.start(key, partial(_send, channel, message, []), partial(channel.on_resolved, ended))

@@ -52,8 +52,13 @@ GROUPS_MAX = 1_000
 OTHER_CAUSES = "(other errors)"
 _FAILED = (ERROR, EXCEPTION)
 
-# ThreadSpec, node and status of a thread that has not completed.
-ThreadPosition = tuple[str, str, LHStatus]
+
+class ThreadPosition(NamedTuple):
+    """Where a thread stands that has not completed."""
+
+    thread_spec: str
+    node: str
+    status: LHStatus
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,8 +132,24 @@ class FailureGroup(CauseCount):
 
 
 _Groups = dict[_GroupKey, FailureGroup]
-StartKey = tuple[str, int, int, int]
-"""WfSpec, major version, revision and day of the start of WfRuns."""
+
+
+class StartKey(NamedTuple):
+    """The version of WfRuns, and the day of their start. It is the content of a key of the run counts."""
+
+    wf_spec: str
+    major_version: int
+    revision: int
+    day: int
+
+
+class LateFailures(NamedTuple):
+    """Failed WfRuns that have started before the first requested day."""
+
+    started: StartKey
+    status: LHStatus
+    runs: int
+    positions: Counter[ThreadPosition]
 
 
 @dataclass(slots=True)
@@ -136,8 +157,7 @@ class FailureTotals:
     """The failures since some day."""
 
     causes: dict[Cause, CauseCount] = field(default_factory=dict)
-    late: list[tuple[StartKey, LHStatus, int, Counter[ThreadPosition]]] = field(default_factory=list)
-    """Status, number and positions of the WfRuns that started before that day."""
+    late: list[LateFailures] = field(default_factory=list)
     corrections: list[tuple[StartKey, Counter[ThreadPosition]]] = field(default_factory=list)
     """The `FailureGroup.corrections` of the other WfRuns."""
     taken_over: int = 0
@@ -223,9 +243,17 @@ class _DayReader:
         # entry instead would keep nothing useful in a scan that is longer than the cache.
         slot = zlib.crc32(id) % REMEMBERED_MAX
         if slot not in self.remembered or self.remembered[slot].record_hash != hash(record):
-            wf_spec = self.services.keys.parse_counts_key(self.key)[0]
+            wf_spec = StartKey(*self.services.keys.parse_counts_key(self.key)).wf_spec
             self.remembered[slot] = _failure(self.services, self.index, self.shard, wf_spec, record)
         return self.remembered[slot]
+
+
+class _DayKey(NamedTuple):
+    """The identity of a record of run counts."""
+
+    tenant: str
+    shard: int
+    counts_key: bytes
 
 
 class FailureCounts:
@@ -233,8 +261,7 @@ class FailureCounts:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        # By tenant, shard and key of the run counts.
-        self._days: dict[tuple[str, int, bytes], _Day] = {}
+        self._days: dict[_DayKey, _Day] = {}
         self._remembered: dict[int, Failure] = {}
 
     def by_cause(
@@ -253,36 +280,40 @@ class FailureCounts:
         With `only_late`, only runs that started before `first_day` are examined and counted.
         With `workflows`, only the runs of these workflows are.
         """
-        since_ms, parse = first_day * DAY_MS, services.keys.parse_counts_key
+        since_ms = first_day * DAY_MS
         with self._lock, open_stores(services, is_exact=False, without=without) as views:
             index = RunIndex(services, tenant, views)
-            found = list(_failed_days(services, views, services.keys.counts_prefix(tenant, wf_spec)))
+            found = _failed_days(services, views, services.keys.counts_prefix(tenant, wf_spec))
             if wf_spec is None:
-                present = {(tenant, shard, key) for shard, key, *_ in found}
-                self._days = {key: day for key, day in self._days.items() if key in present or key[0] != tenant}
+                present = {_DayKey(tenant, row.shard, row.key) for row in found}
+                self._days = {key: day for key, day in self._days.items() if key in present or key.tenant != tenant}
             if workflows is not None:
-                found = [row for row in found if parse(row[1])[0] in workflows]
+                found = [row for row in found if row.started.wf_spec in workflows]
             if only_late:
-                found = [row for row in found if parse(row[1])[3] < first_day]
-            days = [(self._day((tenant, row[0], row[1]), since_ms), *row) for row in found]
+                found = [row for row in found if row.started.day < first_day]
+            days = {row: self._day(_DayKey(tenant, row.shard, row.key), since_ms) for row in found}
             # The requested days come first. Earlier days take turns, so that a day that keeps changing holds up no
             # other day.
-            days.sort(key=lambda row: row[0].examined_at if parse(row[2])[3] < first_day else -1)
+            found.sort(key=lambda row: days[row].examined_at if row.started.day < first_day else -1)
             until = time.monotonic() + NEWEST_SECONDS
-            for day, shard, key, counts, _ in days:
-                if counts not in (day.counts, day.newest_counts) and time.monotonic() <= until:
-                    _examine_newest(_DayReader(services, index, shard, key, self._remembered), day)
-                    day.newest_counts = counts
+            for row in found:
+                day = days[row]
+                if row.counts not in (day.counts, day.newest_counts) and time.monotonic() <= until:
+                    _examine_newest(_DayReader(services, index, row.shard, row.key, self._remembered), day)
+                    day.newest_counts = row.counts
             until, totals = time.monotonic() + EXAMINATION_SECONDS, FailureTotals()
-            for day, shard, key, counts, failed in days:
-                if day.counts != counts:
-                    examination = day.examination = day.examination or _Examination(counts)
-                    if not _examine(_DayReader(services, index, shard, key, self._remembered), day, examination, until):
-                        totals.left_out += max(failed - sum(group.runs for group in day.known_groups().values()), 0)
-                _add_up(totals, day, parse(key), first_day)
+            for row in found:
+                day = days[row]
+                if day.counts != row.counts:
+                    examination = day.examination = day.examination or _Examination(row.counts)
+                    reader = _DayReader(services, index, row.shard, row.key, self._remembered)
+                    if not _examine(reader, day, examination, until):
+                        known = sum(group.runs for group in day.known_groups().values())
+                        totals.left_out += max(row.failed - known, 0)
+                _add_up(totals, day, row.started, first_day)
             return totals
 
-    def _day(self, key: tuple[str, int, bytes], since_ms: int) -> _Day:
+    def _day(self, key: _DayKey, since_ms: int) -> _Day:
         """Returns the state of a day, or a new one if it lacks failures of the requested time."""
         # Another request may include one more day, because the clock of its client differs.
         kept_ms = since_ms - DAY_MS
@@ -295,18 +326,26 @@ class FailureCounts:
         return day
 
 
-def _failed_days(
-    services: DataServices, views: dict[int, View], prefix: bytes
-) -> Iterator[tuple[int, bytes, bytes, int]]:
-    """Yields shard, key and value of the run counts with failures, and their number; the latest day first."""
+class _FailedDay(NamedTuple):
+    """A record of run counts that has failures."""
+
+    shard: int
+    key: bytes
+    started: StartKey
+    counts: bytes
+    failed: int
+
+
+def _failed_days(services: DataServices, views: dict[int, View], prefix: bytes) -> list[_FailedDay]:
+    """Returns the run counts with failures, the latest day first."""
     rows = []
     for shard, view in views.items():
         # Keys of a WfSpec continue with twelve bytes, as in `run_counts`.
         for key, value in view.scan(prefix, prefix + b"\xff" * 13):
             runs = RunCounts.FromString(value.removeprefix(FORMAT)).runs
             if failed := sum(runs.get(status, 0) for status in _FAILED):
-                rows.append((-services.keys.parse_counts_key(key)[3], shard, key, value, failed))
-    return (row[1:] for row in sorted(rows))
+                rows.append(_FailedDay(shard, key, StartKey(*services.keys.parse_counts_key(key)), value, failed))
+    return sorted(rows, key=lambda row: (-row.started.day, row.shard, row.key))
 
 
 def _forget_causes(groups: _Groups, first_day: int) -> None:
@@ -365,9 +404,9 @@ def _failure(services: DataServices, index: RunIndex, shard: int, wf_spec: str, 
         return Failure(hash(record), None, run_name(run.id), ended, "")
     # A row has the origins first, then the current nodes.
     origins, current = _positions(run, reversed(nodes)), _positions(run, nodes)
-    if outcome.path and current and current[0][1] == RAISE:
+    if outcome.path and current and current[0].node == RAISE:
         # The branch in which an operation has failed is only halted.
-        origins = ((current[0][0], sys.intern(outcome.path[-1].node_name), run.status), *current[1:])
+        origins = (current[0]._replace(node=sys.intern(outcome.path[-1].node_name), status=run.status), *current[1:])
     places = origins, () if current == origins else current  # `Failure.positions` and `Failure.counted`
     if failure is None:
         return Failure(hash(record), Cause(wf_spec, run.status, "", "", ""), run_name(run.id), ended, "", *places)
@@ -387,7 +426,7 @@ def _positions(run: WfRun, nodes: Iterable[NodeRun]) -> tuple[ThreadPosition, ..
     """Returns the position of each thread's last node among `nodes`."""
     last = {node.id.thread_run_number: node for node in nodes}
     return tuple(
-        (sys.intern(node.thread_spec_name), sys.intern(node.node_name), thread.status)
+        ThreadPosition(sys.intern(node.thread_spec_name), sys.intern(node.node_name), thread.status)
         for thread in run.thread_runs
         if (node := last.get(thread.number)) is not None
     )
@@ -398,8 +437,8 @@ def _add_up(totals: FailureTotals, day: _Day, started: StartKey, first_day: int)
     for (cause, ended_day, is_taken_over), group in day.known_groups().items():
         if cause is None or ended_day < first_day:
             continue
-        if started[3] < first_day:
-            totals.late.append((started, cause.status, group.runs, group.positions.copy()))
+        if started.day < first_day:
+            totals.late.append(LateFailures(started, cause.status, group.runs, group.positions.copy()))
         elif group.corrections:
             totals.corrections.append((started, group.corrections.copy()))
         if is_taken_over:

@@ -8,7 +8,7 @@ import heapq
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Any
+from typing import Any, NamedTuple
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -70,6 +70,14 @@ class SearchPage:
     entries: list[IndexEntry]
     shards: list[int]
     bookmark: bytes | None
+
+
+class StartedRun(NamedTuple):
+    """A WfRun, and when it has started."""
+
+    shard: int
+    start_ms: int
+    id: WfRunId
 
 
 class RunIndex:
@@ -161,8 +169,8 @@ class RunIndex:
             for _, value in self._views[shard].scan(prefix, prefix + b"\xff" * 9):
                 yield value
 
-    def runs_by_start(self, latest_ms: int, *, with_completed: bool) -> Iterator[tuple[int, int, WfRunId]]:
-        """Yields shard, start time in ms, and id of the WfRuns that have started until then, the oldest first."""
+    def runs_by_start(self, latest_ms: int, *, with_completed: bool) -> Iterator[StartedRun]:
+        """Yields the WfRuns that have started until then, the oldest first."""
         times = TimeRange(latest_ms=latest_ms)
         completed = TEXT_END + str(LHStatus.COMPLETED).encode() + TEXT_END
         runs = []
@@ -170,7 +178,7 @@ class RunIndex:
             prefixes = [it for it in self.run_prefixes(shard) if with_completed or not it.endswith(completed)]
             runs.append(merge({shard: view}, prefixes, times, None))
         for found in heapq.merge(*runs, key=lambda found: found.position):
-            yield found.shard, found.position.time_ms, WfRunId.FromString(read(found).id)
+            yield StartedRun(found.shard, found.position.time_ms, WfRunId.FromString(read(found).id))
 
     def run_prefixes(self, shard: int) -> list[bytes]:
         """Returns the prefixes of the entries of WfRuns in a shard: one for each WfSpec and status that occur."""

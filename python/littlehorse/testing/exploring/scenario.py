@@ -106,26 +106,34 @@ def end_of(run: ServedRun) -> str:
     return {"RUNNING": "waiting", "COMPLETED": "completed", "ERROR": "failed", "EXCEPTION": "raised"}[run.status]
 
 
+class _Row(NamedTuple):
+    """A line of the text of a scenario."""
+
+    text: str
+    place: str = ""
+    mark: str = " "
+
+
 def tell(lines: Sequence[Line], runs: Sequence[ServedRun]) -> str:
     """Returns the text of a scenario: one line for each move, with `!` before a fault, and how each run has ended.
 
     In a long scenario, the moves in the middle are left out unless they are faults.
     """
-    rows: list[tuple[str, str, str]] = []
+    rows: list[_Row] = []
     for number, line in enumerate(lines):
         is_in_middle = _LINES_MAX // 2 <= number < len(lines) - _LINES_MAX // 2
         if is_in_middle and not line.move.is_fault:
-            if rows[-1] != (" ", "", "..."):
-                rows.append((" ", "", "..."))
+            if rows[-1] != _Row("..."):
+                rows.append(_Row("..."))
             continue
         if number and line.time_ms > lines[number - 1].time_ms:
-            rows.append((" ", "", f"({timedelta(milliseconds=line.time_ms - lines[number - 1].time_ms)} later)"))
+            rows.append(_Row(f"({timedelta(milliseconds=line.time_ms - lines[number - 1].time_ms)} later)"))
         place = "" if line.call is None else line.run.version.line_of(line.call)
         text = f"{_subject_of(line)} {line.move.fate.value.format(line.move.detail)}"
-        rows.append(("!" if line.move.is_fault else " ", place, text))
-    rows += [(" ", "", f"the run {run.id} {_ending_of(run)}") for run in runs]
-    width = max((len(place) for _, place, _ in rows), default=0)
-    return "\n".join(f"{mark} {place:{width}}  {text}" for mark, place, text in rows)
+        rows.append(_Row(text, place, "!" if line.move.is_fault else " "))
+    rows += [_Row(f"the run {run.id} {_ending_of(run)}") for run in runs]
+    width = max((len(row.place) for row in rows), default=0)
+    return "\n".join(f"{row.mark} {row.place:{width}}  {row.text}" for row in rows)
 
 
 def _ending_of(run: ServedRun) -> str:

@@ -23,7 +23,7 @@ import json
 import sys
 from collections.abc import Callable, Iterable
 from contextvars import ContextVar
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from littlehorse.integrations import ORM
 from littlehorse.logs import Log
@@ -190,6 +190,14 @@ def _with_other_notes(message: VariableValue, notes: bytes) -> VariableValue:
 # ---- The task
 
 
+class _CopyOutcome(NamedTuple):
+    """The result of a call in another process, and what that process has saved."""
+
+    result: Any
+    saved: Keys
+    updates: Updates
+
+
 class ReceivedRows:
     """The ORM rows in the arguments of one attempt. `is_masked` says whether any input of the attempt is masked."""
 
@@ -237,13 +245,13 @@ class ReceivedRows:
         self._recorder = None
         return result
 
-    def _call_as_copy(self, call: Callable[[], Any]) -> tuple[Any, Keys, Updates]:
+    def _call_as_copy(self, call: Callable[[], Any]) -> _CopyOutcome:
         assert self._recorder is not None
         self._recorder.watch()
         current_rows.set(self)
         result = call()
         self._finish(has_failed=False)
-        return result, self.saved, self.updates
+        return _CopyOutcome(result, self.saved, self.updates)
 
     @property
     def is_secret(self) -> bool:

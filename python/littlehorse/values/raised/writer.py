@@ -35,7 +35,7 @@ import types
 from collections.abc import Callable, Collection, Iterable
 from decimal import Decimal
 from fractions import Fraction
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -90,20 +90,30 @@ def _time(text: str) -> dt.datetime:
     return value.astimezone(ZoneInfo(zone)) if zone else value
 
 
+class _TextEncoding(NamedTuple):
+    """The conversion between the values of a class and texts."""
+
+    cls: type
+    write: Callable[[Any], str]
+    read: Callable[[str], Any]
+
+
 # Bytes stay readable, so that the server finds the masked texts in them (01/MSK-5).
-TEXT_ENCODINGS: dict[str, tuple[type, Callable[[Any], str], Callable[[str], Any]]] = {
-    "int": (int, str, int),
-    "float": (float, repr, float),
-    "str": (str, lambda it: json.dumps(it), lambda text: str(json.loads(text))),
-    "bytes": (bytes, lambda it: it.decode("latin-1"), lambda text: text.encode("latin-1")),
-    "decimal": (Decimal, str, Decimal),
-    "fraction": (Fraction, str, lambda text: Fraction(*map(int, text.split("/")))),
-    "datetime": (dt.datetime, _time_text, _time),
-    "date": (dt.date, str, dt.date.fromisoformat),
-    "time": (dt.time, str, dt.time.fromisoformat),
-    "timedelta": (dt.timedelta, lambda it: str(it // it.resolution), lambda text: int(text) * dt.timedelta.resolution),
-    "uuid": (UUID, str, UUID),
-    "path": (pathlib.PurePath, str, pathlib.Path),
+TEXT_ENCODINGS: dict[str, _TextEncoding] = {
+    "int": _TextEncoding(int, str, int),
+    "float": _TextEncoding(float, repr, float),
+    "str": _TextEncoding(str, lambda it: json.dumps(it), lambda text: str(json.loads(text))),
+    "bytes": _TextEncoding(bytes, lambda it: it.decode("latin-1"), lambda text: text.encode("latin-1")),
+    "decimal": _TextEncoding(Decimal, str, Decimal),
+    "fraction": _TextEncoding(Fraction, str, lambda text: Fraction(*map(int, text.split("/")))),
+    "datetime": _TextEncoding(dt.datetime, _time_text, _time),
+    "date": _TextEncoding(dt.date, str, dt.date.fromisoformat),
+    "time": _TextEncoding(dt.time, str, dt.time.fromisoformat),
+    "timedelta": _TextEncoding(
+        dt.timedelta, lambda it: str(it // it.resolution), lambda text: int(text) * dt.timedelta.resolution
+    ),
+    "uuid": _TextEncoding(UUID, str, UUID),
+    "path": _TextEncoding(pathlib.PurePath, str, pathlib.Path),
 }
 CONTAINERS: dict[str, Any] = {cls.__name__: cls for cls in (list, tuple, set, frozenset, dict)}
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 from functools import cached_property
 from pathlib import Path
+from typing import NamedTuple
 
 from littlehorse.web.dashboard.response import RequestError, Response
 
@@ -17,6 +18,14 @@ _TYPES = {
 }
 
 
+class _File(NamedTuple):
+    """A file of the built page."""
+
+    content_type: str
+    plain: bytes
+    compressed: bytes
+
+
 class Files:
     """Serves the files in `static/`."""
 
@@ -24,12 +33,12 @@ class Files:
         self._folder = folder
 
     @cached_property
-    def _files(self) -> dict[str, tuple[str, bytes, bytes]]:
+    def _files(self) -> dict[str, _File]:
         found = {}
         for path in sorted(self._folder.iterdir()):
             if path.suffix in _TYPES:
                 content = path.read_bytes()
-                found[f"/{path.name}"] = (_TYPES[path.suffix], content, gzip.compress(content, mtime=0))
+                found[f"/{path.name}"] = _File(_TYPES[path.suffix], content, gzip.compress(content, mtime=0))
         return found
 
     def file(self, path: str, encodings: str) -> Response:
@@ -38,10 +47,9 @@ class Files:
         found = self._files.get(name)
         if found is None:
             raise RequestError(404, "not found", "There is no such page.")
-        content_type, plain, compressed = found
         # The names of all other files contain a hash of their content.
         cache_control = "no-cache" if name == "/index.html" else "public, max-age=31536000, immutable"
         headers = {"Cache-Control": cache_control, "Vary": "Accept-Encoding"}
         if "gzip" in encodings:
-            return Response(200, content_type, compressed, headers | {"Content-Encoding": "gzip"})
-        return Response(200, content_type, plain, headers)
+            return Response(200, found.content_type, found.compressed, headers | {"Content-Encoding": "gzip"})
+        return Response(200, found.content_type, found.plain, headers)

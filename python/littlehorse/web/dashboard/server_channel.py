@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 import grpc
 
+from littlehorse.connection._channel_clients import ChannelClients
 from littlehorse.connection.admin.client import AdminClient
 from littlehorse.connection.proxies import channel_options
 from littlehorse.model import LittleHorseStub
@@ -24,11 +25,11 @@ class ServerChannel:
     def __init__(self, target: ServerTarget) -> None:
         self._target = target
         self._lock = threading.Lock()
-        self._connected: tuple[grpc.Channel, Any, AdminClient] | None = None
+        self._connected: ChannelClients | None = None
         self._version: CertificateVersion = None
         self._is_closed = False
 
-    def connect(self) -> tuple[grpc.Channel, Any, AdminClient]:
+    def connect(self) -> ChannelClients:
         """Returns the channel and the two clients. Raises RequestError if the connection cannot be created."""
         with self._lock:
             if self._is_closed:
@@ -41,7 +42,7 @@ class ServerChannel:
                     channel = grpc.insecure_channel(address, options)
                 else:
                     channel = grpc.secure_channel(address, credentials, options)
-                self._connected = channel, LittleHorseStub(channel), AdminClient(channel)
+                self._connected = ChannelClients(channel, LittleHorseStub(channel), AdminClient(channel))
                 self._version = version
             return self._connected
 
@@ -50,7 +51,7 @@ class ServerChannel:
         with self._lock:
             self._is_closed = True
             if self._connected is not None:
-                self._connected[0].close()
+                self._connected.channel.close()
 
 
 def certificate_version(target: ServerTarget) -> CertificateVersion:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 from google.protobuf.message import Message
 
+from littlehorse.connection._version_key import VersionKey
 from littlehorse.connection.admin.client import is_admin_rpc
 from littlehorse.connection.event_ids import event_metadata
 from littlehorse.connection.reads import find
@@ -84,16 +85,14 @@ class ServerClient:
         self._token = token
         self._channel = channel or ServerChannel(target)
         self.tenant = tenant or target.tenant or DEFAULT_TENANT
-        self._wf_specs: ExpiringCache[tuple[str, int, int], WfSpec] = ExpiringCache(
+        self._wf_specs: ExpiringCache[VersionKey, WfSpec] = ExpiringCache(_DEFINITIONS_CACHED, _DEFINITION_SECONDS)
+        self._programs: ExpiringCache[VersionKey, Program | None] = ExpiringCache(
             _DEFINITIONS_CACHED, _DEFINITION_SECONDS
         )
-        self._programs: ExpiringCache[tuple[str, int, int], Program | None] = ExpiringCache(
+        self._declared_values: ExpiringCache[VersionKey, list[DeclaredValue]] = ExpiringCache(
             _DEFINITIONS_CACHED, _DEFINITION_SECONDS
         )
-        self._declared_values: ExpiringCache[tuple[str, int, int], list[DeclaredValue]] = ExpiringCache(
-            _DEFINITIONS_CACHED, _DEFINITION_SECONDS
-        )
-        self._creation_times: ExpiringCache[tuple[str, int, int], int] = ExpiringCache(
+        self._creation_times: ExpiringCache[VersionKey, int] = ExpiringCache(
             _CREATION_TIMES_CACHED, _CREATION_TIME_SECONDS
         )
         self._workers: ExpiringCache[str, TaskWorkerGroup | None] = ExpiringCache(_DEFINITIONS_CACHED, _WORKERS_SECONDS)
@@ -123,17 +122,17 @@ class ServerClient:
             return self.call_admin(rpc, request)
         # Each event that a person sends is a new one.
         metadata = self._metadata() + (event_metadata() if rpc == "PutCorrelatedEvent" else ())
-        return getattr(self._channel.connect()[1], rpc)(request, timeout=CALL_SECONDS, metadata=metadata)
+        return getattr(self._channel.connect().stub, rpc)(request, timeout=CALL_SECONDS, metadata=metadata)
 
     def call_with_metadata(self, rpc: str, request: Any) -> tuple[Any, dict[str, str | bytes]]:
         """Calls an RPC; returns its response and the initial metadata."""
-        method = getattr(self._channel.connect()[1], rpc)
+        method = getattr(self._channel.connect().stub, rpc)
         reply, call = method.with_call(request, timeout=CALL_SECONDS, metadata=self._metadata())
         return reply, dict(call.initial_metadata())
 
     def call_admin(self, rpc: str, request: Message) -> Any:
         """Calls an administrative RPC; returns its response. Raises grpc.RpcError."""
-        return self._channel.connect()[2].call(rpc, request, CALL_SECONDS, self._metadata())
+        return self._channel.connect().admin.call(rpc, request, CALL_SECONDS, self._metadata())
 
     def find(self, rpc: str, request: Any, *others: grpc.StatusCode) -> Any:
         """Calls an RPC; returns its response, or None if the object does not exist, or for one of these statuses."""
@@ -161,21 +160,21 @@ class ServerClient:
 
     def wf_spec(self, id: WfSpecId) -> WfSpec:
         """Returns a version of a workflow. If it was deleted, which its runs survive, it has no threads."""
-        key = (id.name, id.major_version, id.revision)
+        key = VersionKey.from_id(id)
         return self._wf_specs.get(key, lambda: self.find("GetWfSpec", id) or WfSpec(id=id))
 
     def program(self, id: WfSpecId) -> Program | None:
         """Returns the source of a version of a Python workflow; None for other workflows."""
-        return self._programs.get((id.name, id.major_version, id.revision), lambda: fetch_program(self.call, id))
+        return self._programs.get(VersionKey.from_id(id), lambda: fetch_program(self.call, id))
 
     def declared_values(self, id: WfSpecId) -> list[DeclaredValue]:
         """Returns the variables and searchable fields of a version, in the order of their declaration."""
-        key = (id.name, id.major_version, id.revision)
+        key = VersionKey.from_id(id)
         return self._declared_values.get(key, lambda: in_declared_order(self.wf_spec(id), self.program(id)))
 
     def created_ms(self, id: WfSpecId) -> int:
         """Returns when a version of a workflow was created, in ms since the epoch; 0 if it was deleted."""
-        key = (id.name, id.major_version, id.revision)
+        key = VersionKey.from_id(id)
         return self._creation_times.get(
             key, lambda: to_milliseconds((self.find("GetWfSpec", id) or WfSpec()).created_at)
         )

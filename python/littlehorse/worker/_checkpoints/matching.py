@@ -41,7 +41,7 @@ from functools import partial
 from itertools import count
 from pathlib import PurePath
 from types import FunctionType
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import UUID
 
 from littlehorse.model.task_run_pb2 import Checkpoint
@@ -74,7 +74,24 @@ class Call:
         return "=" in self.place.rpartition(".")[2]
 
 
-_enclosing: ContextVar[tuple[Calls, str, object] | None] = ContextVar("littlehorse_checkpoint", default=None)
+class _Enclosing(NamedTuple):
+    """The checkpoint whose function is running."""
+
+    calls: Calls
+    place_prefix: str
+    """What precedes the places of the checkpoints inside it."""
+    owner: object
+
+
+_enclosing: ContextVar[_Enclosing | None] = ContextVar("littlehorse_checkpoint", default=None)
+
+
+class _Kind(NamedTuple):
+    """What calls have in common that can differ only in their objects."""
+
+    parent: str
+    code: str
+    captured: str
 
 
 class Calls:
@@ -96,9 +113,9 @@ class Calls:
         """The parents whose checkpoints had no fixed order in an earlier attempt."""
         self._doubtful: set[str] = set()
         """The parents of calls that have found a result with other digests, which is only safe in a fixed order."""
-        self._ambiguous: set[tuple[str, str, str]] = set()
+        self._ambiguous: set[_Kind] = set()
         """Parent and digests of concurrent calls that differ only in their objects."""
-        self._first: dict[tuple[str, str, str], Call] = {}
+        self._first: dict[_Kind, Call] = {}
         """The first concurrent call, or call of a branch, with each parent and digests."""
         self._previous: dict[str, tuple[object, Collection[object]]] = {}
         """For each parent, the latest caller and the asyncio tasks or threads that existed at that time."""
@@ -116,14 +133,14 @@ class Calls:
         if "captured" in label:
             self._were_concurrent.add(_parent_of(place))
         if "ambiguous" in label:
-            self._ambiguous.add((_parent_of(place), label["code"], label["captured"]))
+            self._ambiguous.add(_Kind(_parent_of(place), label["code"], label["captured"]))
 
     @contextmanager
     def calling(self, function: Callable[..., Any], key: Key | None) -> Iterator[Call]:
         """Gives a call its place. Raises ValueError for a key that is in use."""
         enclosing, caller = _enclosing.get(), _caller()
         self._owner = self._owner or caller
-        _, parent, owner = enclosing if enclosing and enclosing[0] is self else (self, "", self._owner)
+        _, parent, owner = enclosing if enclosing and enclosing.calls is self else (self, "", self._owner)
         call = Call("", *_digests(function), None if caller is owner else caller)
         if key is not None:
             call.place = "=" + key_text(key).replace("%", "%25").replace(".", "%2E")
@@ -139,7 +156,7 @@ class Calls:
                 call.place = f"{parent}{next(self._positions.setdefault(parent, count()))}"
             self._note_rivals(call, parent, caller)
         self._open[call.place] = call
-        token = _enclosing.set((self, f"{call.place}.", caller))
+        token = _enclosing.set(_Enclosing(self, f"{call.place}.", caller))
         try:
             yield call
         finally:
@@ -160,7 +177,7 @@ class Calls:
             self._previous[parent] = caller, _callers()
         call.is_concurrent = parent in self._concurrent
         if call.is_concurrent or call.branch:
-            first = self._first.setdefault(kind := (parent, call.code, call.captured), call)
+            first = self._first.setdefault(kind := _Kind(parent, call.code, call.captured), call)
             is_same = len(first.objects) == len(call.objects) and all(map(operator.is_, first.objects, call.objects))
             if call.is_concurrent and not is_same and (first.branch is not call.branch or first.place in self._open):
                 self._ambiguous.add(kind)
@@ -170,7 +187,7 @@ class Calls:
         if call.is_named:
             return {"place": call.place}
         label = {"place": call.place, "code": call.code} if call.is_concurrent or call.place != str(number) else {}
-        if (_parent_of(call.place), call.code, call.captured) in self._ambiguous and call.is_concurrent:
+        if _Kind(_parent_of(call.place), call.code, call.captured) in self._ambiguous and call.is_concurrent:
             label["ambiguous"] = ""
         if call.is_concurrent:
             label["captured"] = call.captured
@@ -197,7 +214,7 @@ class Calls:
         has_no_order = parent in self._concurrent or parent in self._were_concurrent
         if is_other or (has_no_order and parent in self._doubtful):
             raise RuntimeError(f"An earlier attempt has made another call as checkpoint {call.place}. {_ADVICE}")
-        if self._has_stored and (parent, call.code, call.captured) in self._ambiguous:
+        if self._has_stored and _Kind(parent, call.code, call.captured) in self._ambiguous:
             raise RuntimeError(f"A retry cannot tell checkpoint {call.place} from a concurrent one. {_ADVICE}")
         # Nothing certain is stored at this place. The same call may then be stored at the place of a sibling.
         if found is None or (call.branch and has_no_order and not own.keys() & {"captured", "branch"}):
@@ -225,8 +242,17 @@ def _parent_of(place: str) -> str:
     return place[: place.rfind(".") + 1]
 
 
-def _digests(function: Any) -> tuple[str, str, list[Any]]:
-    """Returns digests that survive a deployment and are too short to reveal a value, and the objects that they omit."""
+class _Digests(NamedTuple):
+    """The digests of a function and of the values that it has captured."""
+
+    code: str
+    captured: str
+    objects: list[Any]
+    """The captured objects that the digests omit."""
+
+
+def _digests(function: Any) -> _Digests:
+    """Returns digests that survive a deployment and are too short to reveal a value."""
     values: list[Any] = []
     while isinstance(function, partial):
         values += [*function.args, *function.keywords.values()]
@@ -241,7 +267,7 @@ def _digests(function: Any) -> tuple[str, str, list[Any]]:
     texts = [repr(it) if _is_data(it) else " at 0x" for it in values]
     objects = [it for it, text in zip(values, texts, strict=True) if " at 0x" in text]
     objects += [] if isinstance(function, FunctionType) else [getattr(function, "__self__", function)]
-    return _digest(code), _digest([text for text in texts if " at 0x" not in text]), objects
+    return _Digests(_digest(code), _digest([text for text in texts if " at 0x" not in text]), objects)
 
 
 def _is_data(value: object) -> bool:

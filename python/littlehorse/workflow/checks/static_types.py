@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import LHPath, VariableAssignment, VariableMutationType
@@ -27,6 +28,14 @@ def kind_of(type_def: TypeDefinition | None) -> str | None:
     return VariableType.Name(type_def.primitive_type) if type_def is not None and kind == "primitive_type" else kind
 
 
+class TypedNode(NamedTuple):
+    """A node, and the types of its thread."""
+
+    types: StaticTypes
+    name: str
+    node: Node
+
+
 @dataclass(frozen=True)
 class StaticTypes:
     """The types that one thread sees. None is a type that only a run knows."""
@@ -36,11 +45,11 @@ class StaticTypes:
     get: GetDefinition
 
     @classmethod
-    def of_nodes(cls, spec: WfSpec | PutWfSpecRequest, get: GetDefinition) -> Iterator[tuple[StaticTypes, str, Node]]:
-        """Yields each node with its name, and the types of its thread."""
+    def of_nodes(cls, spec: WfSpec | PutWfSpecRequest, get: GetDefinition) -> Iterator[TypedNode]:
+        """Yields the nodes of all threads."""
         for _, thread in sorted(spec.thread_specs.items()):
             for name, node in sorted(thread.nodes.items()):
-                yield cls(spec, thread, get), name, node
+                yield TypedNode(cls(spec, thread, get), name, node)
 
     def of(self, value: VariableAssignment) -> TypeDefinition | None:
         """Returns the type of an expression."""

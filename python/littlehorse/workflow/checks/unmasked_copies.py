@@ -37,13 +37,21 @@ class _NamedNode(NamedTuple):
     node: Node
 
 
+class _Parent(NamedTuple):
+    """The workflow that starts a child, and the node with which it does."""
+
+    flow: _Flow
+    thread: str
+    start: Node
+
+
 @dataclass(frozen=True)
 class _Flow:
     """The flow of values in one workflow. A child workflow has the flow of its parent, and the step that starts it."""
 
     wf_spec: WfSpec
     get: GetDefinition
-    parent: tuple[_Flow, str, Node] | None = None
+    parent: _Parent | None = None
     depth: int = 0
 
     def shown_values(self) -> Iterator[tuple[str, str]]:
@@ -67,7 +75,7 @@ class _Flow:
             return None
         major = start.major_version if start.major_version >= 0 else None
         wf_spec = self.get("GetLatestWfSpec", GetLatestWfSpecRequest(name=start.wf_spec_name, major_version=major))
-        return None if wf_spec is None else _Flow(wf_spec, self.get, (self, thread, node), self.depth + 1)
+        return None if wf_spec is None else _Flow(wf_spec, self.get, _Parent(self, thread, node), self.depth + 1)
 
     def _origins(self, thread: str, source: Message, seen: set[object]) -> Iterator[str]:
         """Yields descriptions of the masked values from which a thread computes `source`. `seen` ends cycles."""

@@ -6,7 +6,7 @@ import argparse
 import time
 from collections.abc import Sequence
 from functools import cache, partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import grpc
 
@@ -69,6 +69,15 @@ def versions(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     return CommandResult(struct_of({"versions": rows}), [table])
 
 
+class _Migration(NamedTuple):
+    """The move of the runs of one version."""
+
+    old: Version
+    new: Version
+    outcome: Repair | str
+    """The repair that moves them, or the reason why they stay."""
+
+
 def migrate_all(
     connection: Connection, workflows: Sequence[str], override_signatures: bool = False
 ) -> tuple[Table, list[dict[str, Any]]]:
@@ -77,11 +86,11 @@ def migrate_all(
     Returns a table, and its rows as JSON data. Raises grpc.RpcError.
     """
     table, rows = Table(["WORKFLOW", "FROM", "TO", "MOVED", "STAYED"], complete=["STAYED"]), []
-    started: list[tuple[Version, Version, Repair | str]] = []
+    started: list[_Migration] = []
     for old in VersionsInUse(connection.call, workflows).versions:
         new = Version(connection.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=old.workflow)))
         if (old.open_runs or old.failed_runs) and old.spec.id != new.spec.id:
-            started.append((old, new, _start(connection, old.spec, new.spec, override_signatures)))
+            started.append(_Migration(old, new, _start(connection, old.spec, new.spec, override_signatures)))
     for old, new, outcome in started:
         row: dict[str, Any] = {"workflow": old.workflow, "from": old.number, "to": new.number, "signed": 0}
         runs = old.open_runs + old.failed_runs

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 from http import HTTPStatus
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from littlehorse.cli.errors import CliError
 from littlehorse.connection.http_server import TEXT_TYPE, PathServer, Response
@@ -18,14 +18,23 @@ ProcessState = Literal["starting", "working", "stopping", "stuck"]
 
 _METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
-FUNCTION_METRICS: dict[str, tuple[str, str, str]] = {
-    "lh_worker_tasks_running": ("gauge", "Attempts that the function has", "running"),
-    "lh_worker_concurrency": ("gauge", "Attempts that it may execute at a time", "concurrency"),
-    "lh_worker_limited": ("gauge", "1 while tasks wait only because of that limit", "is_limited"),
-    "lh_worker_attempts_total": ("counter", "Attempts that have ended", "ended"),
-    "lh_worker_failures_total": ("counter", "Attempts that have failed or timed out", "failed"),
+
+class _FunctionMetric(NamedTuple):
+    """A metric with the labels `process` and `task_name`."""
+
+    kind: str
+    meaning: str
+    field: str
+    """The field of `FunctionLoad` that has its value."""
+
+
+FUNCTION_METRICS: dict[str, _FunctionMetric] = {
+    "lh_worker_tasks_running": _FunctionMetric("gauge", "Attempts that the function has", "running"),
+    "lh_worker_concurrency": _FunctionMetric("gauge", "Attempts that it may execute at a time", "concurrency"),
+    "lh_worker_limited": _FunctionMetric("gauge", "1 while tasks wait only because of that limit", "is_limited"),
+    "lh_worker_attempts_total": _FunctionMetric("counter", "Attempts that have ended", "ended"),
+    "lh_worker_failures_total": _FunctionMetric("counter", "Attempts that have failed or timed out", "failed"),
 }
-"""Type, meaning and field of `FunctionLoad` by name. Each has the labels `process` and `task_name`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,12 +57,25 @@ class ProcessStatus:
         return self.state == "stuck" and not self.functions
 
 
-PROCESS_METRICS: dict[str, tuple[str, str, Callable[[ProcessStatus], float]]] = {
-    "lh_worker_ready": ("gauge", "1 while the process takes tasks for all functions", lambda status: status.is_ready),
-    "lh_worker_stuck": ("gauge", "1 while only a restart helps it", lambda status: status.state == "stuck"),
-    "lh_worker_cpu_seconds_total": ("counter", "Its processor time", lambda status: status.processor_seconds),
+class _ProcessMetric(NamedTuple):
+    """A metric with the label `process`."""
+
+    kind: str
+    meaning: str
+    read: Callable[[ProcessStatus], float]
+
+
+PROCESS_METRICS: dict[str, _ProcessMetric] = {
+    "lh_worker_ready": _ProcessMetric(
+        "gauge", "1 while the process takes tasks for all functions", lambda status: status.is_ready
+    ),
+    "lh_worker_stuck": _ProcessMetric(
+        "gauge", "1 while only a restart helps it", lambda status: status.state == "stuck"
+    ),
+    "lh_worker_cpu_seconds_total": _ProcessMetric(
+        "counter", "Its processor time", lambda status: status.processor_seconds
+    ),
 }
-"""Type, meaning and value of the metrics with only the label `process`."""
 
 
 @contextlib.contextmanager
@@ -65,8 +87,8 @@ def serving_probes(address: tuple[str, int] | None, read: Callable[[], Sequence[
     paths: dict[str, Callable[[], Response]] = {
         "/liveness": lambda: _verdict(read(), lambda status: status.state != "stuck"),
         "/readiness": lambda: _verdict(read(), lambda status: status.is_ready),
-        "/metrics": lambda: (HTTPStatus.OK, _METRICS_TYPE, _exposition(read()).encode()),
-        "/status": lambda: (HTTPStatus.OK, "application/json", json.dumps(list(map(asdict, read()))).encode()),
+        "/metrics": lambda: Response(HTTPStatus.OK, _METRICS_TYPE, _exposition(read()).encode()),
+        "/status": lambda: Response(HTTPStatus.OK, "application/json", json.dumps(list(map(asdict, read()))).encode()),
     }
     try:
         server = PathServer("health port", *address, paths, logging.getLogger(__name__))
@@ -86,7 +108,7 @@ def _verdict(statuses: Sequence[ProcessStatus], is_well: Callable[[ProcessStatus
         if not is_well(status):
             lines += [f"Process {number} is {status.state}", *status.problems]
     code = HTTPStatus.INTERNAL_SERVER_ERROR if lines else HTTPStatus.OK
-    return code, TEXT_TYPE, "\n".join(lines or ["OK!"]).encode()
+    return Response(code, TEXT_TYPE, "\n".join(lines or ["OK!"]).encode())
 
 
 def _exposition(statuses: Sequence[ProcessStatus]) -> str:

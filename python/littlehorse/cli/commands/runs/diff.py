@@ -6,8 +6,6 @@ import argparse
 from pathlib import Path
 from typing import Any
 
-import grpc
-
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.data_files.buckets import is_address
 from littlehorse.cli.data_files.moments import compare_moments
@@ -16,8 +14,8 @@ from littlehorse.cli.display.value_pairs import value_pair
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import find
-from littlehorse.connection.admin.client import AdminClient
-from littlehorse.model import LittleHorseStub, VariableId
+from littlehorse.connection._channel_clients import ChannelClients
+from littlehorse.model import VariableId
 from littlehorse.runs.display.spelling import is_current, status_word, word
 from littlehorse.runs.story.python_values import readable
 from littlehorse.text.run_ids import run_name
@@ -80,7 +78,7 @@ class _Channel(ServerChannel):
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    def connect(self) -> tuple[grpc.Channel, LittleHorseStub, AdminClient]:
+    def connect(self) -> ChannelClients:
         """Returns the channel and its clients."""
         return self._connection.clients
 

@@ -58,6 +58,14 @@ class Argument(NamedTuple):
     parameter: str
 
 
+class _CallKey(NamedTuple):
+    """What distinguishes the calls that are interpreted separately."""
+
+    function: Function
+    outer: Call | None
+    chain: tuple[Hashable, ...]
+
+
 class Calls(Values):
     """Interprets calls. The key `at` of most methods identifies the expression, and is usually its node."""
 
@@ -68,7 +76,7 @@ class Calls(Values):
         self._table = table
         self._call_sites = call_sites
         self._units = {id(unit.value): unit for unit in table.units if not unit.is_library}
-        self._calls: dict[tuple[Function, Call | None, tuple[Hashable, ...]], Call] = {}
+        self._calls: dict[_CallKey, Call] = {}
         self._methods: defaultdict[str, dict[tuple[Function, Call | None], Closure]] = defaultdict(dict)
         """The methods of all frozen classes, by their names."""
         self._arguments: defaultdict[Argument, Value] = defaultdict(set)
@@ -165,7 +173,7 @@ class Calls(Values):
         chain: tuple[Hashable, ...] = ()
         if self._call is not None:
             chain = (*self._call.chain[:_CHAIN_START], at) if self.is_exact else (None,)
-        key = function.node, function.outer, chain
+        key = _CallKey(function.node, function.outer, chain)
         if key not in self._calls:
             call = self._calls[key] = Call(function, chain, {name: set() for name in local_names(function.node)})
             if yields(*body_of(function.node)):

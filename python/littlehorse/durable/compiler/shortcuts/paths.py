@@ -24,7 +24,7 @@ import copy
 import functools
 import operator
 from types import GenericAlias, NoneType
-from typing import Self, get_args, get_origin
+from typing import NamedTuple, Self, get_args, get_origin
 
 from littlehorse.definitions.spec_extensions import ERROR_VARIABLE
 from littlehorse.durable.compiler.shortcuts.annotations import (
@@ -52,6 +52,14 @@ def indexed(items: Value) -> Term:
     turn the ints among them into floats.
     """
     return items.term if item_of(items.annotation) is float else term("array", items.term)
+
+
+class _Range(NamedTuple):
+    """The arguments of a `range`."""
+
+    start: Term
+    stop: Term
+    step: int = 1
 
 
 class Path(Expressions):
@@ -169,15 +177,15 @@ class Path(Expressions):
         loop = self.variables.loops.setdefault(source, Loop(name, None, item_of(items.annotation), items.origin))
         return Cursor(loop, constant(0), indexed(items))
 
-    def _range(self, arguments: list[ast.expr]) -> tuple[Term, Term, int]:
-        """Returns the start, the stop and the step of a range. The step must be a constant."""
+    def _range(self, arguments: list[ast.expr]) -> _Range:
+        """Reads the arguments of a range. The step must be a constant."""
         match [self.passed(argument, int).term for argument in arguments]:
             case [stop]:
-                return constant(0), stop, 1
+                return _Range(constant(0), stop)
             case [start, stop]:
-                return start, stop, 1
+                return _Range(start, stop)
             case [start, stop, Term(value=int(step), is_constant=True)] if step:
-                return start, stop, step
+                return _Range(start, stop, step)
         raise Unsupported
 
     def execute(self, statement: ast.stmt) -> None:

@@ -188,6 +188,15 @@ def _locals(
     return variables
 
 
+class _PendingBlock(NamedTuple):
+    """A block that is still to be visited. These sort in the order of the source."""
+
+    first_line: int
+    pc: int
+    slots: dict[str, Slot]
+    """The slots at its start."""
+
+
 class _PointFinder:
     """Fills the points of a plan."""
 
@@ -218,8 +227,7 @@ class _PointFinder:
         """Visits the blocks in the order of the source."""
         blocks = self._function.blocks
         queued = {first_block}
-        # Each item has the first line of a block, its number, and the slots at its start.
-        pending: list[tuple[int, int, dict[str, Slot]]] = [(0, first_block, {})]
+        pending = [_PendingBlock(0, first_block, {})]
         while pending:
             _, pc, slots = heapq.heappop(pending)
             point = self._plan.points[pc] = Point(pc, dict(slots), ENTRY_NODE if pc == first_block else "")
@@ -232,7 +240,7 @@ class _PointFinder:
                 handlers = [block for _, block in path.handlers if block]
                 for successor in {*successors(statement), *handlers} - queued:
                     queued.add(successor)
-                    heapq.heappush(pending, (blocks[successor][0].lineno, successor, dict(slots)))
+                    heapq.heappush(pending, _PendingBlock(blocks[successor][0].lineno, successor, dict(slots)))
 
     def _add_await(self, point: Point, site: Site) -> None:
         """Gives a point the node that precedes it, if the function itself awaits one."""

@@ -96,6 +96,15 @@ def _received_events(spec: _Spec) -> set[str]:
     return boundaries.received_events(schemas_of(spec))
 
 
+class _SentEvent(NamedTuple):
+    """An event that a version sends, and one workflow that receives it."""
+
+    event: str
+    receiver: str
+    differences: list[Difference]
+    """The changes in the receiver's schema."""
+
+
 class DeploymentCheck:
     """The check of one deployment. `served` has the names of further tasks that its workers execute."""
 
@@ -584,13 +593,13 @@ class DeploymentCheck:
         )
         return True
 
-    def _sent(self, version: Version) -> Iterator[tuple[str, str, list[Difference]]]:
-        """Yields each event that a version sends, with a workflow that receives it and the changes in its schema."""
+    def _sent(self, version: Version) -> Iterator[_SentEvent]:
+        """Yields each event that a version sends, once for each of its receivers."""
         for event in sorted(boundaries.sent_events(version.spec)):
             for receiver, new in self._workflows.items():
                 latest = self._replaced(receiver) if event in new.get("events", {}) else None
                 if latest and (old := schemas_of(latest).get("events", {}).get(event)):
-                    yield event, receiver, boundaries.sent_differences(old, new["events"][event])
+                    yield _SentEvent(event, receiver, boundaries.sent_differences(old, new["events"][event]))
 
     def _renamed_event_problems(self, version: Version) -> Iterator[Problem]:
         """Yields the events that a version exchanges with a workflow which now uses another name (03/E-1402)."""

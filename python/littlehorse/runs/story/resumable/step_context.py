@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NamedTuple
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
@@ -13,8 +13,13 @@ from littlehorse.model import NodeRun, WfRun
 # The contract's message lacks this field (rust/lh_proto/build.rs).
 _FIELD = 1000
 
-TracebackEntry = tuple[str, int, str]
-"""File, line and function."""
+
+class TracebackEntry(NamedTuple):
+    """One call in a traceback."""
+
+    file: str
+    line: int
+    function: str
 
 
 def context_of(node: NodeRun) -> StepContext:
@@ -35,5 +40,5 @@ def traceback_entries(fields: Any) -> tuple[TracebackEntry, ...]:
     for entry in entries if isinstance(entries, list) else ():
         match entry:
             case [str(file), int(line), str(function)]:
-                found.append((file, line, function))
+                found.append(TracebackEntry(file, line, function))
     return tuple(found)

@@ -27,7 +27,7 @@ from typing import Any
 from littlehorse.server.backup.conversations import Ask, Conversations
 from littlehorse.server.backup.recovery import request as requests
 from littlehorse.server.backup.recovery.links import Links
-from littlehorse.server.backup.recovery.participant import PROCEDURE, REPLICA
+from littlehorse.server.backup.recovery.participant import PROCEDURE, REPLICA, CandidateChanges
 from littlehorse.server.backup.recovery.repairs import Repair, plan_repairs
 from littlehorse.server.backup.recovery.survey import Survey, require_same_slots
 from littlehorse.server.cluster.local_member import Membership
@@ -118,7 +118,7 @@ class Coordinator:
                         "Nothing was changed, because the cluster changed in the meantime: repeat the command."
                     )
                 self._repair(ask, chosen, repairs, renewed)
-                has_parked = any(target not in links for shard in renewed for target, _, _ in links[shard].messages)
+                has_parked = any(message.target not in links for shard in renewed for message in links[shard].messages)
                 self._commit(ask, survey, chosen, resends_table=has_parked)
             return preview
 
@@ -215,11 +215,11 @@ class Coordinator:
             return read_applied(view).outbox_sequence
 
     def _repair(self, ask: Ask, chosen: dict[int, _Candidate], repairs: dict[int, Repair], renewed: set[int]) -> None:
-        work: dict[int, list[tuple[int, str, str, bool]]] = {}
+        work: dict[int, list[CandidateChanges]] = {}
         for shard, repair in repairs.items():
             changes = encode_changes(repair.changes | {stored_state.KEY: FORMAT + repair.applied.SerializeToString()})
             work.setdefault(chosen[shard].server, []).append(
-                (shard, chosen[shard].kind, changes.hex(), shard in renewed)
+                CandidateChanges(shard, chosen[shard].kind, changes.hex(), replaces_definitions=shard in renewed)
             )
         ask({server: ["repair", own] for server, own in work.items()})
 

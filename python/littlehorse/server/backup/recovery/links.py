@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
 
@@ -69,6 +69,25 @@ class End:
         return f"{self.party} {self.tenant}/{self.name}"
 
 
+class UnconfirmedMessage(NamedTuple):
+    """A message in the outbox of a shard."""
+
+    target: int
+    sequence: int
+    connection_id: str
+    """Empty if the message belongs to no connection."""
+
+
+class ArmedSchedule(NamedTuple):
+    """A schedule of a lost shard that waits for its next start."""
+
+    name: str
+    """The tenant and the id."""
+    due_ms: int
+    store_key: str
+    record: str
+
+
 @dataclass(slots=True)
 class Links:
     """The connections of one shard at one moment."""
@@ -82,12 +101,10 @@ class Links:
     """NodeRuns that wait for a correlated event."""
     waiters: list[End] = field(default_factory=list)
     """The other ends of `waits`: the waiting NodeRuns that correlation keys have recorded."""
-    messages: list[tuple[int, int, str]] = field(default_factory=list)
-    """Unconfirmed messages: target, sequence, and the id of their connection, if any."""
+    messages: list[UnconfirmedMessage] = field(default_factory=list)
     pools: list[tuple[str, str]] = field(default_factory=list)
     """Of a lost shard: tenant and name of all pools."""
-    schedules: list[tuple[str, int, str, str]] = field(default_factory=list)
-    """Of a lost shard: tenant and id, next start in ms, key, and record."""
+    schedules: list[ArmedSchedule] = field(default_factory=list)
 
     @property
     def progress(self) -> AppliedRecord:
@@ -98,7 +115,9 @@ class Links:
     def from_fields(cls, fields: dict[str, Any]) -> Links:
         """Converts parsed JSON."""
         ends = {name: [End(**end) for end in fields[name]] for name in ("holders", "permits", "waits", "waiters")}
-        return cls(**(fields | ends))
+        messages = [UnconfirmedMessage(*message) for message in fields["messages"]]
+        schedules = [ArmedSchedule(*schedule) for schedule in fields["schedules"]]
+        return cls(**(fields | ends | {"messages": messages, "schedules": schedules}))
 
 
 def hex_of(message: Message) -> str:
@@ -131,7 +150,7 @@ def read_links(
         for node in record.correlation.waiting:
             add(links.waiters, tenant, _root_of(node.wf_run_id), _event_id(root), node)
         if shard in lost and record.HasField("schedule") and record.armed_ms:
-            links.schedules.append((f"{tenant}{root}", record.armed_ms, key.hex(), value.hex()))
+            links.schedules.append(ArmedSchedule(f"{tenant}{root}", record.armed_ms, key.hex(), value.hex()))
     pools = set()
     for key, value in view.scan(PERMITS, PERMITS_END):
         (tenant, root), permit = tree_id(tree_of_pool(key)), PermitRecord.FromString(value[1:])
@@ -145,7 +164,7 @@ def read_links(
         entry = OutboxEntry.FromString(value[1:])
         command = Command.FromString(entry.command)
         end = _end_of(command.tenant, command.receive_message)
-        links.messages.append((entry.target_shard, entry.sequence, end.id if end else ""))
+        links.messages.append(UnconfirmedMessage(entry.target_shard, entry.sequence, end.id if end else ""))
     return links
 
 

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.server import engine as server_engine
 from littlehorse.server.backup.conversations import Caller
@@ -52,6 +52,25 @@ STORE_BYTES = 32 << 20
 """Memory for the store of a candidate."""
 UNCHANGING_FILES = (".sst", ".seg")
 """Files that a candidate shares with its repaired copy."""
+
+
+class Offer(NamedTuple):
+    """A candidate that a server has. It travels as a JSON array."""
+
+    shard: int
+    kind: str
+    applied: str
+    run_shards: int
+    """The number of run shards of its directory."""
+
+
+class CandidateChanges(NamedTuple):
+    """The repair of a candidate. It travels as a JSON array."""
+
+    shard: int
+    kind: str
+    content: str
+    replaces_definitions: bool
 
 
 class Participant:
@@ -102,15 +121,15 @@ class Participant:
             "free": shutil.disk_usage(self._stores.directory.path).free,
         }
 
-    def offer(self, lost: list[int], with_restored: bool) -> list[tuple[int, str, str, int]]:
-        """Returns this server's candidates: shard, kind, progress, and the number of run shards of its directory."""
+    def offer(self, lost: list[int], with_restored: bool) -> list[Offer]:
+        """Returns this server's candidates."""
         offers = []
         for shard in lost:
             self._copy_replica(shard)
             for kind in (REPLICA, RESTORED) if with_restored else (REPLICA,):
                 if identity := server_engine.stored_identity(str(self._candidate(shard, kind))):
                     with self._view(shard, kind) as view:
-                        offers.append((shard, kind, hex_of(read_applied(view)), identity.run_shards))
+                        offers.append(Offer(shard, kind, hex_of(read_applied(view)), identity.run_shards))
         return offers
 
     def links(self, shards: list[tuple[int, str]], lost: list[int], owners: list[int]) -> list[dict[str, Any]]:
@@ -127,14 +146,13 @@ class Participant:
             records = stored_state.encode_changes(dict(view.scan(DEFINITIONS, DEFINITIONS_END)))
             return hex_of(read_applied(view)), records.hex()
 
-    def repair(self, repairs: list[tuple[int, str, str, bool]]) -> None:
-        """Writes changes to copies of candidates, and checks the results. The last field says whether the changes
-        replace all definitions."""
-        for shard, kind, content, has_definitions in repairs:
+    def repair(self, repairs: list[CandidateChanges]) -> None:
+        """Writes changes to copies of candidates, and checks the results."""
+        for shard, kind, content, replaces_definitions in repairs:
             ready, changes = self._ready(shard), stored_state.decode_changes(bytes.fromhex(content))
             shutil.copytree(self._candidate(shard, kind), ready, copy_function=_link_or_copy)
             with _opened(ready / store_folder(shard)) as store:
-                if has_definitions:
+                if replaces_definitions:
                     changes = dict.fromkeys(key for key, _ in store.entries(DEFINITIONS, DEFINITIONS_END)) | changes
                 for key, value in list(store.entries(FEEDS, FEEDS_END)):
                     # A reader of the change feed whose position is beyond this point gets an error: see

@@ -15,6 +15,7 @@ from littlehorse.server.backup.restore.sources import (
     ArchivedCopy,
     BackupDirectory,
     BackupObjects,
+    LogExtent,
     Origin,
     Source,
 )
@@ -51,8 +52,7 @@ def _backup(address: str, path: Path) -> Origin:
     sources: dict[int, Source] = {}
     if index := backup_pieces.read(path):
         for piece in index.pieces:
-            first, last, end = piece.log
-            source = BackupDirectory(path / piece.name, index.run_shards, (first, last, end))
+            source = BackupDirectory(path / piece.name, index.run_shards, LogExtent(*piece.log))
             sources |= dict.fromkeys(piece.shards, source)
         cluster = bytes.fromhex(index.cluster)
         return Origin(address, cluster, cluster, index.run_shards, index.until_ms, sources)

@@ -119,7 +119,7 @@ class BackupDirectory:
 
     path: Path
     run_shards: int
-    extent: tuple[int, int, int] | None = None
+    extent: LogExtent | None = None
     """The log as it was written, if that is known."""
 
     def size(self, shard: int) -> int:

@@ -7,6 +7,7 @@ import re
 import socket
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from littlehorse.connection.loopback import is_loopback
 from littlehorse.server.errors import StartError
@@ -22,6 +23,14 @@ ANY_PEER_ADDRESS = "127.0.0.1:0"
 """Content of the file PEERS that makes a server listen for the others, where its settings say."""
 
 
+class _PeerFiles(NamedTuple):
+    """The files for TLS between servers."""
+
+    certificate: Path
+    key: Path
+    authority: Path
+
+
 @dataclass(frozen=True, slots=True)
 class PeerListenConfig:
     """Settings of the port for other servers."""
@@ -33,8 +42,8 @@ class PeerListenConfig:
     peer_listen: str | None
     peer_advertise: str | None
     """Address of that port for other servers, if it differs."""
-    files: tuple[Path, Path, Path] | None
-    """Certificate, key, and the authority of all servers; None = connections between servers are not encrypted."""
+    files: _PeerFiles | None
+    """None if connections between servers are not encrypted."""
     is_plain: bool
 
     @classmethod
@@ -42,7 +51,7 @@ class PeerListenConfig:
         """Reads the settings. Raises StartError if they do not match each other."""
         files = None
         if config.peer_cert and config.peer_key and config.peer_ca:
-            files = config.peer_cert, config.peer_key, config.peer_ca
+            files = _PeerFiles(config.peer_cert, config.peer_key, config.peer_ca)
         elif config.peer_cert or config.peer_key or config.peer_ca:
             raise StartError("Give --peer-cert, --peer-key and --peer-ca together, or none of them.", is_permanent=True)
         listen, advertise = config.peer_listen, config.peer_advertise

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
+from typing import NamedTuple
 
 from littlehorse.server.cluster.membership.group_plan import MemberState, PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus
@@ -29,6 +30,14 @@ def is_spare(server: int, group: GroupStatus, plan: Mapping[int, PlannedReplicas
     return group.is_stored and planned is not None and server not in group.voters | planned.voters
 
 
+class _Row(NamedTuple):
+    """An entry of the metadata."""
+
+    key: bytes
+    version: int
+    value: bytes
+
+
 class PlacementRegistry:
     """The servers of each run shard in metadata. It has entries once there were more servers than copies."""
 
@@ -45,11 +54,10 @@ class PlacementRegistry:
 
     def current(self) -> dict[int, PlannedReplicas]:
         """Returns the plan including every acknowledged change. Raises RpcError."""
-        return self._by_shard(value for _, _, value in self._rows())
+        return self._by_shard(row.value for row in self._rows())
 
-    def _rows(self) -> list[tuple[bytes, int, bytes]]:
-        """Returns key, version and value of all entries."""
-        return self._engine.meta_scan(self._prefix, self._prefix, SHARDS_MAX)
+    def _rows(self) -> list[_Row]:
+        return list(map(_Row._make, self._engine.meta_scan(self._prefix, self._prefix, SHARDS_MAX)))
 
     def store_voters(self, voters: Mapping[int, frozenset[int]]) -> None:
         """Stores the servers of some shards. Raises RpcError."""
@@ -77,9 +85,9 @@ class PlacementRegistry:
     def _change(self, change: Callable[[Mapping[int, PlannedReplicas]], Mapping[int, PlannedReplicas]]) -> None:
         def evaluate() -> MetadataChange[None]:
             rows = self._rows()
-            versions = {key: version for key, version, _ in rows}
+            versions = {row.key: row.version for row in rows}
             result: MetadataChange[None] = MetadataChange(None)
-            for shard, planned in change(self._by_shard(value for _, _, value in rows)).items():
+            for shard, planned in change(self._by_shard(row.value for row in rows)).items():
                 entry = Placement(
                     shard=shard,
                     servers=sorted(planned.voters),
@@ -99,9 +107,17 @@ class PlacementRegistry:
         return {shard: planned for cluster, shard, planned in map(_decode, values) if cluster in clusters}
 
 
+class _ShardPlan(NamedTuple):
+    """The content of an entry."""
+
+    cluster: bytes
+    shard: int
+    replicas: PlannedReplicas
+
+
 @functools.lru_cache(maxsize=2 * SHARDS_MAX)
-def _decode(value: bytes) -> tuple[bytes, int, PlannedReplicas]:
-    """Returns cluster, shard and servers of an entry. Each server reads all entries several times a second."""
+def _decode(value: bytes) -> _ShardPlan:
+    """Parses an entry. Each server reads all entries several times a second."""
     entry = Placement.FromString(value)
     planned = PlannedReplicas(frozenset(entry.servers), frozenset(entry.learners), entry.planned_ms)
-    return entry.cluster, entry.shard, planned
+    return _ShardPlan(entry.cluster, entry.shard, planned)

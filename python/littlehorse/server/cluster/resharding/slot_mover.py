@@ -24,8 +24,8 @@ import time
 from collections.abc import Iterator
 from heapq import merge
 from itertools import groupby
-from operator import itemgetter
-from typing import Protocol
+from operator import attrgetter
+from typing import NamedTuple, Protocol
 
 from littlehorse.connection.admin.admin_pb2 import RunMove
 from littlehorse.server.cluster.compat.shard_limit import EARLIER_SHARDS_MAX
@@ -95,6 +95,14 @@ class SlotEngine(EnginePort, Protocol):
         /,
         expected_sequence: int | None = None,
     ) -> bool: ...
+
+
+class _TreeRecord(NamedTuple):
+    """A stored record, and the tree to which it belongs."""
+
+    tree: bytes
+    key: bytes
+    value: bytes
 
 
 class SlotMover:
@@ -286,10 +294,10 @@ class SlotMover:
         with self._view(move.source) as view:
             found = list(self._records(view, move, start, end))
             applied = read_applied(view)
-            feeds = list(self._feeds(view, {tree_id(tree)[0] for tree, *_ in found}))
+            feeds = list(self._feeds(view, {tree_id(record.tree)[0] for record in found}))
             # The trees must not move before their messages have arrived.
             self._cluster.await_delivery(move.source, TIMEOUT_MS)
-            records = {key: value for _, key, value in found}
+            records = {record.key: record.value for record in found}
             has_pieces = applied.machine_version >= PIECES_SINCE
             for keys, is_partial in pieces_of(self._services.keys, records) if has_pieces else [(list(records), False)]:
                 part = ImportTrees(move=move.number, until=end, feeds=feeds, last_stamp_ms=applied.last_stamp_ms)
@@ -321,11 +329,14 @@ class SlotMover:
             size += len(value) + RECORD_BYTES
         return TREES_END
 
-    def _records(self, view: View, move: SlotMove, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes, bytes]]:
-        """Yields the records of the moving trees with start <= tree < end, in the order of trees: tree, key, value."""
+    def _records(self, view: View, move: SlotMove, start: bytes, end: bytes) -> Iterator[_TreeRecord]:
+        """Yields the records of the moving trees with start <= tree < end, in the order of trees."""
         slots = frozenset(move.slots)
-        trees = ((tree_of(key), key, value) for key, value in view.scan(start, end))
-        permits = ((tree_of_pool(key), key, value) for key, value in view.scan(first_permit(start), first_permit(end)))
-        for tree, records in groupby(merge(trees, permits, key=itemgetter(0)), key=itemgetter(0)):
+        trees = (_TreeRecord(tree_of(key), key, value) for key, value in view.scan(start, end))
+        permits = (
+            _TreeRecord(tree_of_pool(key), key, value)
+            for key, value in view.scan(first_permit(start), first_permit(end))
+        )
+        for tree, records in groupby(merge(trees, permits, key=attrgetter("tree")), key=attrgetter("tree")):
             if self._services.keys.shard_of(*tree_id(tree), SLOTS) in slots:
                 yield from records

@@ -26,7 +26,7 @@ from littlehorse.server.permissions import sees_only_interfaces
 from littlehorse.server.rpc.on_call import with_own_workflows
 from littlehorse.server.search.acknowledgements import Acknowledgement, acknowledged, acknowledgement_of
 from littlehorse.server.search.failed_handlers import find_failed_handlers
-from littlehorse.server.search.failure_counts import Cause, CauseCount, FailureTotals
+from littlehorse.server.search.failure_counts import Cause, CauseCount, FailureTotals, StartKey, ThreadPosition
 from littlehorse.server.search.run_counts import counts_of
 from littlehorse.server.search.wf_run_rows import list_runs
 from littlehorse.server.services import Services
@@ -40,7 +40,7 @@ class _RunTotal:
 
     runs: Counter[str] = field(default_factory=Counter)
     node_runs: int = 0
-    standing: Counter[tuple[str, str, LHStatus]] = field(default_factory=Counter)
+    standing: Counter[ThreadPosition] = field(default_factory=Counter)
 
 
 def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountWfRunsResponse:
@@ -56,16 +56,18 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
         text = "Missing permissions: READ over ACL_WORKFLOW is needed for the causes of failures"
         raise missing_permission(text, "ACL_WORKFLOW", "READ")
     first_day = request.earliest_ms // DAY_MS
-    sums: dict[tuple[str, int, int, int], _RunTotal] = {}
+    sums: dict[StartKey, _RunTotal] = {}
     for found in counts_of(services, call.tenant, request.wf_spec or None):
         if found.day < first_day or not call.may_see(found.wf_spec):
             continue
-        key = (found.wf_spec, found.major_version, found.revision, first_day if request.all_days else found.day)
+        day = first_day if request.all_days else found.day
+        key = StartKey(found.wf_spec, found.major_version, found.revision, day)
         total = sums.setdefault(key, _RunTotal())
         total.runs.update({LHStatus.Name(status): runs for status, runs in found.counts.runs.items()})
         total.node_runs += found.counts.node_runs
         for position in found.counts.thread_positions:
-            total.standing[position.thread_spec_name, position.node_name, position.status] += position.count
+            place = ThreadPosition(position.thread_spec_name, position.node_name, position.status)
+            total.standing[place] += position.count
     response = CountWfRunsResponse()
     if request.by_cause:
         failures = services.failure_counts.by_cause(
@@ -85,20 +87,20 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
         response.late_failures.extend(_late_counts(failures))
         for started, corrections in failures.corrections:
             # The counts were read earlier, and may lack the run.
-            if counted := sums.get((*started[:3], first_day) if request.all_days else started):
+            if counted := sums.get(started._replace(day=first_day) if request.all_days else started):
                 counted.standing += corrections
-    response.counts.extend(_to_count(*key, sums[key]) for key in sorted(sums))
+    response.counts.extend(_to_count(key, sums[key]) for key in sorted(sums))
     return response
 
 
 def _late_counts(failures: FailureTotals) -> list[WfRunCount]:
     """Counts the failed WfRuns that started before the first day."""
-    sums: dict[tuple[str, int, int, int], _RunTotal] = {}
+    sums: dict[StartKey, _RunTotal] = {}
     for key, status, runs, positions in failures.late:
         total = sums.setdefault(key, _RunTotal())
         total.runs[LHStatus.Name(status)] += runs
         total.standing.update(positions)
-    return [_to_count(*key, sums[key]) for key in sorted(sums)]
+    return [_to_count(key, sums[key]) for key in sorted(sums)]
 
 
 def _to_failure(cause: Cause, counted: CauseCount, acknowledgement: Acknowledgement | None) -> FailureCount:
@@ -136,12 +138,12 @@ def oldest_rows(services: Services, call: Call, request: SearchWfRunRequest) -> 
     return list_runs(services, call, request, newest_first=False)
 
 
-def _to_count(wf_spec: str, major_version: int, revision: int, day: int, total: _RunTotal) -> WfRunCount:
+def _to_count(key: StartKey, total: _RunTotal) -> WfRunCount:
     return WfRunCount(
-        wf_spec=wf_spec,
-        major_version=major_version,
-        revision=revision,
-        day_ms=day * DAY_MS,
+        wf_spec=key.wf_spec,
+        major_version=key.major_version,
+        revision=key.revision,
+        day_ms=key.day * DAY_MS,
         runs=total.runs,
         node_runs=total.node_runs,
         standing=[

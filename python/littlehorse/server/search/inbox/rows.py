@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from typing import NamedTuple
 
+from littlehorse.connection._version_key import VersionKey
 from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, WfSpecSource
 from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.definitions.signers import Restriction, SignedForm
@@ -87,7 +88,7 @@ class TaskReader:
         self._schemas: dict[tuple[int, int], Mapping[str, Schema]] = {}
         self._titles: dict[tuple[int, int], list[str]] = {}
         self._forms: dict[tuple[str, int], UserTaskDef | None] = {}
-        self._descriptions: dict[tuple[str, int, int], Mapping[str, str]] = {}
+        self._descriptions: dict[VersionKey, Mapping[str, str]] = {}
 
     def run_key(self, id: UserTaskRunId) -> bytes:
         """Returns the key of the record of a task's run."""
@@ -192,9 +193,9 @@ class TaskReader:
 
     def _form_descriptions(self, wf_spec: WfSpec) -> Mapping[str, str]:
         """Returns the docstrings of the forms of a Python workflow, which are in its source (06/E-2620)."""
-        key = wf_spec.id.name, wf_spec.id.major_version, wf_spec.id.revision
+        key = VersionKey.from_id(wf_spec.id)
         if key not in self._descriptions:
-            stored = self._services.definitions.get(Kind.WF_SPEC_SOURCE, self._tenant, *key) if key[0] else None
+            stored = self._services.definitions.get(Kind.WF_SPEC_SOURCE, self._tenant, *key) if key.name else None
             self._descriptions[key] = WfSpecSource.FromString(stored.value if stored else b"").form_descriptions
         return self._descriptions[key]
 

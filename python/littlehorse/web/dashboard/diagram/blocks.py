@@ -10,7 +10,7 @@ import unicodedata
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import Any
+from typing import Any, NamedTuple
 
 Shape = dict[str, Any]
 """A box with `shape`, `x`, `y`, `width` and `height`, or a line with `points`."""
@@ -33,6 +33,14 @@ _SHARE_TEXT = " · 100 %"
 _BAR_HEIGHT = 4
 
 
+class _PlacedBlock(NamedTuple):
+    """A block, and the position of the top of its axis."""
+
+    x: int
+    y: int
+    block: Block
+
+
 @dataclass(slots=True)
 class Block:
     """Shapes that reach `left` and `right` from the axis. Without `has_exit`, the flow ends inside."""
@@ -46,7 +54,7 @@ class Block:
     takes_arrow: bool = False
     """Whether a line that leads to it ends in an arrowhead."""
     shapes: list[Shape] = field(default_factory=list)
-    parts: list[tuple[int, int, Block]] = field(default_factory=list)
+    parts: list[_PlacedBlock] = field(default_factory=list)
 
     @property
     def exit(self) -> int:
@@ -55,7 +63,7 @@ class Block:
 
     def add(self, part: Block, x: int, y: int) -> None:
         """Places the top of another block's axis, and grows around it."""
-        self.parts.append((x, y, part))
+        self.parts.append(_PlacedBlock(x, y, part))
         self.left, self.right = max(self.left, part.left - x), max(self.right, x + part.right)
         self.height = max(self.height, y + part.height)
 
@@ -73,7 +81,7 @@ class Block:
 
     def placed(self, x: int, y: int) -> Iterator[Shape]:
         """Yields all shapes with their final positions, in the order of reading."""
-        pending = [(x, y, self)]
+        pending = [_PlacedBlock(x, y, self)]
         while pending:
             x, y, block = pending.pop()
             for shape in block.shapes:
@@ -81,7 +89,7 @@ class Block:
                     yield shape | {"points": [(x + dx, y + dy) for dx, dy in shape["points"]]}
                 else:
                     yield shape | {"x": x + shape["x"], "y": y + shape["y"]}
-            pending += [(x + dx, y + dy, part) for dx, dy, part in reversed(block.parts)]
+            pending += [_PlacedBlock(x + dx, y + dy, part) for dx, dy, part in reversed(block.parts)]
 
 
 def text_width(text: str, margin: int) -> int:

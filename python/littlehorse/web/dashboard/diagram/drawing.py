@@ -11,6 +11,7 @@ from bisect import bisect
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import groupby
+from typing import NamedTuple
 
 from littlehorse.model import NodeRun, ThreadRun
 from littlehorse.runs.fallback.names import node_title
@@ -44,6 +45,16 @@ def _draw_thread(place: Place, name: str, thread: ThreadRun | None, has_ends: bo
 
 def _only_continues(item: Item) -> bool:
     return len(item.links) == 1 and not item.links[0].label
+
+
+class _PendingArrow(NamedTuple):
+    """An arrow whose target may have no block yet."""
+
+    source: int
+    """The index of its block."""
+    target: Item
+    is_taken: bool
+    is_failure: bool
 
 
 class _Drawing:
@@ -103,8 +114,7 @@ class _Drawing:
         """Draws items with their links. A label is a block of its own on its link."""
         drawn: list[Block] = []
         index: dict[Item, int] = {}
-        # Each link has the index of its source, its target, whether it was taken, and whether it is for a failure.
-        links: list[tuple[int, Item, bool, bool]] = []
+        links: list[_PendingArrow] = []
         for item in items:
             index[item] = len(drawn)
             drawn.append(self._item(item))
@@ -112,13 +122,13 @@ class _Drawing:
                 source, is_taken = index[item], self._is_taken(item, link.target)
                 if link.label:
                     # The link is split in two at its label. An empty item stands for the label in `index`.
-                    links.append((source, Item("point", []), is_taken, False))
-                    source = index[links[-1][1]] = len(drawn)
+                    links.append(_PendingArrow(source, Item("point", []), is_taken, is_failure=False))
+                    source = index[links[-1].target] = len(drawn)
                     has_share = self._is_plan and item.kind == "decision" and item.nodes
                     decision = card_name(self._plan.name, item.nodes[0]) if has_share else ""
                     drawn.append(blocks.label(link.label, is_taken, decision, self._plan.wf_spec.id.name))
-                links.append((source, link.target, is_taken, link.is_failure))
-        arrows = [Arrow(source, index[target], is_taken, fails) for source, target, is_taken, fails in links]
+                links.append(_PendingArrow(source, link.target, is_taken, link.is_failure))
+        arrows = [Arrow(it.source, index[it.target], it.is_taken, it.is_failure) for it in links]
         return layered(drawn, arrows, None if end is None else index[end])
 
     def _item(self, item: Item) -> Block:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from littlehorse.web.dashboard.diagram.blocks import SPACE, Block
 
@@ -37,6 +38,14 @@ class _Column:
     x: int = 0
 
 
+class _Level(NamedTuple):
+    """A horizontal line between two rows, which leads from a block or to it."""
+
+    direction: str
+    block: int
+    is_failure: bool = False
+
+
 def layered(blocks: Sequence[Block], arrows: Sequence[Arrow], end: int | None) -> Block:
     """Returns the graph as one block. It is entered at the first block, and left at `end`, which has no successor."""
     rows = [0] * len(blocks)
@@ -52,18 +61,18 @@ def layered(blocks: Sequence[Block], arrows: Sequence[Arrow], end: int | None) -
     # A level is a height within a gap at which horizontal lines run. A gap has one for each block that lines leave
     # sideways, and below those one for each block that lines reach sideways.
     routes = list(zip(arrows, tracks, strict=True))
-    levels: dict[int, dict[tuple[str, int, bool], int]] = defaultdict(dict)
+    levels: dict[int, dict[_Level, int]] = defaultdict(dict)
     for arrow, track in routes:
         if track is not column_of[arrow.source]:
             gap = levels[rows[arrow.source]]
-            gap.setdefault(("from", arrow.source, arrow.is_failure), len(gap))
+            gap.setdefault(_Level("from", arrow.source, arrow.is_failure), len(gap))
     for arrow, track in routes:
         if track is not column_of[arrow.target]:
             gap = levels[rows[arrow.target] - 1]
-            gap.setdefault(("to", arrow.target, False), len(gap))
+            gap.setdefault(_Level("to", arrow.target), len(gap))
     tops, bottoms = _row_positions(blocks, rows, {row: len(gap) for row, gap in levels.items()})
 
-    def level(row: int, key: tuple[str, int, bool]) -> int:
+    def level(row: int, key: _Level) -> int:
         return bottoms[row] + (_LEVEL + 2 + _LEVEL * levels[row][key] if key in levels[row] else 0)
 
     graph = Block(has_exit=end is not None, takes_arrow=blocks[0].takes_arrow)
@@ -71,8 +80,8 @@ def layered(blocks: Sequence[Block], arrows: Sequence[Arrow], end: int | None) -
         graph.add(block, column_of[at].x, tops[rows[at]])
     for arrow, track in routes:
         source, target = arrow.source, arrow.target
-        leaves = level(rows[source], ("from", source, arrow.is_failure))
-        arrives = max(leaves, level(rows[target] - 1, ("to", target, False)))
+        leaves = level(rows[source], _Level("from", source, arrow.is_failure))
+        arrives = max(leaves, level(rows[target] - 1, _Level("to", target)))
         x, to = column_of[source].x, column_of[target].x
         start, stop = (x, tops[rows[source]] + blocks[source].exit), (to, tops[rows[target]])
         graph.connect(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.model import HALTED, LHStatus, NodeRun, ThreadRun
 from littlehorse.text.run_ids import run_name
@@ -32,6 +32,17 @@ class _Ways:
     undecided: set[Item]
 
 
+class _Move(NamedTuple):
+    """Two items that a thread has visited one after the other."""
+
+    source: Item
+    target: Item
+    has_failed: bool
+    """Whether the source has failed."""
+    is_inferred: bool
+    """Whether the way between them is unknown."""
+
+
 class Trail:
     """The steps of a thread, by the nodes of the version that the thread has now.
 
@@ -54,8 +65,7 @@ class Trail:
         self._moves: dict[str, set[str]] = defaultdict(set)
         counterparts = Counterparts(client, plan)
         item_of = {node: item for item in plan.flow for node in item.nodes}
-        # Each pair of consecutive items, whether the first has failed, and whether the way between them is unknown.
-        moves: set[tuple[Item, Item, bool, bool]] = set()
+        moves: set[_Move] = set()
         has_failed = is_inferred = False
         in_order: list[tuple[Item, NodeRun]] = []
         for step in self.steps:
@@ -64,7 +74,7 @@ class Trail:
                 self._visits[name].append(step)
                 in_order.append((item_of[name], step))
                 if self.last is not None and (self.last is not item_of[name] or name == self.last.nodes[0]):
-                    moves.add((self.last, item_of[name], has_failed, is_inferred))
+                    moves.add(_Move(self.last, item_of[name], has_failed, is_inferred))
                 self.last, has_failed = item_of[name], bool(step.failures)
                 is_inferred = is_earlier or plan.is_python
             elif (is_earlier or plan.outline) and is_drawn(step):

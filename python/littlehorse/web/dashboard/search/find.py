@@ -62,9 +62,9 @@ class Results:
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """All definitions with kind, name and latest version, and all schedules with id and workflow."""
+    """All definitions, and all schedules with id and workflow."""
 
-    definitions: list[tuple[str, str, str]]
+    definitions: list[_Definition]
     schedules: list[tuple[str, str]]
 
 
@@ -154,7 +154,7 @@ def _matches(text: str, name: str) -> bool:
 
 def add_names(text: str, known: Known, found: Results) -> None:
     """Adds definitions and schedules whose names contain the text."""
-    matching = [one for one in known.definitions if _matches(text, one[1])]
+    matching = [one for one in known.definitions if _matches(text, one.name)]
     for kind, name, newest in first_of(matching, MOST, "definitions with such a name"):
         found.add(_definition(kind, name, newest))
     schedules = [one for one in known.schedules if _matches(text, one[0])]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from array import array
+from typing import NamedTuple
 
 from littlehorse.model import WfRun, WfRunId
 from littlehorse.runs.calls.records import RunRecords, StepRecord
@@ -14,8 +15,13 @@ from littlehorse.web.dashboard.server_client import ServerClient
 OPEN, DONE, FAILED, EXCEPTED, STOPPED = range(5)
 _STATES = {"COMPLETED": DONE, "ERROR": FAILED, "EXCEPTION": EXCEPTED, "HALTING": STOPPED, "HALTED": STOPPED}
 
-# Name of the ThreadSpec, name of the node, kind of the node.
-NodeKey = tuple[str, str, str]
+
+class NodeKey(NamedTuple):
+    """A node of a version."""
+
+    thread_spec: str
+    node: str
+    kind: str
 
 
 class ThreadTimes:
@@ -77,7 +83,7 @@ class Recording:
 
     def _add_step(self, step: StepRecord) -> None:
         is_hidden = is_internal(step.node) or role_by_name(step.node) == "deadline"
-        key = (step.thread_spec, step.node, "nop" if is_hidden else step.kind)
+        key = NodeKey(step.thread_spec, step.node, "nop" if is_hidden else step.kind)
         if key not in self._numbers:
             self._numbers[key] = len(self.keys)
             self.keys.append(key)

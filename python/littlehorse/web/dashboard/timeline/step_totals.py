@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.runs.fallback.names import is_internal, node_number, node_title
 from littlehorse.runs.story.program import thread_title
@@ -28,8 +28,13 @@ class StepTotals:
     retries: int = 0
 
 
-# Name of the ThreadSpec, purpose of the node, and its number among those with the same purpose.
-StepName = tuple[str, str, int]
+class StepName(NamedTuple):
+    """What identifies a step across versions."""
+
+    thread_spec: str
+    title: str
+    number: int
+    """Its number among the steps with the same title."""
 
 
 def totals_of(recording: Recording) -> dict[StepName, StepTotals]:
@@ -54,11 +59,13 @@ def step_names(keys: list[NodeKey]) -> dict[int, StepName]:
     """Returns for the index of each key a name that identifies its step across versions, without node numbers."""
     seen: Counter[tuple[str, str]] = Counter()
     found = {}
-    for index in sorted(range(len(keys)), key=lambda index: (keys[index][0], node_number(keys[index][1]) or 0)):
+    for index in sorted(
+        range(len(keys)), key=lambda index: (keys[index].thread_spec, node_number(keys[index].node) or 0)
+    ):
         thread, node, kind = keys[index]
         if kind not in PASSING and not is_internal(node):
             title = node_title(node)
-            found[index] = (thread, title, seen[thread, title])
+            found[index] = StepName(thread, title, seen[thread, title])
             seen[thread, title] += 1
     return found
 
@@ -70,7 +77,12 @@ def compare_totals(one: dict[StepName, StepTotals], other: dict[StepName, StepTo
         for name in dict.fromkeys([*one, *other]):
             sides = [side.get(name) for side in (one, other)]
             fields = [None if side is None else asdict(side) for side in sides]
-            yield {"thread": thread_title(None, name[0]), "title": name[1], "one": fields[0], "other": fields[1]}
+            yield {
+                "thread": thread_title(None, name.thread_spec),
+                "title": name.title,
+                "one": fields[0],
+                "other": fields[1],
+            }
 
     def difference(row: dict[str, Any]) -> int:
         return abs(int((row["one"] or {"ms": 0})["ms"]) - int((row["other"] or {"ms": 0})["ms"]))

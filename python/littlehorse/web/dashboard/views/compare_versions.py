@@ -15,6 +15,7 @@ from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.run_pages import version_named
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.source_graph import is_spare
+from littlehorse.web.dashboard.timeline.recording import NodeKey
 from littlehorse.web.dashboard.timeline.step_totals import StepName, StepTotals, compare_totals, step_names
 from littlehorse.web.dashboard.versions import changes
 from littlehorse.web.dashboard.views.overview import cause_row, failing_versions
@@ -58,19 +59,17 @@ def _version_steps(client: ServerClient, id: WfSpecId, days: list[WfRunCount]) -
     for day in days:
         failed.update({(at.thread, at.node): at.threads for at in day.standing if at.status == ERROR})
     keys = [
-        (thread, name, node.WhichOneof("node") or "nop")
+        NodeKey(thread, name, node.WhichOneof("node") or "nop")
         for thread, spec in client.wf_spec(id).thread_specs.items()
         for name, node in spec.nodes.items()
         if not is_spare(client.program(id), thread, name, node)
     ]
-    return {
-        name: StepTotals(
-            len(durations.get(keys[index][:2], [])),
-            round(statistics.median(durations.get(keys[index][:2]) or [0])),
-            failed[keys[index][:2]],
-        )
-        for index, name in step_names(keys).items()
-    }
+    totals = {}
+    for index, step in step_names(keys).items():
+        place = keys[index].thread_spec, keys[index].node
+        visits = durations.get(place, [])
+        totals[step] = StepTotals(len(visits), round(statistics.median(visits or [0])), failed[place])
+    return totals
 
 
 def _version(id: WfSpecId, created: int, days: list[WfRunCount]) -> dict[str, Any]:

@@ -18,6 +18,7 @@ import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from itertools import count, groupby, takewhile
+from typing import NamedTuple
 
 from google.protobuf.message import Message
 
@@ -91,6 +92,15 @@ def _parse_bookmark(text: str) -> tuple[int, bytes]:
         raise invalid("bookmark must come from the previous response.") from error
 
 
+class _Reported(NamedTuple):
+    """An object in the response."""
+
+    kind: str
+    serialized_id: bytes
+    is_erased: bool
+    is_shared_key: bool
+
+
 class _Page:
     """One response while it is being filled."""
 
@@ -102,8 +112,7 @@ class _Page:
         self._with_mentions = request.with_mentions
         self._chosen = {run_name(id) for id in request.wf_runs}
         self._until = time.monotonic() + PAGE_SECONDS
-        # Kind and serialized id of the objects in the response, and whether each is a match and a shared key.
-        self._reported: set[tuple[str, bytes, bool, bool]] = set()
+        self._reported: set[_Reported] = set()
         # Serialized ids of the correlation keys that a change of the person has led to.
         self._changed_keys: set[bytes] = set()
         # Whether the readers of keys and their ancestors are erased, by their names.
@@ -272,7 +281,7 @@ class _Page:
     def _report(self, kind: str, id: Message, place: str, *, is_match: bool, is_shared: bool = False) -> bool:
         """Adds an object to the response, unless it lacks the value. Returns whether it is erased."""
         is_erased = is_match or (self._with_mentions and bool(place))
-        key = (kind, id.SerializeToString(), is_erased, is_shared and not is_erased)
+        key = _Reported(kind, id.SerializeToString(), is_erased, is_shared and not is_erased)
         if (is_erased or place) and key not in self._reported:
             self._reported.add(key)
             if is_erased:

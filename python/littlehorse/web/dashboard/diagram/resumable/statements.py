@@ -24,6 +24,7 @@ import ast
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from littlehorse.model import Node, WfSpec
 from littlehorse.runs._step_order import drawn_edges
@@ -48,8 +49,15 @@ _NODES_MAX = 5_000
 _CALLS_MAX = 12
 _DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
-_Way = tuple[Item, str, bool]
-"""A link that lacks its target: the source, the label, and whether it is taken after an exception."""
+
+class _Way(NamedTuple):
+    """A link that lacks its target."""
+
+    source: Item
+    label: str = ""
+    is_failure: bool = False
+    """Whether it is taken after an exception."""
+
 
 _Definition = tuple[Function, ast.FunctionDef | ast.AsyncFunctionDef]
 
@@ -87,6 +95,14 @@ def _nodes_of_step(outline: Outline, name: str) -> list[str]:
     return [name, *drawn_edges(outline.nodes[name])[:1]] if is_internal(name) else [name]
 
 
+class _CallEnd(NamedTuple):
+    """Where a call ends in the source."""
+
+    file: str
+    line: int | None
+    column: int | None
+
+
 class _Source:
     """The functions of a workflow by their names, and its nodes by their positions."""
 
@@ -100,13 +116,13 @@ class _Source:
                     self.functions[node.name].append((function, node))
                     self.main = self.main or ((function, node) if function is program.functions[0] else None)
         self.outcomes = outcome_titles(self.main[1]) if self.main else {}
-        self.calls: dict[tuple[str, int | None, int | None], list[str]] = defaultdict(list)
+        self.calls: dict[_CallEnd, list[str]] = defaultdict(list)
         self.waits: dict[Frame, list[str]] = defaultdict(list)
         # Names begin with a number. Comparing its length first sorts them numerically, so that 9 precedes 10.
         for name in sorted(outline.nodes, key=lambda it: (len(it.partition("-")[0]), it)):
             frames = program.frames_of(outline.branches[0].name, name)
             if frames and name in program.call_ends:
-                self.calls[frames[-1].file, *program.call_ends[name]].append(name)
+                self.calls[_CallEnd(frames[-1].file, *program.call_ends[name])].append(name)
             elif frames and outline.nodes[name].HasField("wait_for_condition"):
                 self.waits[frames[-1]].append(name)
 
@@ -155,7 +171,7 @@ class _Walk:
         """Links the front to an item, whose own outgoing link becomes the new front."""
         for source, label, is_failure in self._front:
             source.links.append(Link(item, label, is_failure))
-        self._front = [(item, "", False)]
+        self._front = [_Way(item)]
         return item
 
     def _mark(self, kind: Kind, title: str = "", node: Node | None = None) -> Item:
@@ -167,7 +183,7 @@ class _Walk:
         kind = str(self._outline.nodes[name].WhichOneof("node"))
         has_timeout = scope.has_timeout or (call is not None and has_own_timeout(call, kind))
         item = self._enter(self._outline.add_step(self._branch, names, scope.path, has_timeout))
-        scope.raised.append((item, "", True))
+        scope.raised.append(_Way(item, is_failure=True))
         if call is not None:
             self._outline.wait_phrases[item.nodes[0]] = wait_phrase(call, kind, scope.constants)
         return item
@@ -217,7 +233,7 @@ class _Walk:
         if isinstance(node, ast.Raise):
             item = self._mark("raise", heading(node))
             self._branch.raises.setdefault(scope.frame, item.nodes[0])
-            self._front = [(item, "", True)]
+            self._front = [_Way(item, is_failure=True)]
         if isinstance(node, ast.Return) and node in self._source.outcomes:
             item = self._mark("return", self._source.outcomes[node])
             if isinstance(node.value, ast.Constant):
@@ -236,14 +252,14 @@ class _Walk:
         self._body([node.test], scope)
         test = self._mark("decision", f"if {ast.unparse(node.test)}")
         yes, no = (node.body, node.orelse) if isinstance(node, ast.If) else ([node.body], [node.orelse])
-        self._front = self._body(yes, scope, [(test, "yes", False)]) + self._body(no, scope, [(test, "no", False)])
+        self._front = self._body(yes, scope, [_Way(test, "yes")]) + self._body(no, scope, [_Way(test, "no")])
 
     def _match(self, node: ast.Match, scope: _Scope) -> None:
         self._body([node.subject], scope)
         test, last = self._mark("decision", heading(node)), node.cases[-1]
-        ends = [self._body([it.guard, *it.body], scope, [(test, case_heading(it), False)]) for it in node.cases]
+        ends = [self._body([it.guard, *it.body], scope, [_Way(test, case_heading(it))]) for it in node.cases]
         is_complete = isinstance(last.pattern, ast.MatchAs) and not (last.pattern.pattern or last.guard)
-        self._front = [way for ways in ends for way in ways] + [(test, OTHERWISE, False)] * (not is_complete)
+        self._front = [way for ways in ends for way in ways] + [_Way(test, OTHERWISE)] * (not is_complete)
 
     def _loop(self, title: str, node: ast.AST, body: Iterable[ast.AST], scope: _Scope) -> None:
         if not any(isinstance(it, (ast.Await, ast.AsyncWith, ast.AsyncFor)) for it in ast.walk(node)):
@@ -269,13 +285,13 @@ class _Walk:
         self._body(node.body, inner)
         ends = list(self._body(node.orelse, outer))
         # If the body has no step, its code may still raise, so the handlers follow the items before the `try`.
-        failing = inner.raised or [(item, label, True) for item, label, _ in before]
+        failing = inner.raised or [way._replace(is_failure=True) for way in before]
         for clause in node.handlers:
             self._front, word = failing, "except*" if isinstance(node, ast.TryStar) else "except"
             kind: Kind = "except" if inner.raised else "decision"
             test = self._mark(kind, heading(clause).replace("except", word, 1))
             ends += self._body(clause.body, outer)
-            failing = [(test, OTHERWISE, False)]
+            failing = [_Way(test, OTHERWISE)]
         self._front = ends
         if has_cleanup:
             self._front = [*ends, *outer.returned, *outer.raised]
@@ -284,7 +300,7 @@ class _Walk:
             # The block is drawn once. Its end continues in each way in which it was entered: by a return, by an
             # exception, or normally.
             scope.returned.extend(last if outer.returned else ())
-            scope.raised.extend((item, label, True) for item, label, _ in (last if outer.raised else ()))
+            scope.raised.extend(way._replace(is_failure=True) for way in (last if outer.raised else ()))
             self._front = last if ends else []
 
     def _with(self, node: ast.AsyncWith, scope: _Scope) -> None:
@@ -295,7 +311,7 @@ class _Walk:
         waits = [it for it in self._source.waits.get(scope.frame, ()) if node_title(it) == "TaskGroup"]
         if waits:
             # The group waits for its branches after an exception, too, and has a node for each way out.
-            self._front = self._front or [(self._branch.items[-1], "", True)]
+            self._front = self._front or [_Way(self._branch.items[-1], is_failure=True)]
             join = self._step(waits[0], scope)
             # All these nodes are drawn as the single step `join`.
             for name in waits:
@@ -317,7 +333,7 @@ class _Walk:
         """Returns the nodes of a call. It has several if the name of its event varies."""
         if not isinstance(call, ast.Call):
             return []
-        names = self._source.calls.get((scope.function.file, call.end_lineno, call.end_col_offset), ())
+        names = self._source.calls.get(_CallEnd(scope.function.file, call.end_lineno, call.end_col_offset), ())
         return [it for it in names if step_info(self._source.program, it).role == role and self._is_on_path(it, scope)]
 
     def _is_on_path(self, name: str, scope: _Scope) -> bool:
@@ -403,7 +419,7 @@ class _Walk:
             before, ends = self._front, list[_Way]()
             for each in names:
                 self._front = before
-                ends.append((self._step(each, scope, operand), "", False))
+                ends.append(_Way(self._step(each, scope, operand)))
             self._front = ends
         elif callee is not None:
             self.call(callee, scope, operand)

@@ -21,6 +21,7 @@ from collections.abc import Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass, field
 from itertools import count, groupby
+from typing import NamedTuple
 
 from littlehorse.connection.admin.admin_pb2 import ThreadPlace
 from littlehorse.connection.admin.run_outcome_pb2 import FailedStep, RunOutcome
@@ -68,6 +69,23 @@ class _Call:
     parent: _Call | None = None
     steps: list[NodeRun] = field(default_factory=list)
     children: list[_Call] = field(default_factory=list)
+
+
+class _DrawnStep(NamedTuple):
+    """A step with its place in the present version."""
+
+    step: NodeRun
+    node: str
+    call_path: CallPath
+
+
+class _TimedStep(NamedTuple):
+    """A step with its place in the order of a call."""
+
+    time_ms: int
+    is_start: bool
+    """Whether it starts other calls. Such a step precedes the others of its millisecond."""
+    step: NodeRun
 
 
 class BranchProgress(Progress):
@@ -119,8 +137,8 @@ class BranchProgress(Progress):
             )
         return found
 
-    def _identities(self, steps: Sequence[NodeRun]) -> Iterator[tuple[NodeRun, str, CallPath]]:
-        """Yields the steps that are drawn, each with its node in the present version and its call path."""
+    def _identities(self, steps: Sequence[NodeRun]) -> Iterator[_DrawnStep]:
+        """Yields the steps that are drawn."""
         path: CallPath = ()
         for step in steps:
             program = self._client.program(step.wf_spec_id)
@@ -128,7 +146,7 @@ class BranchProgress(Progress):
                 path = () if program is None else program.frames_of_path(context_of(step).call_path)[:-1]
             is_drawn = visible_kind(step) not in ("entrypoint", "exit", "nop") or step.HasField("run_child_wf")
             if is_drawn and step_info(program, step.node_name).role != "deadline":
-                yield step, self._present_node(step), path
+                yield _DrawnStep(step, self._present_node(step), path)
 
     def _present_node(self, step: NodeRun) -> str:
         if step.wf_spec_id == self.run.wf_spec_id:
@@ -202,8 +220,8 @@ class BranchProgress(Progress):
             return self._by_row[row]
         drawn = list(self._identities(steps))
         # A task may wait for its turn before it reaches its own node.
-        nodes = [node for step, node, _ in drawn if not step.HasField("wait_for_condition")]
-        nodes += [node for _, node, _ in drawn]
+        nodes = [it.node for it in drawn if not it.step.HasField("wait_for_condition")]
+        nodes += [it.node for it in drawn]
         branches = [branch for branch in self._outline.branches if nodes and nodes[0] in branch.copies]
         number = next(self._spare_numbers) if thread in self._calls else thread
         return self._add_call(_Call(number, self._outline.branches[0], row, thread, began), branches)
@@ -305,13 +323,13 @@ class BranchProgress(Progress):
     def steps(self, thread: ThreadRun) -> list[NodeRun]:
         """Returns the steps of a call in order, with those that start other calls, and its end."""
         call = self._calls[thread.number]
-        # The second item breaks ties: a start (0) comes before another step (1) of the same millisecond.
-        own = [(it.arrival_time.ToMilliseconds(), 1, it) for it in (*call.steps, *self._unrecorded_joins(call))]
-        steps = [it for _, _, it in sorted([*self._starts(call), *own], key=lambda it: it[:2])]
+        own = (*call.steps, *self._unrecorded_joins(call))
+        timed = [*self._starts(call), *(_TimedStep(it.arrival_time.ToMilliseconds(), False, it) for it in own)]
+        steps = [it.step for it in sorted(timed, key=lambda it: (it.time_ms, not it.is_start))]
         entry = NodeRun(node_name=call.branch.items[0].nodes[0], wf_spec_id=self.run.wf_spec_id, entrypoint={})
         return [entry, *steps, *self._end(call, thread, steps)]
 
-    def _starts(self, call: _Call) -> Iterator[tuple[int, int, NodeRun]]:
+    def _starts(self, call: _Call) -> Iterator[_TimedStep]:
         """Yields a step for each start of other calls, with its time."""
         children = sorted(call.children, key=lambda it: (it.began, self._outline.branches.index(it.branch)))
         for (began, branch), group in groupby(children, lambda it: (it.began, it.branch)):
@@ -325,11 +343,11 @@ class BranchProgress(Progress):
                     step.start_multiple_threads.child_thread_ids.extend(part)
                 else:
                     step.start_thread.thread_spec_name, step.start_thread.child_thread_id = branch.name, part[0]
-                yield began, 0, copy(step)
+                yield _TimedStep(began, True, copy(step))
         # A thread stays at its node if a loop leads it there again at once.
         for began, join in dict.fromkeys((child.began, join) for child in children for join in child.branch.joins):
             waits = (it for it in call.steps if it.node_name == join and _covers(it, began))
-            yield from ((began, 1, copy(it)) for it in waits if it.arrival_time.ToMilliseconds() < began)
+            yield from (_TimedStep(began, False, copy(it)) for it in waits if it.arrival_time.ToMilliseconds() < began)
 
     def _unrecorded_joins(self, call: _Call) -> Iterator[NodeRun]:
         """Yields a step for each group that a call has awaited. A branch without a thread records no wait."""
