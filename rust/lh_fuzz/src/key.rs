@@ -10,12 +10,13 @@ pub fn key(bytes: &[u8]) {
     let (tenant, name) = (source.text(), source.text());
     let number = source.number();
     texts(&tenant, &name);
-    assert_eq!(key::parse_numbered(&key::queue(&tenant, &name, number)), Some((tenant.clone(), name, number)));
+    let queue = key::queue(&tenant, &name, number);
+    assert_eq!(key::parse_numbered(&queue), Some(key::NumberedKey { tenant: tenant.clone(), name, sequence: number }));
     let id = values::wf_run_id(&mut source);
     let due_ms = (number >> 1) as i64;
     let wake = key::timer(due_ms, &tenant, &id);
     assert_eq!(key::timer_due_ms(&wake), Some(due_ms));
-    assert_eq!(key::parse_timer(&wake), Some((due_ms, tenant.clone(), id.clone())));
+    assert_eq!(key::parse_timer(&wake), Some(key::TimerKey { due_ms, tenant: tenant.clone(), wf_run_id: id.clone() }));
     runs(&tenant, &id);
     let raw = source.rest();
     drop((key::take_text(raw), key::parse_numbered(raw), key::parse_timer(raw), key::is_node(raw)));

@@ -85,7 +85,7 @@ fn flush(steady: &mut World, restarted: &mut World) {
     // A deleted run leaves no records behind.
     for key in steady.store.keys() {
         let owner = match key.first() {
-            Some(&key::TABLE_TIMER) => key::parse_timer(key).map(|(_, tenant, id)| key::run(&tenant, &id)),
+            Some(&key::TABLE_TIMER) => key::parse_timer(key).map(|timer| key::run(&timer.tenant, &timer.wf_run_id)),
             Some(&key::TABLE_TREE) if key::is_node(key) => {
                 let mut run = key[..key.len() - 8].to_vec();
                 run.pop();

@@ -34,8 +34,15 @@ use crate::{
     version::{INDEXED_TIMES, VALUE_INDEX_BY_START},
 };
 
-/// A NodeRun that was found without an index: its arrival time, its id as text and its serialized id.
-pub type IndexedNodeRun = (i64, String, Vec<u8>);
+/// A NodeRun that was found without an index.
+pub struct IndexedNodeRun {
+    /// Its arrival time, since the epoch.
+    pub arrival_ms: i64,
+    /// Its id as text.
+    pub id_text: String,
+    /// Its serialized id.
+    pub id: Vec<u8>,
+}
 
 /// Returns the NodeRuns with this status in one stored record of a tree. There is no index of all NodeRuns, because it
 /// would cost one write for each.
@@ -55,7 +62,8 @@ pub fn node_runs_in(key: &[u8], value: &[u8], status: i32) -> Result<Vec<Indexed
         let id = node_run.id?;
         let run = key::path(id.wf_run_id.as_ref()?).join("_");
         let id_text = format!("{run}/{}/{}", id.thread_run_number, id.position);
-        Some((node_run.arrival_time.as_ref().map(milliseconds).unwrap_or_default(), id_text, id.encode_to_vec()))
+        let arrival_ms = node_run.arrival_time.as_ref().map(milliseconds).unwrap_or_default();
+        Some(IndexedNodeRun { arrival_ms, id_text, id: id.encode_to_vec() })
     });
     Ok(found.collect())
 }
@@ -111,7 +119,7 @@ const EMPTY_VALUE: &[u8] = &[key::FORMAT_SHORT];
 /// Replaces [`EMPTY_VALUE`] by the complete entry, for servers of earlier releases that cannot read the short form.
 pub fn expand_value(key: &[u8], value: Vec<u8>) -> Vec<u8> {
     let entry_key = (value == EMPTY_VALUE).then(|| key::parse_index(key)).flatten();
-    let Some((time_ms, id_text)) = entry_key.map(|(_, time_ms, id_text)| (time_ms, id_text)) else { return value };
+    let Some(key::IndexKey { time_ms, id_text, .. }) = entry_key else { return value };
     let (path, guid) = id_text.split_once('/').unwrap_or((&id_text, ""));
     let below = |parent: Option<pb::WfRunId>, id: &str| {
         Some(pb::WfRunId { id: id.to_owned(), parent_wf_run_id: parent.map(Box::new) })
@@ -122,7 +130,7 @@ pub fn expand_value(key: &[u8], value: Vec<u8>) -> Vec<u8> {
 
 /// Returns a stored value in the form that [`of_run`] creates, whichever machine version has written it.
 pub fn normalized_value<'a>(key: &[u8], value: &'a [u8]) -> &'a [u8] {
-    let is_of_task = || key::parse_index(key).is_some_and(|(kind, ..)| kind == IndexKind::TaskRun);
+    let is_of_task = || key::parse_index(key).is_some_and(|entry| entry.kind == IndexKind::TaskRun);
     let is_whole = value != EMPTY_VALUE && is_of_task() && expand_value(key, EMPTY_VALUE.to_vec()) == value;
     if is_whole { EMPTY_VALUE } else { value }
 }

@@ -396,14 +396,25 @@ pub fn counts(tenant: &str, wf_spec: &pb::WfSpecId, day: u32) -> Vec<u8> {
     key
 }
 
-/// Reads a [`counts`] key: tenant, WfSpec, day.
-pub fn parse_counts(key: &[u8]) -> Option<(String, pb::WfSpecId, u32)> {
+/// The parts of a [`counts`] key.
+#[derive(Debug, Default)]
+pub struct CountsKey {
+    /// Tenant of the counted runs.
+    pub tenant: String,
+    /// Their version.
+    pub wf_spec: pb::WfSpecId,
+    /// Day of their start, since the epoch.
+    pub day: u32,
+}
+
+/// Reads a [`counts`] key.
+pub fn parse_counts(key: &[u8]) -> Option<CountsKey> {
     let (tenant, rest) = key.strip_prefix(&[TABLE_COUNT]).and_then(take_text)?;
     let (name, rest) = take_text(rest)?;
     let rest: [u8; 12] = rest.try_into().ok()?;
     let number = |at: usize| u32::from_be_bytes([rest[at], rest[at + 1], rest[at + 2], rest[at + 3]]);
     let wf_spec = pb::WfSpecId { name, major_version: number(0) as i32, revision: number(4) as i32 };
-    Some((tenant, wf_spec, number(8)))
+    Some(CountsKey { tenant, wf_spec, day: number(8) })
 }
 
 /// Returns the prefix of the metric windows of one object. An empty name stands for the whole tenant.
@@ -468,9 +479,20 @@ pub fn timer_due_ms(key: &[u8]) -> Option<i64> {
     i64::try_from(u64::from_be_bytes(due.try_into().ok()?)).ok()
 }
 
-/// Reads a [`timer`] key: due time, tenant, run.
-pub fn parse_timer(key: &[u8]) -> Option<(i64, String, pb::WfRunId)> {
-    let due = timer_due_ms(key)?;
+/// The parts of a [`timer`] key.
+#[derive(Debug, PartialEq)]
+pub struct TimerKey {
+    /// Due time, since the epoch.
+    pub due_ms: i64,
+    /// Tenant of the run.
+    pub tenant: String,
+    /// The run that the timer wakes.
+    pub wf_run_id: pb::WfRunId,
+}
+
+/// Reads a [`timer`] key.
+pub fn parse_timer(key: &[u8]) -> Option<TimerKey> {
+    let due_ms = timer_due_ms(key)?;
     let rest = key.strip_prefix(&[TABLE_TIMER])?;
     let (tenant, mut rest) = take_text(&rest[8..])?;
     let mut ids = Vec::new();
@@ -479,19 +501,30 @@ pub fn parse_timer(key: &[u8]) -> Option<(i64, String, pb::WfRunId)> {
         ids.push(id);
         rest = more;
     }
-    Some((due, tenant, wf_run_id(ids.iter().map(String::as_str))?))
+    Some(TimerKey { due_ms, tenant, wf_run_id: wf_run_id(ids.iter().map(String::as_str))? })
 }
 
 /// Returns the permit pool to which a [`timer`] key belongs, if it does not belong to a run.
 pub fn permit_pool_of_timer(key: &[u8]) -> Option<String> {
-    placement::permit_pool(&parse_timer(key)?.2.id).map(str::to_owned)
+    placement::permit_pool(&parse_timer(key)?.wf_run_id.id).map(str::to_owned)
 }
 
-/// Reads a [`queue`] or [`permit`] key: tenant, TaskDef or pool, sequence.
-pub fn parse_numbered(key: &[u8]) -> Option<(String, String, u64)> {
+/// The parts of a [`queue`] or [`permit`] key.
+#[derive(Debug, PartialEq)]
+pub struct NumberedKey {
+    /// Tenant of the queue or pool.
+    pub tenant: String,
+    /// Name of the queue or pool.
+    pub name: String,
+    /// Sequence number of the entry.
+    pub sequence: u64,
+}
+
+/// Reads a [`queue`] or [`permit`] key.
+pub fn parse_numbered(key: &[u8]) -> Option<NumberedKey> {
     let (tenant, rest) = take_text(key.get(1..)?)?;
     let (name, rest) = take_text(rest)?;
-    Some((tenant, name, u64::from_be_bytes(rest.try_into().ok()?)))
+    Some(NumberedKey { tenant, name, sequence: u64::from_be_bytes(rest.try_into().ok()?) })
 }
 
 /// Kinds of indexes. The byte follows the tenant in an index key.
@@ -567,8 +600,19 @@ impl IndexKind {
     }
 }
 
-/// Reads an [`index`] key: kind, time in ms and object id as text.
-pub fn parse_index(key: &[u8]) -> Option<(IndexKind, i64, String)> {
+/// The parts of an [`index`] key that all kinds have.
+#[derive(Debug)]
+pub struct IndexKey {
+    /// The index that has the entry.
+    pub kind: IndexKind,
+    /// Time by which the index is ordered.
+    pub time_ms: i64,
+    /// Id of the object, as text.
+    pub id_text: String,
+}
+
+/// Reads an [`index`] key.
+pub fn parse_index(key: &[u8]) -> Option<IndexKey> {
     let (_tenant, rest) = take_text(key.strip_prefix(&[TABLE_INDEX])?)?;
     let (byte, mut rest) = rest.split_first()?;
     let kind = IndexKind::ALL.into_iter().find(|kind| *kind as u8 == *byte)?;
@@ -576,7 +620,7 @@ pub fn parse_index(key: &[u8]) -> Option<(IndexKind, i64, String)> {
         rest = take_text(rest)?.1;
     }
     let (time, id_text) = rest.split_first_chunk()?;
-    Some((kind, i64::from_be_bytes(*time), String::from_utf8(id_text.to_vec()).ok()?))
+    Some(IndexKey { kind, time_ms: i64::from_be_bytes(*time), id_text: String::from_utf8(id_text.to_vec()).ok()? })
 }
 
 /// Returns the key of an index entry: prefix, time in ms, object id as text.

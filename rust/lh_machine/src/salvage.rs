@@ -77,7 +77,7 @@ impl<'a> Salvage<'a> {
         {
             return None;
         }
-        let (kind, _, id) = key::parse_index(key)?;
+        let key::IndexKey { kind, id_text: id, .. } = key::parse_index(key)?;
         let run = id.split('/').next().unwrap_or_default();
         Some(match kind {
             IndexKind::WfRun | IndexKind::Child | IndexKind::Title => format!("WfRun {id}"),

@@ -167,7 +167,7 @@ impl<'a> StoreVerifier<'a> {
         let recounted = std::mem::take(&mut self.expected_counts);
         let state = self.state;
         for key in state.counts().differences(&recounted) {
-            let (tenant, wf_spec, day) = key::parse_counts(key).unwrap_or_default();
+            let key::CountsKey { tenant, wf_spec, day } = key::parse_counts(key).unwrap_or_default();
             let version = format!("{} {}.{}", wf_spec.name, wf_spec.major_version, wf_spec.revision);
             self.problem(format!(
                 "the counts of the runs of WfSpec {version} of tenant {tenant} that started on day {day} are wrong"
@@ -388,7 +388,7 @@ pub fn describe_key(key: &[u8]) -> String {
 
 /// Returns whether a run shard has this definition of the metadata group. True for kinds that run shards do not store.
 pub fn has_definition(state: &State, meta_key: &[u8], value: &[u8]) -> bool {
-    let Some((kind, tenant, name, numbers)) = parse_meta(meta_key) else { return false };
+    let Some(MetaKey { kind, tenant, name, numbers }) = parse_meta(meta_key) else { return false };
     let numbers: Vec<i32> =
         numbers.chunks_exact(4).map(|four| i32::from_be_bytes([four[0], four[1], four[2], four[3]])).collect();
     let definitions = &state.definitions;
@@ -425,14 +425,23 @@ pub fn has_definition(state: &State, meta_key: &[u8], value: &[u8]) -> bool {
 /// Describes a meta key.
 pub fn describe_meta_key(meta_key: &[u8]) -> String {
     match parse_meta(meta_key) {
-        Some((kind, tenant, name, _)) => format!("{kind:?} {name} of tenant {tenant}"),
+        Some(MetaKey { kind, tenant, name, .. }) => format!("{kind:?} {name} of tenant {tenant}"),
         None => format!("metadata entry {meta_key:02x?}"),
     }
 }
 
-fn parse_meta(meta_key: &[u8]) -> Option<(MetaKind, String, String, &[u8])> {
+/// The parts of a meta key.
+struct MetaKey<'a> {
+    kind: MetaKind,
+    tenant: String,
+    name: String,
+    /// The version's numbers, with four bytes each.
+    numbers: &'a [u8],
+}
+
+fn parse_meta(meta_key: &[u8]) -> Option<MetaKey<'_>> {
     let (kind, rest) = meta_key.split_first()?;
     let (tenant, rest) = key::take_text(rest)?;
     let (name, numbers) = key::take_text(rest)?;
-    Some((MetaKind::from_byte(*kind)?, tenant, name, numbers))
+    Some(MetaKey { kind: MetaKind::from_byte(*kind)?, tenant, name, numbers })
 }

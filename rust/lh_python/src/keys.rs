@@ -118,7 +118,8 @@ pub fn counts_prefix<'py>(py: Python<'py>, tenant: &str, wf_spec: Option<&str>) 
 #[pyfunction]
 #[pyo3(signature = (key, /))]
 pub fn parse_counts_key(key: &[u8]) -> PyResult<(String, i32, i32, u32)> {
-    let (_, wf_spec, day) = key::parse_counts(key).ok_or_else(|| PyValueError::new_err("this is no key of counts"))?;
+    let key::CountsKey { wf_spec, day, .. } =
+        key::parse_counts(key).ok_or_else(|| PyValueError::new_err("this is no key of counts"))?;
     Ok((wf_spec.name, wf_spec.major_version, wf_spec.revision, day))
 }
 
@@ -202,7 +203,7 @@ pub fn node_runs_in<'py>(
     status: i32,
 ) -> PyResult<Vec<(i64, String, Bound<'py, PyBytes>)>> {
     let found = index::node_runs_in(key, value, status).map_err(|corrupt| PyValueError::new_err(corrupt.0))?;
-    Ok(found.into_iter().map(|(arrival_ms, shown, id)| (arrival_ms, shown, PyBytes::new(py, &id))).collect())
+    Ok(found.into_iter().map(|it| (it.arrival_ms, it.id_text, PyBytes::new(py, &it.id))).collect())
 }
 
 /// Returns a run record as a row of a list: serialized WfRun, Variables, NodeRuns and TaskRuns, masked; `None` if the

@@ -16,7 +16,7 @@ pub async fn set(cluster: Arc<SimulatedCluster>, mut random: Random) {
         if led.is_empty() || cluster.simulation.is_fault_free() {
             continue;
         }
-        let (_, leader, _) = random.pick(&led);
+        let leader = &random.pick(&led).leader;
         let process = running.iter().find(|(server, _)| server == leader).map(|(_, process)| process);
         // A process that has just started and reaches only one peer cannot decide which of two clocks is wrong.
         let is_current = |process: &&Arc<_>| {

@@ -51,7 +51,7 @@ pub async fn send(simulation: Arc<Simulation>, mut random: Random) {
 /// Chooses a run that waits for an event, one to interrupt, or any run.
 fn choose_target(simulation: &Simulation, random: &mut Random) -> (String, &'static str) {
     let views = simulation.views();
-    let waits = |view: &RunView| waiting(view).any(|(_, _, awaits)| awaits == AWAITED_EVENT);
+    let waits = |view: &RunView| waiting(view).any(|wait| wait.event == AWAITED_EVENT);
     let waiting: Vec<&String> = views.iter().filter(|(_, view)| waits(view)).map(|(run, _)| run).collect();
     match random.within(0..10) {
         0..4 if !waiting.is_empty() => ((*random.pick(&waiting)).clone(), AWAITED_EVENT),
@@ -62,10 +62,22 @@ fn choose_target(simulation: &Simulation, random: &mut Random) -> (String, &'sta
     }
 }
 
-/// Returns the NodeRuns that wait for an event: thread, position and the awaited event.
-pub fn waiting(view: &RunView) -> impl Iterator<Item = (i32, i32, &str)> {
+/// A NodeRun that waits for an event.
+pub struct EventWait<'a> {
+    /// Number of its thread.
+    pub thread: i32,
+    /// Its position in the thread.
+    pub position: i32,
+    /// The awaited event.
+    pub event: &'a str,
+}
+
+/// Returns the NodeRuns that wait for an event.
+pub fn waiting(view: &RunView) -> impl Iterator<Item = EventWait<'_>> {
     let nodes = view.nodes.iter().filter(|node| node.status == "RUNNING" && node.event.is_none());
-    nodes.filter_map(|node| Some((node.thread, node.position, node.awaits.as_deref()?)))
+    nodes.filter_map(|node| {
+        Some(EventWait { thread: node.thread, position: node.position, event: node.awaits.as_deref()? })
+    })
 }
 
 /// Sends an event until its outcome is known.

@@ -72,8 +72,16 @@ impl GroupStep {
     }
 }
 
-/// A shard, its leader, and the group's status as the leader reports it.
-pub type LedGroup = (u32, u64, GroupStatus);
+/// The group of a shard that has a leader.
+#[derive(Debug)]
+pub struct LedGroup {
+    /// Number of the shard.
+    pub shard: u32,
+    /// Number of the server that leads it.
+    pub leader: u64,
+    /// The status as the leader reports it.
+    pub group: GroupStatus,
+}
 
 /// Changes the members of the cluster.
 pub struct MembershipDriver {
@@ -151,7 +159,7 @@ impl MembershipDriver {
     /// server.
     async fn lose_server(&mut self, one: u64) -> u64 {
         let led = led_groups(&self.cluster.running()).await;
-        let groups: Vec<_> = led.iter().filter(|(.., group)| group.voters.len() == VOTERS_MIN).collect();
+        let groups: Vec<_> = led.iter().filter(|led| led.group.voters.len() == VOTERS_MIN).collect();
         if groups.is_empty() || self.random.chance(20) {
             self.lose_disks(one);
             return one;
@@ -197,11 +205,11 @@ impl MembershipDriver {
         let mut is_known = running.len() == self.servers.len();
         for (_, process) in &running {
             for (shard, group) in process.groups().await {
-                is_known &= led.iter().any(|(other, _, by)| *other == shard && by.voters == group.voters);
+                is_known &= led.iter().any(|led| led.shard == shard && led.group.voters == group.voters);
             }
         }
         let is_led = led.len() == self.cluster.shards().len();
-        is_led && is_known && led.iter().all(|(.., group)| has_enough(group))
+        is_led && is_known && led.iter().all(|led| has_enough(&led.group))
     }
 
     pub(crate) fn record(&self, how: String) {
@@ -254,10 +262,10 @@ impl MembershipDriver {
         loop {
             let running = self.cluster.running();
             let (shards, mut led) = (self.cluster.common_shards(), led_groups(&running).await);
-            led.retain(|(shard, ..)| shards.contains(shard));
+            led.retain(|led| shards.contains(&led.shard));
             let mut is_finished = !running.is_empty() && led.len() == shards.len();
-            let leaders: BTreeSet<u64> = led.iter().map(|(_, leader, _)| *leader).collect();
-            for (shard, leader, group) in &led {
+            let leaders: BTreeSet<u64> = led.iter().map(|led| led.leader).collect();
+            for LedGroup { shard, leader, group } in &led {
                 is_finished &= is_reached(group) && !group.is_changing;
                 if let Some(step) = next_step(group, (*leader, &leaders), &self.servers) {
                     is_finished = false;
@@ -284,9 +292,9 @@ pub async fn led_groups(running: &[(u64, Arc<ServerProcess>)]) -> Vec<LedGroup> 
     let mut led: BTreeMap<u32, LedGroup> = BTreeMap::new();
     for (server, process) in running {
         for (shard, group) in process.groups().await {
-            let is_later = led.get(&shard).is_none_or(|(.., other)| other.term < group.term);
+            let is_later = led.get(&shard).is_none_or(|other| other.group.term < group.term);
             if group.leader == *server && is_later {
-                led.insert(shard, (shard, *server, group));
+                led.insert(shard, LedGroup { shard, leader: *server, group });
             }
         }
     }

@@ -65,7 +65,7 @@ pub async fn wait_all_caught_up(cluster: &SimulatedCluster) -> Result<(), Violat
     loop {
         if cluster.simulation.is_fault_free() {
             let led = led_groups(&cluster.running()).await;
-            let all_have = led.iter().all(|(.., group)| all_caught_up(group));
+            let all_have = led.iter().all(|led| all_caught_up(&led.group));
             if led.len() == cluster.shards().len() && all_have {
                 return Ok(());
             }

@@ -192,7 +192,7 @@ pub fn applied(entries: &StoreEntries) -> AppliedRecord {
 /// Returns tenant and root id of the tree, or of the permit pool, that a record belongs to.
 fn root_of(key: &[u8]) -> Option<(String, String)> {
     if key.first() == Some(&key::TABLE_PERMIT) {
-        return key::parse_numbered(key).map(|(tenant, pool, _)| (tenant, placement::permit_root(&pool)));
+        return key::parse_numbered(key).map(|permit| (permit.tenant, placement::permit_root(&permit.name)));
     }
     key::tree_of(key)
 }

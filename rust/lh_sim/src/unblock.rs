@@ -23,8 +23,8 @@ pub struct RunUnblocker {
     simulation: Arc<Simulation>,
     random: Random,
     number: u64,
-    /// Number of correlated events that were put for each NodeRun.
-    sent_events: BTreeMap<(String, i32, i32), usize>,
+    /// Number of correlated events that were put for each run and NodeRun.
+    sent_events: BTreeMap<(String, (i32, i32)), usize>,
     /// Correlated events that every waiting NodeRun gets.
     shared_events: BTreeSet<String>,
 }
@@ -46,7 +46,7 @@ impl RunUnblocker {
         for task in view.user_tasks.iter().filter(|task| user_task_users::is_open(task) && task.deadline_ms.is_none()) {
             user_task_users::act(&self.simulation, &mut self.random, &task.task, Action::Complete).await;
         }
-        for (thread, position, awaits) in waiting(view) {
+        for crate::events::EventWait { thread, position, event: awaits } in waiting(view) {
             if awaits.contains('/') {
                 self.correlate(run, (thread, position), awaits).await;
             } else if !has_event(view, thread, position, awaits) {
@@ -59,7 +59,7 @@ impl RunUnblocker {
 
     async fn correlate(&mut self, run: &str, node_run: (i32, i32), id: &str) {
         let is_once = id.split('/').next() == Some(SINGLE_USE_EVENT);
-        let count = self.sent_events.entry((run.to_owned(), node_run.0, node_run.1)).or_default();
+        let count = self.sent_events.entry((run.to_owned(), node_run)).or_default();
         if is_once && *count < EVENTS_MAX || !is_once && !self.shared_events.contains(id) {
             *count += 1;
             // A slow disk may delay one read for longer than all attempts take.

@@ -253,7 +253,7 @@ impl TimerQueue {
         let mut due = Vec::new();
         while due.len() < limit && self.next_due().is_some_and(|due_ms| due_ms <= now_ms) {
             let Some((key, shard)) = self.entries.pop_first() else { break };
-            let Some((due_ms, tenant, wf_run_id)) = key::parse_timer(&key) else {
+            let Some(key::TimerKey { due_ms, tenant, wf_run_id }) = key::parse_timer(&key) else {
                 debug_assert!(false, "a timer key that cannot be parsed");
                 continue;
             };

@@ -16,7 +16,7 @@ use tonic::Status;
 
 use crate::{
     frontend::{Frontend, connection::frames::EncodedFrames, hot::decode, send, status, unwrap_reply},
-    ports::{Activity, MovableClock, ShardActivity, ShardMessage},
+    ports::{Activity, MovableClock, QueueActivity, ShardActivity, ShardMessage},
 };
 
 /// Path prefix of the service, which is served in addition to the contract.
@@ -45,9 +45,8 @@ pub struct TestClock {
     queues: Mutex<QueueProgress>,
 }
 
-/// Task queues with workers, by shard, tenant and TaskDef: length, time at which the first task was scheduled, and the
-/// time since when both are unchanged.
-type QueueProgress = HashMap<(usize, String, String), ((usize, i64), Instant)>;
+/// The time since when each task queue with workers is unchanged, by its shard and its state.
+type QueueProgress = HashMap<(usize, QueueActivity), Instant>;
 
 /// The methods of the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,16 +162,17 @@ impl TestClock {
     ) -> bool {
         let mut previous = std::mem::take(queues);
         for (shard, activity) in shards.iter().enumerate() {
-            for (tenant, task_def, length, since_ms) in &activity.queues {
+            for queue in &activity.queues {
+                let QueueActivity { tenant, task_def, .. } = queue;
                 if self.activity.has_worker(tenant, task_def) || frontend.outstanding_tasks.awaits_first_poll(task_def)
                 {
-                    let (queue, state) = ((shard, tenant.clone(), task_def.clone()), (*length, *since_ms));
-                    let unchanged = previous.remove(&queue).filter(|(before, _)| *before == state);
-                    queues.insert(queue, unchanged.unwrap_or_else(|| (state, Instant::now())));
+                    let state = (shard, queue.clone());
+                    let unchanged_since = previous.remove(&state).unwrap_or_else(Instant::now);
+                    queues.insert(state, unchanged_since);
                 }
             }
         }
-        queues.values().any(|(_, since)| since.elapsed() < worker_timeout)
+        queues.values().any(|since| since.elapsed() < worker_timeout)
     }
 }
 

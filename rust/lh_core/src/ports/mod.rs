@@ -39,8 +39,8 @@ pub use polls::{ClaimSource, Delivery, ForwardedPoll, ForwardedPollResult, PollD
 pub use refusals::RefusedReports;
 pub use run_shards::RunShards;
 pub use shard::{
-    CommitReplica, GroupRequest, MetaSnapshot, NewRunGate, ReplySender, ShardActivity, ShardError, ShardHandle,
-    ShardMessage, StoredReplica, TaskDefLoad, shard_name,
+    CommitReplica, GroupRequest, MetaSnapshot, NewRunGate, QueueActivity, ReplySender, ShardActivity, ShardError,
+    ShardHandle, ShardMessage, StoredReplica, TaskDefLoad, shard_name,
 };
 pub use slots::SharedSlotTable;
 pub use watches::{RunChange, RunChangeKind, WatchReply, WatchedCommands};

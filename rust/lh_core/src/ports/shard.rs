@@ -313,8 +313,21 @@ pub struct ShardActivity {
     pub applied_index: u64,
     /// Whether commands or claims wait for a batch, or a batch is in flight.
     pub is_busy: bool,
-    /// Tasks that wait for a worker: tenant, TaskDef, their number, and the time since when the first one waits, in ms.
-    pub queues: Vec<(String, String, usize, i64)>,
+    /// The queues with tasks that wait for a worker.
+    pub queues: Vec<QueueActivity>,
+}
+
+/// A queue of a shard at one moment.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct QueueActivity {
+    /// Tenant of the queue.
+    pub tenant: String,
+    /// Its TaskDef.
+    pub task_def: String,
+    /// Number of waiting tasks.
+    pub length: usize,
+    /// Time since when the first one waits.
+    pub since_ms: i64,
 }
 
 /// Metadata entries at one moment: meta key -> version and value.

@@ -35,7 +35,7 @@ use super::{
     retry_cache::RetryCache,
     timer_window::{TimerScan, TimerWindow},
 };
-use crate::ports::{ForwardedPoll, PollDemand, ReplySender, ShardActivity, ShardError, ShardMessage};
+use crate::ports::{ForwardedPoll, PollDemand, QueueActivity, ReplySender, ShardActivity, ShardError, ShardMessage};
 use crate::shard::{
     batching::{
         accompanying_polls::{AccompanyingPoll, AccompanyingPolls},
@@ -324,9 +324,11 @@ impl Leader {
     }
 
     fn activity(&self, state: &State) -> ShardActivity {
-        let queues = state.queues().into_iter().map(|(tenant, task_def, length)| {
-            let since_ms = state.queued_since_ms(tenant, task_def).unwrap_or_default();
-            (tenant.to_owned(), task_def.to_owned(), length, since_ms)
+        let queues = state.queues().into_iter().map(|queue| QueueActivity {
+            tenant: queue.tenant.to_owned(),
+            task_def: queue.name.to_owned(),
+            length: queue.length,
+            since_ms: state.queued_since_ms(queue.tenant, queue.name).unwrap_or_default(),
         });
         ShardActivity {
             applied_index: state.applied().index,

@@ -188,7 +188,7 @@ impl Leader {
 }
 
 fn to_update(key: &[u8], is_armed: bool) -> Option<TimerUpdate> {
-    let (due_ms, tenant, wf_run_id) = key::parse_timer(key)?;
+    let key::TimerKey { due_ms, tenant, wf_run_id } = key::parse_timer(key)?;
     Some(TimerUpdate { due_ms, tenant, wf_run_id, is_armed })
 }
 

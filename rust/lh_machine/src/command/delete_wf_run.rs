@@ -266,15 +266,16 @@ fn delete_workflow_event(state: &mut State, run: &mut Run, ordinal: i32) {
 /// permits. A worker may still execute a running task, so that task keeps its permit until its timeout (04/L-5).
 fn delete_tasks(state: &mut State, stamp: &Stamp, run: &Run, mut node: NodeRecord, effects: &mut Effects) {
     let id = run.id();
-    for (at, task_run, task_state) in task_run_ref::all_mut(&mut node).filter(|(.., state)| state.limits.is_some()) {
+    let limited = task_run_ref::all_mut(&mut node).filter(|task| task.state.limits.is_some());
+    for task_run_ref::TaskRunMut { at, task_run, state: task_state } in limited {
         let is_running = task_run.status() == pb::TaskStatus::TaskRunning;
         let hold_ms = if is_running { remaining_ms(run, at, task_run, stamp.now_ms) } else { 0 };
         let messages = limits::permits::return_messages(task_run, task_state, at, hold_ms);
         limits::permits::send(&run.tenant, messages, &state.slots, effects);
     }
     let node = &node;
-    for (_, queue, sequence) in task_run_ref::queued_task_runs(node) {
-        state.queues.invalidate(&run.tenant, &queue, sequence, &mut state.pending_writes);
+    for queued in task_run_ref::queued_task_runs(node) {
+        state.queues.invalidate(&run.tenant, &queued.queue, queued.sequence, &mut state.pending_writes);
     }
     for task_run in task_run_ref::all(node) {
         let guid = task_run.id.as_ref().map_or("", |id| &id.task_guid);

@@ -56,7 +56,8 @@ pub(super) fn post(
     let wf_run_id = wf_run_id(request)?;
     let run_key = key::run(tenant, wf_run_id);
     let receiver = state.run(&run_key).map(|run| &run.spec);
-    let (definition, id, content) = accept(request, state, tenant, receiver, MachineVersion::from_stamp(stamp))?;
+    let AcceptedEvent { definition, id, content } =
+        accept(request, state, tenant, receiver, MachineVersion::from_stamp(stamp))?;
     let event = pb::ExternalEvent {
         id: Some(id.clone()),
         created_at: Some(timestamp(stamp.now_ms)),
@@ -98,14 +99,21 @@ fn wf_run_id(request: &pb::PutExternalEventRequest) -> Result<&pb::WfRunId, Reje
     request.wf_run_id.as_ref().filter(|id| !id.id.is_empty()).ok_or_else(|| missing("wf_run_id"))
 }
 
-/// Makes all checks of an event for a run of the WfSpec `receiver`. Returns its definition, id and content.
+/// An event that has passed all checks.
+pub(super) struct AcceptedEvent {
+    definition: Arc<pb::ExternalEventDef>,
+    id: pb::ExternalEventId,
+    content: pb::VariableValue,
+}
+
+/// Makes all checks of an event for a run of the WfSpec `receiver`.
 pub(super) fn accept(
     request: &pb::PutExternalEventRequest,
     state: &State,
     tenant: &str,
     receiver: Option<&Arc<CompiledWfSpec>>,
     version: MachineVersion,
-) -> Result<(Arc<pb::ExternalEventDef>, pb::ExternalEventId, pb::VariableValue), Rejection> {
+) -> Result<AcceptedEvent, Rejection> {
     let wf_run_id = wf_run_id(request)?;
     let definition_id = request.external_event_def_id.as_ref().ok_or_else(|| missing("external_event_def_id"))?;
     let name = &definition_id.name;
@@ -135,7 +143,7 @@ pub(super) fn accept(
         return Err(rejection);
     }
     let content = content(state, tenant, &definition, request.content.clone().unwrap_or_default(), receiver, version)?;
-    Ok((definition, id, content))
+    Ok(AcceptedEvent { definition, id, content })
 }
 
 fn check_new(

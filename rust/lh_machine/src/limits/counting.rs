@@ -18,7 +18,7 @@ use crate::{
 /// Applies the limit with this name to a run and its running attempts. A run that waits requests the permits that it
 /// needs now. The caller advances the run.
 pub fn count_work(mut run: Box<Run>, limit: &str, context: &mut Context<'_>) -> Box<Run> {
-    for (at, task_def, started_ms) in running_attempts(&run) {
+    for RunningAttempt { at, task_def, started_ms } in running_attempts(&run) {
         count(&mut run, Requester::Attempt { at, task_def: &task_def }, limit, started_ms, context);
     }
     if run_start::is_waiting(&run) {
@@ -64,8 +64,15 @@ fn update_order(mut run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
     run_start::proceed(run, context)
 }
 
-/// Returns the attempts that workers have, with their TaskDefs and the times of their claims.
-fn running_attempts(run: &Run) -> Vec<(TaskRunRef, String, i64)> {
+/// An attempt that a worker has.
+struct RunningAttempt {
+    at: TaskRunRef,
+    task_def: String,
+    /// Time of its claim.
+    started_ms: i64,
+}
+
+fn running_attempts(run: &Run) -> Vec<RunningAttempt> {
     let all = run.nodes.iter().flat_map(|(node_run, record)| {
         let reminders = record.reminders.iter().map(|reminder| Some(reminder.event_number));
         std::iter::once(None).chain(reminders).map(|reminder| TaskRunRef { node_run: *node_run, reminder })
@@ -73,7 +80,8 @@ fn running_attempts(run: &Run) -> Vec<(TaskRunRef, String, i64)> {
     let running = all.filter_map(|at| {
         let task_run = run.task(at)?;
         let attempt = task_run.attempts.last().filter(|attempt| attempt.status() == TaskStatus::TaskRunning)?;
-        Some((at, task::task_def_name(task_run).to_owned(), milliseconds(attempt.start_time.as_ref()?)))
+        let started_ms = milliseconds(attempt.start_time.as_ref()?);
+        Some(RunningAttempt { at, task_def: task::task_def_name(task_run).to_owned(), started_ms })
     });
     running.collect()
 }

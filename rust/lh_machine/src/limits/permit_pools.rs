@@ -195,7 +195,8 @@ pub(crate) fn import(
 ) -> Result<(), CorruptRecord> {
     let mut pools: Vec<(String, String, Vec<PermitRecord>)> = Vec::new();
     for StoredRecord { key, value } in records {
-        let (tenant, name, _) = key::parse_numbered(key).ok_or_else(|| CorruptRecord("permit key".to_owned()))?;
+        let key::NumberedKey { tenant, name, .. } =
+            key::parse_numbered(key).ok_or_else(|| CorruptRecord("permit key".to_owned()))?;
         let record = decode(value)?;
         match pools.last_mut().filter(|(last_tenant, last, _)| *last_tenant == tenant && *last == name) {
             Some((.., records)) => records.push(record),
@@ -217,7 +218,7 @@ pub(crate) fn import(
 
 /// Deletes the pool to which a record belongs, because another shard has it now.
 pub(crate) fn release(state: &mut State, key: &[u8], effects: &mut Effects) {
-    let Some((tenant, name, _)) = key::parse_numbered(key) else {
+    let Some(key::NumberedKey { tenant, name, .. }) = key::parse_numbered(key) else {
         return invariant_broken("a permit has a numbered key");
     };
     let Some(mut pool) = state.permit_pools.take(&tenant, &name) else { return };

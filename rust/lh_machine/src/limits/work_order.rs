@@ -38,21 +38,41 @@ impl Priority {
     }
 }
 
-/// Position of an entry: priority, round, sequence. The lowest one is the next.
-type Rank = (Reverse<Priority>, u64, u64);
+/// Position of an entry, compared in the order of the fields. The lowest one is the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    priority: Reverse<Priority>,
+    round: u64,
+    sequence: u64,
+}
+
+/// Position of an entry among those with its priority and its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct KeyedRank {
+    priority: Priority,
+    fair_key: u64,
+    round: u64,
+    sequence: u64,
+}
+
+impl KeyedRank {
+    fn of(order: &QueueOrder, sequence: u64) -> Self {
+        Self { priority: Priority::of(order), fair_key: order.fair_key, round: order.round, sequence }
+    }
+}
 
 /// Order of the entries of one queue, which have ascending sequence numbers.
 #[derive(Clone, Debug, Default)]
 pub struct WorkOrder {
     ranks: BTreeSet<Rank>,
-    /// Priority, key, round and sequence of the entries that have a key.
-    keyed: BTreeSet<(Priority, u64, u64, u64)>,
+    /// The entries that have a key.
+    keyed: BTreeSet<KeyedRank>,
 }
 
 /// Returns the position of an entry. One without an order has priority 0 and a round of its own.
 fn rank(order: Option<&QueueOrder>, sequence: u64) -> Rank {
-    let unordered = (Reverse(Priority::default()), sequence, sequence);
-    order.map_or(unordered, |order| (Reverse(Priority::of(order)), order.round, sequence))
+    let unordered = Rank { priority: Reverse(Priority::default()), round: sequence, sequence };
+    order.map_or(unordered, |order| Rank { priority: Reverse(Priority::of(order)), round: order.round, sequence })
 }
 
 impl WorkOrder {
@@ -69,24 +89,25 @@ impl WorkOrder {
         if order.fair_key == 0 {
             return sequence;
         }
-        let (current, priority) = (self.first_round(order).unwrap_or(sequence), Priority::of(order));
-        let of_key = (priority, order.fair_key, 0, 0)..=(priority, order.fair_key, u64::MAX, u64::MAX);
-        let latest = self.keyed.range(of_key).next_back();
-        latest.map_or(current, |(_, _, round, _)| current.max(round + 1))
+        let current = self.first_round(order).unwrap_or(sequence);
+        let first = KeyedRank { round: 0, ..KeyedRank::of(order, 0) };
+        let last = KeyedRank { round: u64::MAX, sequence: u64::MAX, ..first };
+        let latest = self.keyed.range(first..=last).next_back();
+        latest.map_or(current, |latest| current.max(latest.round + 1))
     }
 
     /// Returns the current round of the entries with the priority of this one.
     pub fn first_round(&self, order: &QueueOrder) -> Option<u64> {
-        let priority = Priority::of(order);
-        let next = self.ranks.range((Reverse(priority), 0, 0)..).next();
-        next.filter(|rank| rank.0 == Reverse(priority)).map(|rank| rank.1)
+        let priority = Reverse(Priority::of(order));
+        let next = self.ranks.range(Rank { priority, round: 0, sequence: 0 }..).next();
+        next.filter(|rank| rank.priority == priority).map(|rank| rank.round)
     }
 
     /// Adds an entry.
     pub fn insert(&mut self, order: Option<&QueueOrder>, sequence: u64) {
         self.ranks.insert(rank(order, sequence));
         if let Some(order) = order.filter(|order| order.fair_key != 0) {
-            self.keyed.insert((Priority::of(order), order.fair_key, order.round, sequence));
+            self.keyed.insert(KeyedRank::of(order, sequence));
         }
     }
 
@@ -94,13 +115,13 @@ impl WorkOrder {
     pub fn remove(&mut self, order: Option<&QueueOrder>, sequence: u64) {
         self.ranks.remove(&rank(order, sequence));
         if let Some(order) = order.filter(|order| order.fair_key != 0) {
-            self.keyed.remove(&(Priority::of(order), order.fair_key, order.round, sequence));
+            self.keyed.remove(&KeyedRank::of(order, sequence));
         }
     }
 
     /// Returns the sequences of all entries, the next one first.
     pub fn sequences(&self) -> impl Iterator<Item = u64> {
-        self.ranks.iter().map(|rank| rank.2)
+        self.ranks.iter().map(|rank| rank.sequence)
     }
 
     /// Returns the number of entries in front of this one.

@@ -73,7 +73,7 @@ fn send_event(
     node: &pb::ThrowEventNode,
     context: &mut Context<'_>,
 ) -> Result<(), pb::Failure> {
-    let (definition, address, content) = evaluate(run, node_ref, node, context).map_err(invalid)?;
+    let AddressedEvent { definition, address, content } = evaluate(run, node_ref, node, context).map_err(invalid)?;
     let (root, target) = match address {
         Value::WfRunId(id) => {
             // The receiver could not decode a message with a much deeper id.
@@ -110,7 +110,7 @@ fn reply(
     node: &pb::ThrowEventNode,
     context: &Context<'_>,
 ) -> Result<(), pb::Failure> {
-    let (definition, address, content) = evaluate(run, node_ref, node, context).map_err(invalid)?;
+    let AddressedEvent { definition, address, content } = evaluate(run, node_ref, node, context).map_err(invalid)?;
     let guid = match address {
         Value::Str(guid) if !guid.is_empty() && !guid.contains('/') => guid,
         _ => return Err(invalid(VarSubError::new("The guid of a reply must be a STR without '/'."))),
@@ -124,13 +124,21 @@ fn reply(
     Ok(())
 }
 
-/// Returns the definition of the event, and the two arguments of the node's content: the address and the content.
+/// The event of a THROW_EVENT node that goes to one receiver.
+struct AddressedEvent {
+    definition: pb::ExternalEventDefId,
+    /// A run, a correlation key, or the guid of a reply.
+    address: Value,
+    content: pb::VariableValue,
+}
+
+/// Evaluates the two arguments of the node's content: the address and the content.
 fn evaluate(
     run: &Run,
     node_ref: NodeRunRef,
     node: &pb::ThrowEventNode,
     context: &Context<'_>,
-) -> Result<(pb::ExternalEventDefId, Value, pb::VariableValue), VarSubError> {
+) -> Result<AddressedEvent, VarSubError> {
     let missing = || VarSubError::new("The node needs an address and a content.");
     let Some(Source::FormatString(call)) = node.content.as_ref().and_then(|it| it.source.as_ref()) else {
         return Err(missing());
@@ -144,7 +152,7 @@ fn evaluate(
     }
     value::check_named("The content of the event".to_owned(), &content).map_err(VarSubError::new)?;
     let name = node.event_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
-    Ok((pb::ExternalEventDefId { name }, address, content))
+    Ok(AddressedEvent { definition: pb::ExternalEventDefId { name }, address, content })
 }
 
 fn invalid(error: VarSubError) -> pb::Failure {

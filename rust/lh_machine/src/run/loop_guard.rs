@@ -96,8 +96,8 @@ pub struct LoopGuard {
     next_check: usize,
     /// Position of each ThreadRun when the observation started.
     first_positions: BTreeMap<i32, i32>,
-    /// Numbers of changes, of claimed events and of queued threads when the observation started.
-    first_counts: (u64, usize, usize),
+    /// The counts when the observation started.
+    first_counts: ProgressCounts,
     /// Whether the run has had its slice of this command.
     has_yielded: bool,
     /// The work of the run while related runs are advanced.
@@ -110,7 +110,7 @@ impl Default for LoopGuard {
             passes: 0,
             next_check: PASSES_MAX,
             first_positions: BTreeMap::new(),
-            first_counts: (0, 0, 0),
+            first_counts: ProgressCounts::default(),
             has_yielded: false,
             work: Work::default(),
         }
@@ -162,8 +162,10 @@ impl LoopGuard {
     /// Returns whether a variable has changed, an event was taken or a queued thread has started during the
     /// observation.
     fn has_progress(&self, run: &Run, work: &Work) -> bool {
-        let ((changes, events, queued), first) = (counts(run, work), self.first_counts);
-        changes > first.0 || events > first.1 || queued < first.2
+        let (now, first) = (counts(run, work), self.first_counts);
+        now.changes > first.changes
+            || now.claimed_events > first.claimed_events
+            || now.queued_threads < first.queued_threads
     }
 
     /// Returns the number of different nodes that were visited since the observation started. ThreadRuns of the same
@@ -189,8 +191,20 @@ impl LoopGuard {
     }
 }
 
-fn counts(run: &Run, work: &Work) -> (u64, usize, usize) {
-    (work.changes, run.events.claimed_len(), run.queued_threads.len())
+/// The numbers by which a run shows progress.
+#[derive(Clone, Copy, Debug, Default)]
+struct ProgressCounts {
+    changes: u64,
+    claimed_events: usize,
+    queued_threads: usize,
+}
+
+fn counts(run: &Run, work: &Work) -> ProgressCounts {
+    ProgressCounts {
+        changes: work.changes,
+        claimed_events: run.events.claimed_len(),
+        queued_threads: run.queued_threads.len(),
+    }
 }
 
 /// Ends a slice, which counts as `weight` slices, and sets the deadline for the next slice.

@@ -107,27 +107,51 @@ pub fn all(record: &NodeRecord) -> impl Iterator<Item = &pb::TaskRun> {
     record.task_run.iter().chain(record.reminders.iter().filter_map(|reminder| reminder.task_run.as_ref()))
 }
 
+/// A TaskRun that can be changed.
+pub struct TaskRunMut<'a> {
+    /// Its place in the run.
+    pub at: TaskRunRef,
+    /// Its public record.
+    pub task_run: &'a mut pb::TaskRun,
+    /// Its internal state.
+    pub state: &'a mut TaskState,
+}
+
 /// Returns all TaskRuns of a NodeRun with their references and internal states, mutably.
-pub fn all_mut(record: &mut NodeRecord) -> impl Iterator<Item = (TaskRunRef, &mut pb::TaskRun, &mut TaskState)> {
+pub fn all_mut(record: &mut NodeRecord) -> impl Iterator<Item = TaskRunMut<'_>> {
     let id = record.node_run.as_ref().and_then(|node_run| node_run.id.as_ref());
     let node_run = id.map(|id| NodeRunRef::new(id.thread_run_number, id.position)).unwrap_or_default();
     let own = record.task_run.as_mut().zip(record.task_state.as_mut());
-    let own = own.map(|(task_run, state)| (TaskRunRef::node(node_run), task_run, state));
+    let own = own.map(|(task_run, state)| TaskRunMut { at: TaskRunRef::node(node_run), task_run, state });
     let reminders = record.reminders.iter_mut().filter_map(move |reminder| {
         let at = TaskRunRef { node_run, reminder: Some(reminder.event_number) };
-        Some((at, reminder.task_run.as_mut()?, reminder.task_state.as_mut()?))
+        Some(TaskRunMut { at, task_run: reminder.task_run.as_mut()?, state: reminder.task_state.as_mut()? })
     });
     own.into_iter().chain(reminders)
 }
 
-/// Returns the queued TaskRuns of a NodeRun with their queues and sequences.
-pub fn queued_task_runs(record: &NodeRecord) -> impl Iterator<Item = (&pb::TaskRun, std::borrow::Cow<'_, str>, u64)> {
+/// A TaskRun that waits for a worker.
+pub struct QueuedTaskRun<'a> {
+    /// Its public record.
+    pub task_run: &'a pb::TaskRun,
+    /// Name of its queue.
+    pub queue: std::borrow::Cow<'a, str>,
+    /// Its sequence number in that queue.
+    pub sequence: u64,
+}
+
+/// Returns the queued TaskRuns of a NodeRun.
+pub fn queued_task_runs(record: &NodeRecord) -> impl Iterator<Item = QueuedTaskRun<'_>> {
     let reminders = record.reminders.iter().map(|reminder| (&reminder.task_run, &reminder.task_state));
     let all = std::iter::once((&record.task_run, &record.task_state)).chain(reminders);
     let queued = all.filter_map(|(task_run, state)| {
         Some((task_run.as_ref()?, state.as_ref().filter(|it| it.queue_sequence != 0)?))
     });
-    queued.map(|(task_run, state)| (task_run, crate::step_queues::of_attempt(task_run, state), state.queue_sequence))
+    queued.map(|(task_run, state)| QueuedTaskRun {
+        task_run,
+        queue: crate::step_queues::of_attempt(task_run, state),
+        sequence: state.queue_sequence,
+    })
 }
 
 /// Returns whether an attempt is waiting or executing, or another one will follow.

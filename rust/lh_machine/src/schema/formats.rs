@@ -121,7 +121,7 @@ impl TextFormat {
             }
             Self::TimeOfDay => Self::DateTime.position(&format!("2000-01-01T{text}")),
             Self::Duration => {
-                let (is_negative, seconds, fraction) = duration_parts(text)?;
+                let DurationParts { is_negative, seconds, fraction } = duration_parts(text)?;
                 let size = i128::from(seconds) * NANOSECONDS + format!("{fraction:0<9}").parse::<i128>().ok()?;
                 Some((if is_negative { -size } else { size }, false))
             }
@@ -160,19 +160,27 @@ pub fn date_time_text(text: &str, utc: &str) -> Option<String> {
     Some(format!("{}T{:02}:{:02}:{:02}{fraction}{zone}", pieces.date(), time.hour(), time.minute(), time.second()))
 }
 
-/// Returns whether a duration has a minus sign, its whole seconds, and the digits of its fraction.
-fn duration_parts(text: &str) -> Option<(bool, u64, &str)> {
+/// An ISO 8601 duration.
+struct DurationParts<'a> {
+    is_negative: bool,
+    seconds: u64,
+    /// The digits after the point, without trailing zeros.
+    fraction: &'a str,
+}
+
+fn duration_parts(text: &str) -> Option<DurationParts<'_>> {
     let parts = DURATION.as_ref()?.captures(text).filter(|_| !text.ends_with(['P', 'T']))?;
     let mut seconds = 0_u64;
     for (group, unit) in [(2, 604_800), (3, 86_400), (4, 3600), (5, 60), (6, 1)] {
         let count: u64 = parts.get(group).map_or("0", |it| it.as_str()).parse().ok()?;
         seconds = seconds.checked_add(count.checked_mul(unit)?)?;
     }
-    Some((&parts[1] == "-", seconds, parts.get(7).map_or("", |it| it.as_str()).trim_end_matches('0')))
+    let fraction = parts.get(7).map_or("", |it| it.as_str()).trim_end_matches('0');
+    Some(DurationParts { is_negative: &parts[1] == "-", seconds, fraction })
 }
 
 fn duration_text(text: &str) -> Option<String> {
-    let (is_negative, seconds, fraction) = duration_parts(text)?;
+    let DurationParts { is_negative, seconds, fraction } = duration_parts(text)?;
     let sign = if is_negative && (seconds > 0 || !fraction.is_empty()) { "-" } else { "" };
     let (days, seconds, point) = (seconds / 86_400, seconds % 86_400, if fraction.is_empty() { "" } else { "." });
     (days <= DAYS_MAX).then(|| match (days, seconds, fraction) {

@@ -56,7 +56,7 @@ pub fn of_run(run: &Run) -> Option<RunContribution> {
     let is_taken_over = is_taken_over(Some(&run.history), run.threads.get(&0));
     Some(RunContribution {
         is_taken_over,
-        ..contribution((&run.tenant, &run.wf_run, left), run.archived_threads.values(), node)
+        ..contribution(&run.tenant, &run.wf_run, left, run.archived_threads.values(), node)
     })
 }
 
@@ -76,10 +76,7 @@ fn of_record(record: &internal::RunRecord) -> Option<RunContribution> {
     };
     let left = record.migration.as_ref().map(|migration_state| migration_state.previous_versions.as_slice());
     let is_taken_over = is_taken_over(record.history.as_ref(), record.threads.iter().find(|it| it.number == 0));
-    Some(RunContribution {
-        is_taken_over,
-        ..contribution((&record.tenant, wf_run, left), record.archived.iter(), node)
-    })
+    Some(RunContribution { is_taken_over, ..contribution(&record.tenant, wf_run, left, record.archived.iter(), node) })
 }
 
 /// Returns whether a rerun has taken the place of a run. A run without a stored outcome does not count, because it
@@ -91,7 +88,9 @@ fn is_taken_over(history: Option<&internal::RunHistory>, main: Option<&internal:
 /// Computes a contribution. `left` has the versions that the run's threads have left, and is `None` for a run that was
 /// never migrated.
 fn contribution<'a>(
-    (tenant, wf_run, left): (&str, &'a pb::WfRun, Option<&[PreviousVersion]>),
+    tenant: &str,
+    wf_run: &'a pb::WfRun,
+    left: Option<&[PreviousVersion]>,
     archived: impl Iterator<Item = &'a pb::ThreadRun>,
     node: impl Fn(NodeRunRef) -> Option<&'a str>,
 ) -> RunContribution {

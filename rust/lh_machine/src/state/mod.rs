@@ -27,7 +27,7 @@ pub use definitions::{Definitions, DefinitionsOf};
 pub use flush::{FlushSet, Writes};
 use metric_windows::MetricWindows;
 use prost::Message;
-use queues::TaskQueues;
+use queues::{QueueLength, TaskQueues};
 use worker_groups::WorkerGroups;
 
 use crate::{
@@ -230,16 +230,19 @@ impl State {
             }
             Some(&key::TABLE_QUEUE) if mutants::is_on(Mutant::QueueLostAtRestart) => {}
             Some(&key::TABLE_QUEUE) => {
-                let (tenant, task_def, sequence) = key::parse_numbered(key).ok_or_else(|| damaged("queue key"))?;
+                let key::NumberedKey { tenant, name: task_def, sequence } =
+                    key::parse_numbered(key).ok_or_else(|| damaged("queue key"))?;
                 self.queues.load(&tenant, &task_def, sequence, decode(value)?);
             }
             Some(&key::TABLE_TIMER | &key::TABLE_POOL_TIMER) => {
                 let timer_key = key::with_table(key::TABLE_TIMER, &key[1..]);
-                let (due_ms, tenant, id) = key::parse_timer(&timer_key).ok_or_else(|| damaged("timer key"))?;
+                let key::TimerKey { due_ms, tenant, wf_run_id: id } =
+                    key::parse_timer(&timer_key).ok_or_else(|| damaged("timer key"))?;
                 self.permit_pools.load_timer(due_ms, &tenant, &id);
             }
             Some(&key::TABLE_PERMIT) => {
-                let (tenant, pool, sequence) = key::parse_numbered(key).ok_or_else(|| damaged("permit key"))?;
+                let key::NumberedKey { tenant, name: pool, sequence } =
+                    key::parse_numbered(key).ok_or_else(|| damaged("permit key"))?;
                 self.permit_pools.load(&tenant, &pool, sequence, decode(value)?);
             }
             Some(&key::TABLE_CLAIM) => self.claims.load(key)?,
@@ -369,14 +372,18 @@ impl State {
         crate::run::activation::affinity::holder_after(run, crate::run::TaskRunRef::parse(&id.task_guid)?, report)
     }
 
-    /// Returns the non-empty queues with their lengths (tenant, name, length). The steps in the queues of workflows
+    /// Returns the non-empty queues with their lengths. The steps in the queues of workflows
     /// count for `python-step` as well, because its polls get them.
-    pub fn queues(&self) -> Vec<(&str, &str, usize)> {
+    pub fn queues(&self) -> Vec<QueueLength<'_>> {
         let mut queues = self.queues.lengths();
-        let steps = queues.iter().filter(|(_, queue, _)| step_queues::is_step_queue(queue));
-        for tenant in steps.map(|(tenant, ..)| *tenant).collect::<BTreeSet<_>>() {
-            queues.retain(|(other, queue, _)| (*other, *queue) != (tenant, COMPUTING_TASK));
-            queues.push((tenant, COMPUTING_TASK, self.queue_length(tenant, COMPUTING_TASK)));
+        let steps = queues.iter().filter(|queue| step_queues::is_step_queue(queue.name));
+        for tenant in steps.map(|queue| queue.tenant).collect::<BTreeSet<_>>() {
+            queues.retain(|queue| queue.tenant != tenant || queue.name != COMPUTING_TASK);
+            queues.push(QueueLength {
+                tenant,
+                name: COMPUTING_TASK,
+                length: self.queue_length(tenant, COMPUTING_TASK),
+            });
         }
         queues
     }

@@ -82,6 +82,17 @@ impl TaskQueue {
     }
 }
 
+/// The length of one queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueueLength<'a> {
+    /// Tenant of the queue.
+    pub tenant: &'a str,
+    /// Name of the queue, which is usually that of its TaskDef.
+    pub name: &'a str,
+    /// Number of its entries.
+    pub length: usize,
+}
+
 impl TaskQueues {
     /// Appends an entry. Returns its sequence number, which is never reused.
     pub fn push(&mut self, tenant: &str, task_def: &str, entry: QueueEntry, writes: &mut Writes) -> u64 {
@@ -268,10 +279,10 @@ impl TaskQueues {
         queues.filter(move |queue| incompatible_tasks::parts_of(queue).is_some_and(|(name, _)| name == task_def))
     }
 
-    /// Returns all non-empty queues: tenant, TaskDef, length.
-    pub fn lengths(&self) -> Vec<(&str, &str, usize)> {
+    /// Returns all non-empty queues.
+    pub fn lengths(&self) -> Vec<QueueLength<'_>> {
         let queues = self.by_tenant.iter().flat_map(|(tenant, queues)| queues.iter().map(move |queue| (tenant, queue)));
-        queues.map(|(tenant, (task_def, queue))| (tenant.as_str(), task_def.as_str(), queue.entries.len())).collect()
+        queues.map(|(tenant, (name, queue))| QueueLength { tenant, name, length: queue.entries.len() }).collect()
     }
 
     /// Returns the last sequence number that was assigned.

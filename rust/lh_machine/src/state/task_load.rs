@@ -31,8 +31,9 @@ impl State {
         for (names, running) in self.claims.counts() {
             loads.entry(names.clone()).or_default().running = *running;
         }
-        for (tenant, queue, workers) in self.worker_groups.sizes(now_ms) {
-            loads.entry((tenant, step_queues::task_def_of(&queue).to_owned())).or_default().workers += workers;
+        for group in self.worker_groups.sizes(now_ms) {
+            loads.entry((group.tenant, step_queues::task_def_of(&group.queue).to_owned())).or_default().workers +=
+                group.workers;
         }
         loads
     }

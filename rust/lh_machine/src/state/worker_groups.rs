@@ -49,6 +49,16 @@ impl WorkerGroup {
     }
 }
 
+/// The size of a group of workers.
+pub struct GroupSize {
+    /// Tenant of the group.
+    pub tenant: String,
+    /// The queue that it polls.
+    pub queue: String,
+    /// Number of its unexpired workers.
+    pub workers: usize,
+}
+
 impl WorkerGroups {
     /// Loads a stored group.
     pub fn load(&mut self, key: &[u8], record: TaskWorkerGroupRecord) {
@@ -60,14 +70,14 @@ impl WorkerGroups {
         self.groups.get(key).map(|group| &group.record)
     }
 
-    /// Returns tenant, queue and number of unexpired workers of each group that has any.
-    pub fn sizes(&self, now_ms: i64) -> impl Iterator<Item = (String, String, usize)> {
+    /// Returns the size of each group that has unexpired workers.
+    pub fn sizes(&self, now_ms: i64) -> impl Iterator<Item = GroupSize> {
         self.groups.iter().filter_map(move |(key, group)| {
             let workers = group.record.workers.values();
             let size = workers.filter(|worker| now_ms - worker.latest_heartbeat_ms < WORKER_EXPIRES_MS).count();
             let (tenant, rest) = key::take_text(key.get(1..)?)?;
             let (queue, _) = key::take_text(rest)?;
-            (size > 0).then_some((tenant, queue, size))
+            (size > 0).then_some(GroupSize { tenant, queue, workers: size })
         })
     }
 

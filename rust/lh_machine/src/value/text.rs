@@ -133,7 +133,7 @@ pub fn timestamp_text(time: &Timestamp) -> String {
     let nanos = i64::from(time.nanos);
     let seconds = time.seconds.saturating_add(nanos.div_euclid(NANOS));
     let nanos = nanos.rem_euclid(NANOS);
-    let (year, month, day) = civil_date(seconds.div_euclid(86_400));
+    let CivilDate { year, month, day } = civil_date(seconds.div_euclid(86_400));
     let second_of_day = seconds.rem_euclid(86_400);
     let (hour, minute, second) = (second_of_day / 3_600, second_of_day / 60 % 60, second_of_day % 60);
     let year = match year {
@@ -149,8 +149,14 @@ pub fn timestamp_text(time: &Timestamp) -> String {
     format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
 }
 
+struct CivilDate {
+    year: i64,
+    month: i64,
+    day: i64,
+}
+
 /// Returns the proleptic Gregorian date of a day counted from 1970-01-01 (H. Hinnant's `civil_from_days`).
-fn civil_date(days: i64) -> (i64, i64, i64) {
+fn civil_date(days: i64) -> CivilDate {
     let shifted = days + 719_468;
     let era = shifted.div_euclid(146_097);
     let day_of_era = shifted.rem_euclid(146_097);
@@ -159,7 +165,7 @@ fn civil_date(days: i64) -> (i64, i64, i64) {
     let month_from_march = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
     let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    (year_of_era + era * 400 + i64::from(month <= 2), month, day)
+    CivilDate { year: year_of_era + era * 400 + i64::from(month <= 2), month, day }
 }
 
 /// Returns the start of a text, short enough for a message.

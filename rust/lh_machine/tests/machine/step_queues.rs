@@ -78,5 +78,6 @@ fn a_step_of_version_10_moves_to_the_queue_of_its_workflow() {
     assert_eq!((task.task_def_id.unwrap().name.as_str(), task.attempt_number), ("python-step", 0));
 
     apply(&mut replica, Kind::UnclaimTask(internal::UnclaimTask { task_run_id: task.task_run_id, attempt_number: 0 }));
-    assert_eq!(replica.state.queues(), [(TENANT, "python-step/w", 1), (TENANT, "python-step", 1)]);
+    let with_one_task = |name| lh_machine::state::queues::QueueLength { tenant: TENANT, name, length: 1 };
+    assert_eq!(replica.state.queues(), ["python-step/w", "python-step"].map(with_one_task));
 }

@@ -35,7 +35,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
             check_thrown(run, view, violations);
         }
     }
-    for (run, before, _, now) in index.consecutive_views() {
+    for super::ViewChange { run, before, now, .. } in index.consecutive_views() {
         check_retained(run, before, now, violations);
     }
     check_awaited(index, violations);

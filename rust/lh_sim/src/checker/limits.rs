@@ -8,10 +8,16 @@ use crate::history::{HistoryEvent, is_final_attempt};
 /// What is known of the tasks and runs of one pool.
 #[derive(Default)]
 struct PoolHistory {
-    /// First and last line at which a task or run was certainly active, with its name.
-    active: Vec<(usize, usize, String)>,
+    active: Vec<ActivePeriod>,
     /// Times of starts, in ms since the epoch, with the names.
     starts: Vec<(i64, String)>,
+}
+
+/// The first and the last line at which a task or run was certainly active.
+struct ActivePeriod {
+    first: usize,
+    last: usize,
+    name: String,
 }
 
 type Pools<'h> = BTreeMap<&'h str, PoolHistory>;
@@ -31,11 +37,11 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
 }
 
 /// Finds a line at which more were active than allowed.
-fn check_active(pool: &str, active: &[(usize, usize, String)], running_max: usize) -> Option<Violation> {
+fn check_active(pool: &str, active: &[ActivePeriod], running_max: usize) -> Option<Violation> {
     // The number of active ones grows only at the first line of one of them.
-    active.iter().find_map(|(line, ..)| {
-        let at_once = active.iter().filter(|(first, last, _)| first <= line && line <= last);
-        let names: Vec<&str> = at_once.map(|(.., name)| name.as_str()).collect();
+    active.iter().find_map(|ActivePeriod { first: line, .. }| {
+        let at_once = active.iter().filter(|period| (period.first..=period.last).contains(line));
+        let names: Vec<&str> = at_once.map(|period| period.name.as_str()).collect();
         let text = || format!("{running_max} of {pool} may be active, but at line {} these were: {names:?}", line + 1);
         (names.len() > running_max).then(|| Violation { rule: "I23", text: text() })
     })
@@ -90,7 +96,11 @@ fn add_attempts<'h>(index: &HistoryIndex<'h>, pools: &mut Pools<'h>) {
     for ((task, number), (last, names)) in active {
         let Some(first) = deliveries.get(&(task, number)).filter(|first| **first <= last) else { continue };
         for pool in names {
-            pools.entry(pool).or_default().active.push((*first, last, format!("{task} {number}")));
+            pools.entry(pool).or_default().active.push(ActivePeriod {
+                first: *first,
+                last,
+                name: format!("{task} {number}"),
+            });
         }
     }
     for ((task, number), (start_ms, names)) in started {
@@ -129,7 +139,7 @@ fn add_runs<'h>(index: &HistoryIndex<'h>, pools: &mut Pools<'h>) {
         }
         if let Some((first, last, _)) = active {
             for pool in names {
-                pools.entry(pool).or_default().active.push((first, last, (*run).to_owned()));
+                pools.entry(pool).or_default().active.push(ActivePeriod { first, last, name: (*run).to_owned() });
             }
         }
     }

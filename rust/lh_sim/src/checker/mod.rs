@@ -110,6 +110,15 @@ struct HistoryIndex<'h> {
     finished_ms: Option<i64>,
 }
 
+/// Two consecutive views of a run.
+struct ViewChange<'h> {
+    run: &'h str,
+    before: &'h RunView,
+    now: &'h RunView,
+    /// The line at which `now` was observed.
+    line: usize,
+}
+
 impl<'h> HistoryIndex<'h> {
     fn new(lines: &'h [HistoryRecord]) -> Self {
         let mut index = Self {
@@ -224,13 +233,13 @@ impl<'h> HistoryIndex<'h> {
 
     /// Returns every view of each run with the one before it: the last one that had been observed when the read was
     /// sent.
-    fn consecutive_views(&self) -> impl Iterator<Item = (&'h str, &'h RunView, &Observation<'h>, &'h RunView)> {
+    fn consecutive_views(&self) -> impl Iterator<Item = ViewChange<'h>> {
         self.observations.iter().flat_map(|(run, observations)| {
             observations.iter().filter_map(|observation| {
                 let earlier =
                     &observations[..observations.partition_point(|other| other.line < observation.lines_before_read)];
                 let before = earlier.iter().rev().find_map(|other| other.view)?;
-                Some((*run, before, observation, observation.view?))
+                Some(ViewChange { run, before, now: observation.view?, line: observation.line })
             })
         })
     }

@@ -24,8 +24,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
         }
         check_not_lost(index, run, starts, violations);
     }
-    for (run, before, _, view) in
-        index.consecutive_views().filter(|(_, before, _, view)| before.start_ms != view.start_ms)
+    for super::ViewChange { run, before, now: view, .. } in
+        index.consecutive_views().filter(|change| change.before.start_ms != change.now.start_ms)
     {
         let text = format!("WfRun {run} was started at {} and at {}", before.start_ms, view.start_ms);
         violations.push(Violation { rule: "I3", text });

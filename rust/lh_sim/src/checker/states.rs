@@ -9,8 +9,8 @@ use super::{
 use crate::history::{NodeView, RunView, TaskView, is_final, is_final_attempt};
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
-    for (run, before, observation, view) in index.consecutive_views() {
-        let is_rescued = index.is_rescued(run, observation.line);
+    for super::ViewChange { run, before, now: view, line } in index.consecutive_views() {
+        let is_rescued = index.is_rescued(run, line);
         compare(run, before, view, is_rescued, violations);
     }
     for (run, observations) in &index.observations {

@@ -35,7 +35,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
             }
         }
     }
-    for (run, before, _, now) in index.consecutive_views() {
+    for super::ViewChange { run, before, now, .. } in index.consecutive_views() {
         for old in &before.user_tasks {
             match now.user_tasks.iter().find(|task| task.task == old.task) {
                 None => report("I13", violations, format!("UserTaskRun {} of {run} is gone", old.task)),

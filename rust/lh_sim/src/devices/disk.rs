@@ -60,7 +60,7 @@ struct DiskContent {
     pending: Vec<NameChange>,
     full: bool,
     /// Inode and range of the last synced write.
-    last_synced: Option<(usize, usize, usize)>,
+    last_synced: Option<(usize, std::ops::Range<usize>)>,
     /// Content of files when they were renamed or removed: the whole history of the log.
     archive: BTreeMap<String, Vec<u8>>,
     /// See [`SimulatedDisk::ignoring_rewrites`].
@@ -134,13 +134,13 @@ impl SimulatedDisk {
             return false;
         }
         let file = *random.pick(&files);
-        let last_synced = content.last_synced;
+        let last_synced = content.last_synced.clone();
         let synced_to = content.inodes[file].synced_to;
         if synced_to == 0 {
             return false;
         }
         let at = random.within(0..synced_to as u64) as usize;
-        if last_synced.is_some_and(|(inode, from, to)| inode == file && (from..to).contains(&at)) {
+        if last_synced.is_some_and(|(inode, range)| inode == file && range.contains(&at)) {
             return false;
         }
         let (inode, bit) = (&mut content.inodes[file], 1 << random.within(0..8));
@@ -303,7 +303,7 @@ impl DiskFile for SimulatedFile {
                 // Zeros erase an unfinished write and contain no records.
                 if let Some((offset, bytes)) = unsynced.iter().rfind(|(_, bytes)| bytes.iter().any(|byte| *byte != 0)) {
                     inode.synced_to = offset + bytes.len();
-                    content.last_synced = Some((self.inode, *offset, offset + bytes.len()));
+                    content.last_synced = Some((self.inode, *offset..offset + bytes.len()));
                 }
             }
             // The kernel drops pages that it could not write, so a later successful sync does not cover them.

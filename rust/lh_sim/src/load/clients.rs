@@ -250,7 +250,7 @@ async fn find_runs(simulation: &Simulation, server: &Arc<ServerProcess>) -> Opti
     let mut found = Vec::new();
     for store in stores {
         let entries = store.scan(&prefix, &end, usize::MAX).ok()?;
-        found.extend(entries.iter().filter_map(|(key, _)| Some(key::parse_index(key)?.2)));
+        found.extend(entries.iter().filter_map(|(key, _)| Some(key::parse_index(key)?.id_text)));
     }
     Some(found)
 }

@@ -51,7 +51,12 @@ const ABORT_AFTER: Duration = Duration::from_secs(15);
 const RESET_PERCENT: u64 = 15;
 
 /// A TaskRun, as in histories, the number of an attempt, and the stream for which it was claimed.
-type ClaimKey = (String, i32, u64);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ClaimKey {
+    task: String,
+    attempt: i32,
+    stream: u64,
+}
 
 /// What a worker knows, and what only the simulator knows.
 #[derive(Clone, Default)]
@@ -96,11 +101,12 @@ pub async fn work(simulation: Arc<Simulation>, number: u64, mut random: Random) 
 }
 
 fn key_of(task: &pb::ScheduledTask, stream: u64) -> ClaimKey {
-    (task_name(task.task_run_id.as_ref()), task.attempt_number, stream)
+    ClaimKey { task: task_name(task.task_run_id.as_ref()), attempt: task.attempt_number, stream }
 }
 
 fn key_of_claim(claim: &TaskClaim) -> ClaimKey {
-    (task_name(claim.task_run_id.as_ref()), claim.attempt_number, claim.origin.unwrap_or_default().stream)
+    let stream = claim.origin.unwrap_or_default().stream;
+    ClaimKey { task: task_name(claim.task_run_id.as_ref()), attempt: claim.attempt_number, stream }
 }
 
 fn run_of(task: &str) -> &str {
@@ -188,7 +194,7 @@ impl ReconcilingWorker {
         let key = key_of(&task, stream);
         let client_id = self.client_id(stream);
         let attempt = task.attempt_number.max(0) as usize;
-        self.simulation.record(HistoryEvent::Delivered { worker: client_id.clone(), task: key.0.clone(), attempt });
+        self.simulation.record(HistoryEvent::Delivered { worker: client_id.clone(), task: key.task.clone(), attempt });
         self.state().held.insert(key.clone(), task.task_run_id.clone().unwrap_or_default());
         let pause_ms = random.within(if self.simulation.is_fault_free() { 1..150 } else { 1..1_800 });
         let reporter = TaskReporter { simulation: self.simulation.clone(), task, worker: client_id };
@@ -208,10 +214,10 @@ impl ReconcilingWorker {
         let (claims, mut is_complete) = self.list_claims(&server).await;
         for (key, claim) in &claims {
             let state = self.state().clone();
-            if key.2 == state.open_stream || state.held.contains_key(key) {
+            if key.stream == state.open_stream || state.held.contains_key(key) {
                 continue;
             }
-            if state.finished_streams.contains(&key.2) {
+            if state.finished_streams.contains(&key.stream) {
                 self.check_ended(&server, key, claim.task_run_id.clone().unwrap_or_default(), None).await;
             }
             is_complete &= self.report_missing(&server, claim, random).await;
@@ -274,7 +280,7 @@ impl ReconcilingWorker {
     async fn check_ended(
         &self,
         server: &ServerProcess,
-        (task, attempt, stream): &ClaimKey,
+        ClaimKey { task, attempt, stream }: &ClaimKey,
         id: pb::TaskRunId,
         reconciled_ms: Option<i64>,
     ) {

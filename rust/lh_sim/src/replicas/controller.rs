@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::{
     checker::Violation,
-    membership::{CAUGHT_UP_ENTRIES, CHECK_INTERVAL, GroupStep, lag, led_groups},
+    membership::{CAUGHT_UP_ENTRIES, CHECK_INTERVAL, GroupStep, LedGroup, lag, led_groups},
     simulated_cluster::{SimulatedCluster, is_member},
 };
 
@@ -20,7 +20,7 @@ use crate::{
 pub async fn control_groups(cluster: Arc<SimulatedCluster>) -> Violation {
     loop {
         let running = cluster.running();
-        for (shard, leader, group) in led_groups(&running).await {
+        for LedGroup { shard, leader, group } in led_groups(&running).await {
             if shard == MachineConfig::META_SHARD {
                 continue;
             }

@@ -109,12 +109,14 @@ impl QuotaReporter {
     fn send_reports(&self) -> Vec<PendingReport> {
         let snapshot = self.identities.snapshot();
         let unreported = snapshot.quotas.take_unreported();
-        let by_tenant = unreported.chunk_by(|(one, ..), (other, ..)| one.0 == other.0);
+        let by_tenant = unreported.chunk_by(|one, other| one.id.0 == other.id.0);
         by_tenant
             .map(|quotas| {
-                let tenant = &quotas[0].0.0;
-                let part =
-                    |(id, usage, _): &(&QuotaKey, _, _)| Part { quota_id: Some(quota_id(id)), usage: Some(*usage) };
+                let (tenant, _) = quotas[0].id;
+                let part = |quota: &super::quotas::UnreportedUsage<'_>| Part {
+                    quota_id: Some(quota_id(quota.id)),
+                    usage: Some(quota.usage),
+                };
                 let kind = Some(Kind::ReportQuotaUsage(ReportQuotaUsage { parts: quotas.iter().map(part).collect() }));
                 let command = Box::new(Command { tenant: tenant.clone(), kind });
                 let (reply_sender, reply) = oneshot::channel();
@@ -124,7 +126,7 @@ impl QuotaReporter {
                 // A shard that has stopped drops the message, which closes the reply channel.
                 let _ = shard.inbox.send(ShardMessage::Propose { command, reply: Some(reply_sender.into()) });
                 PendingReport {
-                    quotas: quotas.iter().map(|(_, usage, shared)| (*usage, shared.clone())).collect(),
+                    quotas: quotas.iter().map(|quota| (quota.usage, quota.shared.clone())).collect(),
                     reply,
                 }
             })

@@ -150,10 +150,22 @@ impl Quotas {
     }
 
     /// Returns the usage since the last call, by tenant and principal. Unused quotas are left out.
-    pub fn take_unreported(&self) -> Vec<(&QuotaKey, pb::QuotaUsageMetrics, SharedQuotaUsage)> {
-        let take = |(id, quota): (_, &Quota)| Some((id, quota.usage.take_unreported()?, quota.usage.clone()));
+    pub fn take_unreported(&self) -> Vec<UnreportedUsage<'_>> {
+        let take = |(id, quota): (_, &Quota)| {
+            Some(UnreportedUsage { id, usage: quota.usage.take_unreported()?, shared: quota.usage.clone() })
+        };
         self.by_id.iter().filter_map(take).collect()
     }
+}
+
+/// The usage of a quota on this server since its last report.
+pub struct UnreportedUsage<'a> {
+    /// The quota.
+    pub id: &'a QuotaKey,
+    /// The numbers to report.
+    pub usage: pb::QuotaUsageMetrics,
+    /// The counters that take the cluster's answer.
+    pub shared: SharedQuotaUsage,
 }
 
 impl Quota {
@@ -348,7 +360,7 @@ mod tests {
         let is_permitted: Vec<bool> = delays(&quotas, "ann", 500, 3).iter().map(|delay| *delay == 0).collect();
         assert_eq!(is_permitted, [true, true, false]);
         assert_eq!(poll_delay_ms(1_000), 0);
-        assert_eq!(quotas.take_unreported()[0].1.requests_observed, 12, "reports count");
+        assert_eq!(quotas.take_unreported()[0].usage.requests_observed, 12, "reports count");
         assert_eq!(quotas.poll_delay("other", "ann", Duration::ZERO, || 1), Duration::ZERO);
     }
 
@@ -377,7 +389,7 @@ mod tests {
         assert_eq!((unreported[0].0, unreported[0].1), (&("acme".to_owned(), None), usage));
         assert!(quotas.take_unreported().is_empty());
         unreported[0].2.restore_unreported(usage);
-        assert_eq!(quotas.take_unreported()[0].1, usage);
+        assert_eq!(quotas.take_unreported()[0].usage, usage);
     }
 
     /// Simulates a cluster whose servers get these calls in every second. Returns the calls that each server permits in
@@ -397,7 +409,7 @@ mod tests {
                 if second as i64 / 60 * 60 != minute_s {
                     (minute_s, cluster_requests) = (second as i64 / 60 * 60, 0);
                 }
-                for (_, usage, shared) in quotas.take_unreported() {
+                for UnreportedUsage { usage, shared, .. } in quotas.take_unreported() {
                     cluster_requests += usage.requests_observed;
                     shared.record_cluster_usage(usage.requests_observed, minute_s, cluster_requests);
                 }

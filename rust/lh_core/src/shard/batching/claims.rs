@@ -24,7 +24,9 @@ use std::{
 use lh_machine::{
     Command, MachineVersion, State, incompatible_tasks,
     internal::{ClaimTask, command::Kind},
-    missing_records, queued_activations, step_queues,
+    missing_records, queued_activations,
+    state::queues::QueueLength,
+    step_queues,
     version::{NAMED_CLAIMS, STEP_QUEUES},
 };
 
@@ -128,7 +130,7 @@ impl ClaimPlanner {
     /// Adds all queues with entries to the candidates after a batch was applied. They request polls even if none waits,
     /// because the shard is notified of later polls only then.
     pub fn on_batch_applied(&mut self, state: &State) {
-        for (tenant, task_def, _) in state.queues() {
+        for QueueLength { tenant, name: task_def, .. } in state.queues() {
             let queue = (tenant.to_owned(), task_def.to_owned());
             if !self.short_of_polls.contains(&queue) || self.has_steps_to_move(state, tenant, task_def) {
                 self.candidates.insert(queue);

@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use lh_machine::state::queues::QueueLength;
 use lh_machine::{Command, State, extensions::COMPUTING_TASK, internal::command::Kind, step_queues};
 use tokio::time::Instant;
 
@@ -138,7 +139,7 @@ impl RemotePolls {
         for ((tenant, task_def), queue) in self.queues.iter_mut().filter(|(_, queue)| !queue.search.is_idle()) {
             queue.search.unserved_tasks = queue.search.unserved_tasks.min(state.queue_length(tenant, task_def));
         }
-        for (tenant, task_def, length) in state.queues() {
+        for QueueLength { tenant, name: task_def, length } in state.queues() {
             let key = (tenant.to_owned(), task_def.to_owned());
             if planner.may_have_polls(&key) {
                 continue;

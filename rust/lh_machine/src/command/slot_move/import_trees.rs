@@ -135,20 +135,25 @@ impl ImportedRun {
 
 /// Queues the tasks that wait for a worker, in the order that they had in the queues of the former shard.
 fn queue_tasks(state: &mut State, imported: &mut [ImportedRun]) {
-    let mut waiting: Vec<(u64, usize, TaskRunRef)> = Vec::new();
-    for (index, run) in imported.iter().enumerate() {
+    struct WaitingAttempt {
+        old_sequence: u64,
+        run_index: usize,
+        at: TaskRunRef,
+    }
+    let mut waiting = Vec::new();
+    for (run_index, run) in imported.iter().enumerate() {
         let nodes = run.run.iter().flat_map(|run| run.nodes.values());
-        for (task_run, _, sequence) in nodes.flat_map(|node| task_run_ref::queued_task_runs(node)) {
-            let at = task_run.id.as_ref().and_then(|id| TaskRunRef::parse(&id.task_guid));
-            waiting.extend(at.map(|at| (sequence, index, at)));
+        for queued in nodes.flat_map(|node| task_run_ref::queued_task_runs(node)) {
+            let at = queued.task_run.id.as_ref().and_then(|id| TaskRunRef::parse(&id.task_guid));
+            waiting.extend(at.map(|at| WaitingAttempt { old_sequence: queued.sequence, run_index, at }));
         }
     }
     if mutants::is_on(Mutant::QueueLostByMove) {
         waiting.clear();
     }
-    waiting.sort_unstable_by_key(|(sequence, index, _)| (*sequence, *index));
-    for (_, index, at) in waiting {
-        let Some(run) = &mut imported[index].run else { continue };
+    waiting.sort_unstable_by_key(|attempt| (attempt.old_sequence, attempt.run_index));
+    for WaitingAttempt { run_index, at, .. } in waiting {
+        let Some(run) = &mut imported[run_index].run else { continue };
         let (id, tenant) = (run.id(), run.tenant.clone());
         let Some((task_run, task_state)) = run.task_mut(at) else { continue };
         let queue = crate::step_queues::of_attempt(task_run, task_state);

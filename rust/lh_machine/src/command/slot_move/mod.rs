@@ -112,8 +112,8 @@ fn delete_separate_records(state: &mut State, run: &Run) {
 /// Deletes a run that another shard has now: its record, index entries, queued tasks and timer, and its share of the
 /// counts.
 fn delete_run(state: &mut State, stamp: &Stamp, mut run: Box<Run>, effects: &mut Effects) {
-    for (_, queue, sequence) in run.nodes.values().flat_map(|node| task_run_ref::queued_task_runs(node)) {
-        state.queues.invalidate(&run.tenant, &queue, sequence, &mut state.pending_writes);
+    for queued in run.nodes.values().flat_map(|node| task_run_ref::queued_task_runs(node)) {
+        state.queues.invalidate(&run.tenant, &queued.queue, queued.sequence, &mut state.pending_writes);
     }
     deadline::cancel_timer(&mut run, &mut state.context(stamp, effects));
     // `of_run` omits the index entries of archived parts. Once the list of parts is empty, it returns all entries.

@@ -33,8 +33,8 @@ impl CommandBehavior for UserTaskCommand {
     }
 
     fn fed_queues<'a>(&'a self, state: &'a State, tenant: &'a str) -> Vec<(&'a str, &'a str)> {
-        let target = target(tenant, self);
-        let run = target.and_then(|(run_key, _, node_ref)| Some((state.run(&run_key)?, node_ref)));
+        let form = self.request.as_ref().and_then(id_of).and_then(|id| locate(tenant, id));
+        let run = form.and_then(|form| Some((state.run(&form.run_key)?, form.node_ref)));
         run.map_or_else(Vec::new, |(run, node_ref)| edge::next_queues(run, node_ref))
     }
 
@@ -73,20 +73,24 @@ fn with_task(
 
 /// Returns the keys of the records that a command for this UserTaskRun accesses.
 fn records_of(state: &State, tenant: &str, id: Option<&pb::UserTaskRunId>) -> Vec<Vec<u8>> {
-    let Some((run_key, wf_run_id, node_ref)) = id.and_then(|id| locate(tenant, id)) else { return Vec::new() };
+    let Some(FormLocation { run_key, wf_run_id, node_ref }) = id.and_then(|id| locate(tenant, id)) else {
+        return Vec::new();
+    };
     let node = spilled_node_record(state.run(&run_key), node_ref);
-    node.into_iter().chain(ancestor_records(tenant, Some(&wf_run_id))).collect()
+    node.into_iter().chain(ancestor_records(tenant, Some(wf_run_id))).collect()
 }
 
-/// Returns the key and id of the run that the request concerns, and the reference to its NodeRun.
-pub fn target(tenant: &str, command: &UserTaskCommand) -> Option<(Vec<u8>, pb::WfRunId, NodeRunRef)> {
-    locate(tenant, id_of(command.request.as_ref()?)?)
+/// The run and the NodeRun that store a UserTaskRun.
+struct FormLocation<'a> {
+    run_key: Vec<u8>,
+    wf_run_id: &'a pb::WfRunId,
+    node_ref: NodeRunRef,
 }
 
-fn locate(tenant: &str, id: &pb::UserTaskRunId) -> Option<(Vec<u8>, pb::WfRunId, NodeRunRef)> {
+fn locate<'a>(tenant: &str, id: &'a pb::UserTaskRunId) -> Option<FormLocation<'a>> {
     let wf_run_id = id.wf_run_id.as_ref()?;
     let node_ref = user_task::parse_guid(&id.user_task_guid)?;
-    Some((key::run(tenant, wf_run_id), wf_run_id.clone(), node_ref))
+    Some(FormLocation { run_key: key::run(tenant, wf_run_id), wf_run_id, node_ref })
 }
 
 /// Returns the id of the run that the request concerns.

@@ -77,7 +77,15 @@ pub fn observe(
     Ok(admin::WfRunMoment { variables, places, unknown_variables: unknown_variables.into_iter().collect() })
 }
 
-type KeptNodes = (Vec<NodeRecord>, BTreeSet<(String, String)>, Vec<NodeRunPosition>);
+/// The NodeRuns with which a rerun begins.
+#[derive(Default)]
+struct KeptNodes {
+    nodes: Vec<NodeRecord>,
+    /// Names and guids of the events that they must claim again.
+    reopened: BTreeSet<(String, String)>,
+    /// Those that begin again.
+    restarted: Vec<NodeRunPosition>,
+}
 
 /// Builds the moment before `step`. In its methods, "had begun" and "had ended" refer to that moment.
 struct Builder<'a> {
@@ -301,14 +309,14 @@ impl<'a> Builder<'a> {
         ))
     }
 
-    /// Returns the rerun's NodeRuns, the events that they must claim again, and the NodeRuns that begin again.
+    /// Returns the rerun's NodeRuns.
     /// In the match, `None` means that the NodeRun begins again; a pair is its copy and the event that it had claimed.
     fn take_nodes(
         &mut self,
         mut current: BTreeMap<NodeRunRef, Continuation>,
         rules: resumable_rerun::RerunRules,
     ) -> KeptNodes {
-        let (mut nodes, mut reopened, mut restarted) = KeptNodes::default();
+        let mut kept = KeptNodes::default();
         for (node_ref, mut record) in std::mem::take(&mut self.nodes) {
             resumable_rerun::forget_later_decisions(&mut record, self.arrival, rules);
             let has_ended = |thread: i32| self.threads.get(&thread).map(|(_, has_ended)| *has_ended);
@@ -329,13 +337,14 @@ impl<'a> Builder<'a> {
                     .or_else(|| reopen(&record, self.has_handled_end(node_ref))),
             };
             let (record, event) = continued.unwrap_or_else(|| {
-                restarted.push(NodeRunPosition { thread_run_number: node_ref.thread, position: node_ref.position });
+                kept.restarted
+                    .push(NodeRunPosition { thread_run_number: node_ref.thread, position: node_ref.position });
                 (restart(&record), None)
             });
-            nodes.push(record);
-            reopened.extend(event);
+            kept.nodes.push(record);
+            kept.reopened.extend(event);
         }
-        (nodes, reopened, restarted)
+        kept
     }
 
     fn build(
@@ -355,7 +364,7 @@ impl<'a> Builder<'a> {
         let wf_run = self.wf_run();
         let archived = self.run.archived_threads.values().filter(|thread| self.has_ended(thread.number));
         let archived = archived.map(|thread| self.thread_run(thread)).collect();
-        let (nodes, reopened, restarted) = self.take_nodes(current, rules);
+        let KeptNodes { nodes, reopened, restarted } = self.take_nodes(current, rules);
         let (is_chosen, steps) = (steps.is_some(), steps.unwrap_or_default());
         let start = RerunStart { restarted, is_chosen, steps, kept_keys: Vec::new() };
         let (external_events, workflow_events) =

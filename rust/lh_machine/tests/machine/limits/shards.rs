@@ -210,7 +210,7 @@ impl Shards {
         let shards = (0..self.states.len()).filter(|shard| !self.timers[*shard].is_empty());
         let shard = shards.min_by_key(|shard| self.timers[*shard].first().cloned()).unwrap();
         let (due_ms, timer) = self.timers[shard].pop_first().unwrap();
-        let (_, _, wf_run_id) = key::parse_timer(&timer).unwrap();
+        let wf_run_id = key::parse_timer(&timer).unwrap().wf_run_id;
         let timer = internal::FireTimer { wf_run_id: Some(wf_run_id), due_ms, was_missed: false, ..Default::default() };
         self.command(shard, Kind::FireTimer(timer));
     }

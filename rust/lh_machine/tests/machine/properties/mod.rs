@@ -213,13 +213,13 @@ impl Case {
     /// Sends all awaited inputs once, or advances the clock to the next timers. Returns false if nothing is left to do.
     fn advance_all(&mut self) -> bool {
         let queues = self.caching.state.queues();
-        let claims: usize = queues.iter().map(|(_, _, length)| *length).sum();
+        let claims: usize = queues.iter().map(|queue| queue.length).sum();
         let mut moved = false;
         for kind in self.inputs.unblocking_commands(&self.model, claims) {
             moved |= !self.command(kind).is_empty();
         }
         // Queue entries of deleted runs are dropped one by one (04/TW-18).
-        if moved || self.caching.state.queues().iter().any(|(_, _, length)| *length > 0) {
+        if moved || self.caching.state.queues().iter().any(|queue| queue.length > 0) {
             return true;
         }
         let timers = inputs::earliest_timers(&self.model);

@@ -260,9 +260,10 @@ impl World {
             }
         }
         let stored_timers = self.store.keys().filter_map(|key| key::parse_timer(key));
-        let timers: Vec<String> = stored_timers.map(|(due_ms, _, id)| format!("timer {due_ms} {}\n", id.id)).collect();
+        let timers: Vec<String> =
+            stored_timers.map(|timer| format!("timer {} {}\n", timer.due_ms, timer.wf_run_id.id)).collect();
         let queues: Vec<String> =
-            self.state.queues().iter().map(|(_, task_def, length)| format!("queue {task_def} {length}\n")).collect();
+            self.state.queues().iter().map(|queue| format!("queue {} {}\n", queue.name, queue.length)).collect();
         timers.concat() + &queues.concat()
     }
 }
