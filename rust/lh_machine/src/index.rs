@@ -24,9 +24,9 @@ use crate::{
     run::{
         Run, TreeRecord,
         encoding::{archived_parts, record},
-        events::names,
         history::title,
         milliseconds, task_run_ref,
+        waits::events::names,
     },
     signatures,
     state::CorruptRecord,

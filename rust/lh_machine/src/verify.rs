@@ -21,8 +21,8 @@ use crate::{
     run::{
         NodeRunRef, Run, TaskRunRef,
         encoding::{archived_parts::PrecedingParts, record},
-        events::workflow_event_def_name,
         task_run_ref,
+        waits::events::workflow_event_def_name,
     },
     state::counts::RunCountTable as RunCounts,
 };

@@ -164,7 +164,7 @@ impl MembershipDriver {
             self.lose_disks(one);
             return one;
         }
-        let (_, leader, group) = self.random.pick(&groups);
+        let LedGroup { leader, group, .. } = self.random.pick(&groups);
         let followers: Vec<u64> = group.voters.iter().copied().filter(|voter| voter != leader).collect();
         let at = self.random.within(0..2) as usize;
         let (lost, behind) = (followers[at], followers[1 - at]);

@@ -4,7 +4,7 @@ use std::sync::{Mutex, PoisonError};
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::fetch::FetchReply;
+use super::store_jobs::fetch::FetchReply;
 use crate::ports::{PeerInbox, ServerFailure, ShardMessage};
 
 /// An event that is produced outside the shard's loop.

@@ -30,9 +30,9 @@ use tokio::{sync::oneshot, time::Instant};
 use super::{
     batching::accompanying_polls,
     commit::{BatchEffects, InFlightBatch},
-    fetch::{FetchExtent, FetchReply},
     limits,
     replica_core::{ReplicaCore, applied_entry},
+    store_jobs::fetch::{FetchExtent, FetchReply},
 };
 use crate::ports::{ShardActivity, ShardError, ShardMessage};
 use crate::shard::replication::{

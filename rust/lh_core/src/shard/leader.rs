@@ -27,12 +27,12 @@ use lh_machine::{
 
 use super::{
     commit::InFlightBatch,
-    fetch::{FetchExtent, FetchReply},
     heartbeats::Heartbeats,
     limits, moving_trees,
     reads::PendingRead,
     replica_core::ReplicaCore,
-    retry_cache::RetryCache,
+    store_jobs::fetch::{FetchExtent, FetchReply},
+    store_jobs::retry_cache::RetryCache,
     timer_window::{TimerScan, TimerWindow},
 };
 use crate::ports::{ForwardedPoll, PollDemand, QueueActivity, ReplySender, ShardActivity, ShardError, ShardMessage};

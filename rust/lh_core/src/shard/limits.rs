@@ -209,7 +209,7 @@ pub const FETCHING_COMMANDS: usize = 2048;
 /// Commands that are served at a time although runs take twice their memory limit: without them no run could finish.
 pub const COMMANDS_IN_FLIGHT_WHILE_OVERSIZE: usize = 16;
 
-/// Commands whose records stay in memory although the caller had disconnected, see [`super::retry_cache`].
+/// Commands whose records stay in memory although the caller had disconnected, see [`super::store_jobs::retry_cache`].
 pub const RETRY_CACHE_COMMANDS: usize = 256;
 
 /// Bytes of the records that stay for such commands; the latest records stay whatever their size.

@@ -7,13 +7,11 @@
 //!   batching/            admission control, selection of commands and claims for a batch, large commands,
 //!                        requests for the polls of other servers
 //!   commit.rs            apply, execute effects, reply       reads.rs           reads from memory and store
-//!   timer_window.rs      reads the next timers               retry_cache.rs     records for callers that will retry
-//!   flush_scheduler.rs   when to flush and compact the log   fetch.rs flush.rs  background jobs that use the store
+//!   timer_window.rs      reads the next timers               store_jobs/        fetches and flushes in the background
 //!   moving_trees.rs      sends requests on whose tree moves to another shard
 //!   heartbeats.rs        times out attempts whose workers have fallen silent
-//!   shard_adder.rs       adds a run shard while the others run
 //!   replication/         consensus: raft-rs, membership, read index
-//!   log/                 one log for all shards              open.rs            start-up and its checks
+//!   log/                 one log for all shards              opening/           start-up, and shards that come later
 //!   doctor/              examines log and stores of a stopped server
 //!   archive/             brings a backup to a later moment, with the archived log
 //! ```
@@ -25,28 +23,22 @@ pub mod batching;
 mod commit;
 pub mod doctor;
 mod event;
-mod fetch;
-mod flush;
-mod flush_scheduler;
 mod follower;
 mod former_leaders;
 mod heartbeats;
-mod job_sender;
 mod leader;
 pub mod limits;
 pub mod log;
 mod moving_trees;
-mod open;
+mod opening;
 mod precision_timer;
 mod reads;
 mod remote_shard;
 mod replica;
 mod replica_core;
-mod replica_opener;
 pub mod replication;
-mod retry_cache;
-mod shard_adder;
 mod shard_host;
+mod store_jobs;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod testing;
@@ -61,14 +53,14 @@ use std::{
 };
 
 use lh_machine::{MachineConfig, State};
-pub use open::{OpenError, load, load_applied_entry, stopped_consensus};
+pub use opening::open::{OpenError, load, load_applied_entry, stopped_consensus};
+pub use opening::shard_adder::ShardAdder;
 pub use replication::compatibility::UnsupportedVersion;
-pub use shard_adder::ShardAdder;
 use tokio::{runtime::Handle, sync::mpsc, task::JoinSet};
 
 use self::{
     log::{ClusterId, Log, LogConfig, LogHandle, SegmentPins},
-    replica_opener::{ReplicaOpener, WrapConsensus},
+    opening::replica_opener::{ReplicaOpener, WrapConsensus},
     replication::{consensus::Consensus, raft::Raft},
     shard_host::ShardHost,
 };
@@ -218,8 +210,8 @@ fn open_with_consensus<C: Consensus>(
         let recovered_shard = recovered.remove(&shard).unwrap_or_default();
         let checked = match store {
             Some(store) => {
-                let state = open::load(MachineConfig { shard, run_shards }, &store)?;
-                Ok(replica_opener::check(state, store, recovered_shard, config, &wrap)?)
+                let state = opening::open::load(MachineConfig { shard, run_shards }, &store)?;
+                Ok(opening::replica_opener::check(state, store, recovered_shard, config, &wrap)?)
             }
             None => Err(recovered_shard),
         };

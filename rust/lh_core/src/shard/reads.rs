@@ -4,10 +4,10 @@ use lh_machine::{Read, ReadOutcome, read, read::FetchedRecords, state::tree_loca
 use tokio::sync::oneshot;
 
 use super::{
-    fetch::FetchReply,
     leader::{FetchPurpose, Leader},
     moving_trees,
     replica_core::ReplicaCore,
+    store_jobs::fetch::FetchReply,
 };
 use crate::ports::{ShardError, ShardMessage};
 

@@ -33,14 +33,14 @@ use tokio::{
 
 use super::{
     event::ShardEvent,
-    fetch::FetchReply,
     follower::Follower,
     former_leaders::FormerLeaders,
     leader::Leader,
     limits,
+    opening::replica_opener::FormerReplica,
     precision_timer::PrecisionTimer,
     replica_core::{ReplicaCore, ReplicaParts},
-    replica_opener::FormerReplica,
+    store_jobs::fetch::FetchReply,
 };
 use crate::shard::replication::{
     consensus::{CommittedEntry, Consensus, ConsensusError, EntryId, EntryPayload},

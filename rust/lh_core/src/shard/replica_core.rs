@@ -24,11 +24,11 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use super::{
     commit::PendingReplies,
     event::ShardEvent,
-    fetch::{FetchExtent, FetchReply, Fetcher},
-    flush::Flusher,
-    flush_scheduler::FlushScheduler,
     limits,
     log::{HardState, LogHandle},
+    store_jobs::fetch::{FetchExtent, FetchReply, Fetcher},
+    store_jobs::flush::Flusher,
+    store_jobs::flush_scheduler::FlushScheduler,
 };
 use crate::ports::{
     ClaimSource, Clock, ClusterMachineVersion, DiskSpace, EffectExecutor, Entropy, FailureHandler, FailureKind,

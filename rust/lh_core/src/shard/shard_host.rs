@@ -8,9 +8,9 @@ use super::{
     OpenError,
     event::{ShardEvent, ShardInbox},
     log::{LogEntry, RecoveredShard},
+    opening::replica_opener::{CheckedReplica, FormerReplica, ReplicaOpener, end_of_log},
     remote_shard::{OpenRequest, RemoteShard, ShardChannels},
     replica::{ClosedReplica, Replica},
-    replica_opener::{CheckedReplica, FormerReplica, ReplicaOpener, end_of_log},
     replication::{
         consensus::{Consensus, EntryId},
         vote_transfer,

@@ -18,10 +18,10 @@ use lh_machine::{
 };
 
 use super::{
-    fetch::FetchReply,
     leader::{FetchPurpose, Leader},
     replica_core::ReplicaCore,
     replication::consensus::Consensus,
+    store_jobs::fetch::FetchReply,
 };
 use crate::ports::{DiskSpace, FailureKind, ShardMessage};
 

@@ -7,7 +7,7 @@ use crate::{
     internal::EraseChanges,
     key,
     missing_records::ancestor_records,
-    run::early_events::EarlyEvents,
+    run::waits::early_events::EarlyEvents,
     version::{CHANGE_ERASURE, EARLY_EVENT_ERASURE},
 };
 

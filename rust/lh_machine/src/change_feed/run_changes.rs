@@ -16,7 +16,7 @@ use crate::{
         events::{public_correlated_event, public_external_event, spec_of},
         public_variable, public_wf_run,
     },
-    run::{Run, TaskRunRef, events::workflow_event_def_name, scope::masking::public_user_task, task_run_ref},
+    run::{Run, TaskRunRef, scope::masking::public_user_task, task_run_ref, waits::events::workflow_event_def_name},
     value::mask,
 };
 

@@ -3,7 +3,7 @@
 use super::correlated_event;
 use crate::{
     Effects, Stamp, State,
-    run::{Run, TreeRecord, deadline, early_events},
+    run::{Run, TreeRecord, waits::deadline, waits::early_events},
 };
 
 /// Puts the record back, or deletes it with its timer and its index entries once it is empty.

@@ -24,8 +24,8 @@ use crate::{
     node::{task_expiry, task_heartbeats},
     pb::{self, TaskStatus},
     run::{
-        self, NodeRunRef, Run, TaskRunRef, activation::blocked_tasks, control::withdrawal, deadline as run_deadline,
-        inherited_variables,
+        self, NodeRunRef, Run, TaskRunRef, activation::blocked_tasks, control::withdrawal, inherited_variables,
+        waits::deadline as run_deadline,
     },
     state::{Context, metric_windows::record},
     step_queues, trace,

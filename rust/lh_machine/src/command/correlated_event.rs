@@ -16,7 +16,7 @@ use crate::{
     internal::{self, correlation::Message as Sent, deadline::Kind, receive_message::Message},
     invariants::invariant_broken,
     key, outbox, pb, placement,
-    run::{Run, correlation, deadline, encoding::tree_record, milliseconds, timestamp},
+    run::{Run, encoding::tree_record, milliseconds, timestamp, waits::correlation, waits::deadline},
     version::{EVENT_ARRIVAL_ORDER, EVENT_SERIES},
 };
 

@@ -23,9 +23,12 @@ use crate::{
     run::{
         NodeRunRef, Run, TaskRunRef,
         activation::renewal,
-        advance, correlation, deadline, early_events, is_terminal,
+        advance, is_terminal,
         related_runs::{self, Children},
         task_run_ref,
+        waits::correlation,
+        waits::deadline,
+        waits::early_events,
     },
     signatures::ledger,
     trace,

@@ -25,7 +25,8 @@ use crate::{
     pb::{self, TaskStatus},
     placement,
     run::{
-        self, NodeRunRef, Run, TaskRunRef, advance, clock_set_back, control::retention, deadline, events, task_run_ref,
+        self, NodeRunRef, Run, TaskRunRef, advance, control::retention, task_run_ref, waits::clock_set_back,
+        waits::deadline, waits::events,
     },
     signatures::ledger,
     state::Context,

@@ -15,7 +15,7 @@ use crate::{
     missing_records::{run_record, spilled_task},
     pb::{self, TaskStatus, put_checkpoint_response::FlowControlContinue},
     request_size,
-    run::{Run, TaskRunRef, deadline, encoding::record, size_limit, task_run_ref, timestamp},
+    run::{Run, TaskRunRef, encoding::record, maxima::size_limit, task_run_ref, timestamp, waits::deadline},
     value,
     version::{CHECKPOINT_SERIALS, COMPLETED_TASK_INPUTS},
 };

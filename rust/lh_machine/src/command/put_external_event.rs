@@ -10,7 +10,7 @@ use crate::{
     missing_records::ancestor_records,
     node::run_child_wf::require_depth,
     pb, request_size,
-    run::{advance, early_events::EarlyEvents, edge, events, interrupt, timestamp},
+    run::{advance, edge, interrupt, timestamp, waits::early_events::EarlyEvents, waits::events},
     schema::{entrances, event_types},
     spec::CompiledWfSpec,
     value,

@@ -17,7 +17,7 @@ use crate::{
         rescue::{self, delayed_rescue},
     },
     outbox, pb,
-    run::{NodeRunRef, Run, activation::node_request, advance, correlation, edge, events},
+    run::{NodeRunRef, Run, activation::node_request, advance, edge, waits::correlation, waits::events},
 };
 
 /// The record that a message concerns.

@@ -17,8 +17,8 @@ use crate::{
     node::{task, task_backoff::RetryAdvice},
     pb::{self, TaskStatus, report_task_run, task_attempt},
     run::{
-        Run, TaskRunRef, activation, advance, cause, edge, milliseconds, scope::masking, size_limit, task_run_ref,
-        timestamp,
+        Run, TaskRunRef, activation, advance, cause, edge, maxima::size_limit, milliseconds, scope::masking,
+        task_run_ref, timestamp,
     },
     schema::entrances,
     value,

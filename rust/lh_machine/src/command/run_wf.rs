@@ -17,7 +17,10 @@ use crate::{
     pb,
     read::{public_wf_run, response_size::fit},
     request_size,
-    run::{Run, early_events::EarlyEvents, events, history::signed_values, related_runs, scope::masking, start},
+    run::{
+        Run, history::signed_values, related_runs, scope::masking, start, waits::early_events::EarlyEvents,
+        waits::events,
+    },
     schema::entrances,
     spec::CompiledWfSpec,
     trace,

@@ -25,7 +25,7 @@ use crate::{
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{self, deadline::Kind},
     key, pb, placement, request_size,
-    run::{Run, TreeRecord, deadline, encoding::tree_record, start::initial_values, timestamp},
+    run::{Run, TreeRecord, encoding::tree_record, start::initial_values, timestamp, waits::deadline},
     spec::CompiledWfSpec,
     value::mask,
     version::{CALENDAR_SCHEDULES, SCHEDULE_CHECK, SCHEDULE_OPTIONS},

@@ -130,7 +130,7 @@ pub(crate) fn revert(
     }
     if is_undone {
         task_run_ref::clear_deadlines(&mut run, at);
-        run::deadline::update_timer(&mut run, &mut context);
+        run::waits::deadline::update_timer(&mut run, &mut context);
         if is_corrected || withdrawal::is_withheld(&run, at, context.machine_version) {
             corrected_inputs::update_scheduled(&mut run, at, &mut context);
             withdrawal::enforce(&mut run, at, &mut context);

@@ -32,7 +32,7 @@ use crate::{
         rescue::delayed_rescue,
     },
     pb::{Failure, LhStatus, ThreadRun},
-    run::{Run, advance, deadline, failure, halt},
+    run::{Run, advance, failure, halt, waits::deadline},
     spec::CompiledWfSpec,
     state::Context,
     version::{ANCESTOR_PERMITS, EARLY_REFUSALS, REPLACED_RUN_CANCELLATION, START_OPTIONS},

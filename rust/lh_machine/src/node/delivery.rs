@@ -9,7 +9,10 @@ use crate::{
     key,
     pb::{self, variable_assignment::Source, variable_value::Value},
     placement,
-    run::{NodeRunRef, Run, activation::renewal, events, failure, history::signed_values, scope::RunScope, timestamp},
+    run::{
+        NodeRunRef, Run, activation::renewal, failure, history::signed_values, scope::RunScope, timestamp,
+        waits::events,
+    },
     state::Context,
     trace,
     value::{self, VarSubError},

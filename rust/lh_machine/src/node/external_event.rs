@@ -4,7 +4,7 @@ use super::NodeProgress;
 use crate::{
     internal::deadline::{EventTimeout, Kind},
     pb::{self, node_run::NodeType, variable_value::Value},
-    run::{NodeRunRef, Run, deadline, events, failure, is_terminal, milliseconds, scope::RunScope},
+    run::{NodeRunRef, Run, failure, is_terminal, milliseconds, scope::RunScope, waits::deadline, waits::events},
     state::Context,
     value::{self, VarSubError},
     version::{ANY_CORRELATION_KEY, DERIVED_MASKS, EVENTS_WHILE_HALTED},

@@ -10,10 +10,10 @@ use crate::{
     run::{
         NodeRunRef, Run,
         control::retention,
-        early_events::EarlyEvents,
         failure, related_runs,
         scope::{RunScope, masking},
         start,
+        waits::early_events::EarlyEvents,
     },
     schema::{entrances, masked_fields::MaskedFields},
     spec::CompiledWfSpec,

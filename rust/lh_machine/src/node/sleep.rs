@@ -100,8 +100,8 @@ fn arrival_ms(run: &Run, node_ref: NodeRunRef) -> i64 {
 
 fn set_maturation(run: &mut Run, node_ref: NodeRunRef, until_ms: i64) {
     show_end(run, node_ref, until_ms);
-    run::deadline::clear(run, node_ref);
-    run::deadline::add(run, node_ref, until_ms, deadline::Kind::Sleep(deadline::Sleep {}));
+    run::waits::deadline::clear(run, node_ref);
+    run::waits::deadline::add(run, node_ref, until_ms, deadline::Kind::Sleep(deadline::Sleep {}));
 }
 
 /// Sets the wake-up time that the NodeRun shows.

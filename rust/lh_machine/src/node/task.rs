@@ -35,9 +35,11 @@ use crate::{
     run::{
         self, NodeRunRef, Run, TaskRunRef,
         control::withdrawal,
-        failure, metric_events,
+        failure,
+        maxima::size_limit,
+        metric_events,
         scope::{RunScope, masking},
-        size_limit, timestamp,
+        timestamp,
     },
     state::Context,
     step_queues,
@@ -409,7 +411,7 @@ pub fn add_retry_deadline(run: &mut Run, at: TaskRunRef, due_ms: i64, context: &
     let attempt_number = run.task(at).map_or(0, |task_run| task_run.attempts.len() as i32 - 1);
     let delay_ms = context.machine_version.is_at_least(RETRY_OPTIONS).then(|| due_ms.saturating_sub(context.now_ms));
     let kind = deadline::Kind::TaskRetry(deadline::TaskRetry { attempt_number, reminder: at.reminder, delay_ms });
-    run::deadline::add(run, at.node_run, due_ms, kind);
+    run::waits::deadline::add(run, at.node_run, due_ms, kind);
 }
 
 /// Appends an attempt that is scheduled later.

@@ -5,7 +5,7 @@ use crate::{
     extensions::EXPIRES,
     internal::deadline::{Kind, TaskExpiry},
     pb::{self, TaskStatus, variable_value::Value},
-    run::{NodeRunRef, Run, TaskRunRef, VariableRef, control::withdrawal, deadline, task_run_ref},
+    run::{NodeRunRef, Run, TaskRunRef, VariableRef, control::withdrawal, task_run_ref, waits::deadline},
     state::Context,
     version::RETRY_OPTIONS,
 };

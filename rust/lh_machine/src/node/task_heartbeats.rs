@@ -15,7 +15,7 @@ use crate::{
     key,
     missing_records::ancestor_records,
     pb::{self, TaskStatus, task_attempt},
-    run::{NodeRunRef, Run, TaskRunRef, advance, deadline, milliseconds, task_run_ref},
+    run::{NodeRunRef, Run, TaskRunRef, advance, milliseconds, task_run_ref, waits::deadline},
     state::Context,
     version::{HEARTBEATS, OUTAGE_TOLERANCE},
 };

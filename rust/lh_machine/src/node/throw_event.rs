@@ -2,7 +2,7 @@
 
 use crate::{
     pb::{self, node_run::NodeType},
-    run::{NodeRunRef, Run, events, failure, scope::RunScope},
+    run::{NodeRunRef, Run, failure, scope::RunScope, waits::events},
     state::{Context, RECORD_BYTES_MAX},
     value::{self, VarSubError},
     version::LARGE_VALUES,

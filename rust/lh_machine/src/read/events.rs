@@ -18,9 +18,9 @@ use crate::{
     run::{
         Run,
         encoding::record,
-        events::{RunEvents, names, workflow_event_def_name},
         milliseconds,
         scope::masking::is_masked_event,
+        waits::events::{RunEvents, names, workflow_event_def_name},
     },
     spec::CompiledWfSpec,
     state::Definitions,

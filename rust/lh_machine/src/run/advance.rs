@@ -9,9 +9,11 @@ use std::collections::BTreeMap;
 use super::{
     NodeRunRef, Run, TaskRunRef, activation,
     control::{abandonment, withdrawal},
-    correlation, failure, finish, halt, handler, history, inherited_variables, interrupt,
-    loop_guard::{self, LoopGuard},
-    metric_events, related_runs, thread_limit, timestamp,
+    failure, finish, halt, handler, history, inherited_variables, interrupt,
+    maxima::loop_guard::{self, LoopGuard},
+    maxima::thread_limit,
+    metric_events, related_runs, timestamp,
+    waits::correlation,
 };
 use crate::{
     claims::late_reports::adoption,
@@ -66,7 +68,7 @@ pub fn advance_after_task(mut run: Box<Run>, at: TaskRunRef, context: &mut Conte
             return advance(run, context);
         }
     }
-    super::deadline::update_timer(&mut run, context);
+    super::waits::deadline::update_timer(&mut run, context);
     run
 }
 
@@ -100,7 +102,7 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
         run_start::return_permits(run, context);
         scheduled_wf_run::report_end(run, context);
     }
-    super::deadline::update_timer(run, context);
+    super::waits::deadline::update_timer(run, context);
     inherited_variables::notify_children(run, context);
     activation::blocked_tasks::notify_relatives(run, context);
     activation::abandoned_children::on_advanced(run, context);

@@ -1,6 +1,9 @@
 //! Finishes NodeRuns, completes ThreadRuns and ends WfRuns (03/E-302, E-221).
 
-use super::{NodeRunRef, Run, activation, edge, events, handler, is_terminal, scope::masking, thread_limit, timestamp};
+use super::{
+    NodeRunRef, Run, activation, edge, handler, is_terminal, maxima::thread_limit, scope::masking, timestamp,
+    waits::events,
+};
 use crate::{
     internal::deadline::{Kind, Retention},
     invariants::invariant_broken,
@@ -126,7 +129,7 @@ pub fn end_run(run: &mut Run, status: pb::LhStatus, context: &mut Context<'_>) {
         && !mutants::is_on(Mutant::RetentionForgotten)
     {
         let due_ms = context.now_ms.saturating_add(seconds.saturating_mul(1000));
-        super::deadline::add(run, super::deadline::RUN_LEVEL, due_ms, Kind::Retention(Retention {}));
+        super::waits::deadline::add(run, super::waits::deadline::RUN_LEVEL, due_ms, Kind::Retention(Retention {}));
     }
 }
 

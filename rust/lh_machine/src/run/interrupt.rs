@@ -2,7 +2,7 @@
 //!
 //! An ExternalEvent halts the threads that declare it as an interrupt, and starts a handler for each of them.
 
-use super::{Run, events, failure, halt, handler, is_terminal, scope::masking, start};
+use super::{Run, failure, halt, handler, is_terminal, scope::masking, start, waits::events};
 use crate::{
     invariants::invariant_broken,
     pb::{self, LhStatus, thread_halt_reason::Reason},

@@ -5,9 +5,9 @@
 //!
 //! * The path of a thread: `start`, `advance`, `edge`, `finish`, and `scope` for evaluating assignments.
 //! * Failures and halts: `failure`, `handler`, `cause`, `halt`, `interrupt`.
-//! * What a run waits for: `deadline`, `clock_set_back`, `events`, `early_events`, `correlation`.
+//! * What a run waits for: `waits`.
 //! * Parent and child runs: `related_runs`, `inherited_variables`.
-//! * Maxima: `loop_guard`, `endless_loop`, `thread_limit`, `size_limit`.
+//! * What one run may use: `maxima`.
 //! * Python workflows, whose next nodes a worker chooses: `activation`.
 //! * What `operations/` builds on: `control` and `history`.
 //! * The stored record: `encoding`.
@@ -15,15 +15,9 @@
 pub mod activation;
 pub mod advance;
 pub mod cause;
-pub mod clock_set_back;
 pub mod control;
-pub mod correlation;
-pub mod deadline;
-pub(crate) mod early_events;
 pub mod edge;
 pub mod encoding;
-mod endless_loop;
-pub mod events;
 pub mod failure;
 pub mod finish;
 pub mod halt;
@@ -31,16 +25,15 @@ pub mod handler;
 pub mod history;
 pub mod inherited_variables;
 pub mod interrupt;
-pub mod loop_guard;
+pub mod maxima;
 pub mod metric_events;
 pub mod refs;
 pub mod related_runs;
 pub mod scope;
-pub(crate) mod size_limit;
 pub mod start;
 pub mod task_run_ref;
-pub mod thread_limit;
 pub mod tracked_map;
+pub mod waits;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -111,9 +104,9 @@ pub struct Run {
     /// Digest of its id. Not stored.
     pub id_digest: u64,
     /// ExternalEvents that were posted to it, and WorkflowEvents that it has thrown.
-    pub events: events::RunEvents,
+    pub events: waits::events::RunEvents,
     /// NodeRuns that are registered as waiting at the shards of their correlation keys.
-    pub registrations: correlation::Registrations,
+    pub registrations: waits::correlation::Registrations,
     /// Kind of the record. Kinds other than runs only have events and deadlines.
     pub kind: TreeRecord,
     /// Earlier values of its variables, and the number of its NodeRuns.

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Run, StoreState, TrackedMap, TreeRecord, VariableRef, activation, advance, history, id_digest, scope::RunScope,
-    thread_limit, timestamp,
+    Run, StoreState, TrackedMap, TreeRecord, VariableRef, activation, advance, history, id_digest,
+    maxima::thread_limit, scope::RunScope, timestamp,
 };
 use crate::{
     Rejection, internal, key,
@@ -92,7 +92,7 @@ pub fn new_run(tenant: &str, id: pb::WfRunId, spec: Arc<CompiledWfSpec>, now_ms:
         deadlines: Vec::new(),
         armed_ms: 0,
         advanced_ms: 0,
-        events: super::events::RunEvents::default(),
+        events: super::waits::events::RunEvents::default(),
         registrations: BTreeMap::new(),
         kind: TreeRecord::Run,
         reported_status: None,

@@ -16,8 +16,8 @@ use crate::{
     key,
     pb::WfRunId,
     run::{
-        Run, TreeRecord, control::retention, deadline, encoding::tree_record::new_auxiliary,
-        history::signed_values::lineage_ids, milliseconds, related_runs::Children,
+        Run, TreeRecord, control::retention, encoding::tree_record::new_auxiliary, history::signed_values::lineage_ids,
+        milliseconds, related_runs::Children, waits::deadline,
     },
     version::LASTING_SIGNATURES,
 };

@@ -12,7 +12,7 @@ use super::{
 use crate::run::{
     Run,
     encoding::{archived_parts, large_values::SharingLevel, record::CLOSED_NODE_RUNS_INLINE_MAX},
-    events::WORKFLOW_EVENTS_INLINE_MAX,
+    waits::events::WORKFLOW_EVENTS_INLINE_MAX,
 };
 
 /// Runs in memory that have finished since the last flush set was started.

@@ -37,8 +37,8 @@ use crate::{
             record::{self, CLOSED_NODE_RUNS_INLINE_MAX},
             value_fields::MessageKind,
         },
-        events::workflow_event_def_name,
         is_terminal, task_run_ref,
+        waits::events::workflow_event_def_name,
     },
 };
 

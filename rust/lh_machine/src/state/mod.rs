@@ -150,7 +150,7 @@ pub struct Context<'a> {
     /// Consequences to execute after the commit.
     pub effects: &'a mut Effects,
     /// What the run that is being advanced has computed in this command.
-    pub work: crate::run::loop_guard::Work,
+    pub work: crate::run::maxima::loop_guard::Work,
     /// The result that a rescue gives to the task whose node it is entering (03/E-5331).
     pub supplied_result: Option<Box<crate::internal::SuppliedResult>>,
     run_cache: &'a mut run_cache::RunCache,

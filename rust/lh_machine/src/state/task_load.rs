@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::State;
+use super::{State, queues::QueueLength};
 use crate::step_queues;
 
 /// The share of one shard in the work of a TaskDef.
@@ -22,7 +22,7 @@ impl State {
     /// Returns the load of each TaskDef that has any, by tenant and name.
     pub fn task_loads(&self, now_ms: i64) -> BTreeMap<(String, String), TaskLoad> {
         let mut loads: BTreeMap<(String, String), TaskLoad> = BTreeMap::new();
-        for (tenant, queue, _) in self.queues.lengths() {
+        for QueueLength { tenant, name: queue, .. } in self.queues.lengths() {
             let Some(scheduled_ms) = self.queues.oldest_scheduled_ms(tenant, queue) else { continue };
             let load = loads.entry((tenant.to_owned(), step_queues::task_def_of(queue).to_owned())).or_default();
             load.waiting += self.queues.waiting(tenant, queue);

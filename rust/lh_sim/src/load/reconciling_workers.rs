@@ -254,7 +254,7 @@ impl ReconcilingWorker {
 
     /// Returns whether the settlement is acknowledged. A copy of it may arrive later, as after a timeout of the call.
     async fn report_missing(&self, server: &ServerProcess, claim: &TaskClaim, random: &mut Random) -> bool {
-        let run = run_of(&key_of_claim(claim).0).to_owned();
+        let run = run_of(&key_of_claim(claim).task).to_owned();
         let kind = Kind::SettleClaim(ClaimSettlement {
             claim: Some(claim.clone()),
             outcome: Outcome::Missing as i32,

@@ -386,9 +386,9 @@ mod tests {
         let usage =
             pb::QuotaUsageMetrics { requests_observed: 3, requests_throttled: 2, total_throttle_time_ms: 2_500 };
         let unreported = quotas.take_unreported();
-        assert_eq!((unreported[0].0, unreported[0].1), (&("acme".to_owned(), None), usage));
+        assert_eq!((unreported[0].id, unreported[0].usage), (&("acme".to_owned(), None), usage));
         assert!(quotas.take_unreported().is_empty());
-        unreported[0].2.restore_unreported(usage);
+        unreported[0].shared.restore_unreported(usage);
         assert_eq!(quotas.take_unreported()[0].usage, usage);
     }
 

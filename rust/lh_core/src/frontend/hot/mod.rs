@@ -1,9 +1,7 @@
 //! Handles RPCs in Rust, with a file for each RPC or noun: decodes the request, sends a command or a read to a shard,
 //! and encodes the response.
 
-pub mod apply_workflow_migration_plan;
 pub mod await_workflow_event;
-pub mod correction;
 pub mod count_task_run;
 pub mod delete_correlated_event;
 pub mod delete_wf_run;
@@ -11,20 +9,18 @@ pub mod get_correlated_event;
 pub mod get_server_version;
 pub mod get_task_worker_group;
 pub mod limit_use;
+pub mod operations;
 pub mod poll_task;
 pub mod put_checkpoint;
 pub mod put_correlated_event;
 pub mod put_external_event;
 pub mod register_task_worker;
 pub mod report_task;
-pub mod rescue_thread_run;
-pub mod resume_wf_run;
 pub mod run_reads;
 pub mod run_watches;
 pub mod run_wf;
 pub mod scheduled_wf_run;
 pub mod session;
-pub mod stop_wf_run;
 pub mod user_task_run;
 pub mod whoami;
 
@@ -43,7 +39,9 @@ pub async fn handle(
     request: Bytes,
 ) -> Result<EncodedFrames, Status> {
     match rpc {
-        HotRpc::ApplyWorkflowMigrationPlan => apply_workflow_migration_plan::handle(frontend, caller, request).await,
+        HotRpc::ApplyWorkflowMigrationPlan => {
+            operations::apply_workflow_migration_plan::handle(frontend, caller, request).await
+        }
         HotRpc::AwaitWorkflowEvent => await_workflow_event::handle(frontend, caller, request).await,
         HotRpc::CountTaskRun => count_task_run::handle(frontend, caller, request).await,
         HotRpc::GetCallerProfile => Ok(whoami::profile(caller)),
@@ -54,9 +52,9 @@ pub async fn handle(
         HotRpc::ReportTask => report_task::handle(frontend, caller, request).await,
         HotRpc::RunWf => run_wf::handle(frontend, caller, request).await,
         HotRpc::StartWfRun => run_wf::start_wf_run(frontend, caller, request).await,
-        HotRpc::StopWfRun => stop_wf_run::handle(frontend, caller, request).await,
-        HotRpc::ResumeWfRun => resume_wf_run::handle(frontend, caller, request).await,
-        HotRpc::RescueThreadRun => rescue_thread_run::handle(frontend, caller, request).await,
+        HotRpc::StopWfRun => operations::stop_wf_run::handle(frontend, caller, request).await,
+        HotRpc::ResumeWfRun => operations::resume_wf_run::handle(frontend, caller, request).await,
+        HotRpc::RescueThreadRun => operations::rescue_thread_run::handle(frontend, caller, request).await,
         HotRpc::DeleteWfRun => delete_wf_run::handle(frontend, caller, request).await,
         HotRpc::PutExternalEvent => put_external_event::handle(frontend, caller, request).await,
         HotRpc::PutCheckpoint => put_checkpoint::handle(frontend, caller, request).await,
@@ -77,14 +75,16 @@ pub async fn handle(
         HotRpc::AwaitWfRun => Box::pin(run_watches::await_wf_run(frontend, caller, request)).await,
         HotRpc::RunAndAwaitWf => Box::pin(run_wf::run_and_await(frontend, caller, request)).await,
         HotRpc::FollowWfRun => Box::pin(run_watches::follow_wf_run(frontend, caller, request)).await,
-        HotRpc::GetWfRunHistory => Box::pin(correction::get_wf_run_history(frontend, caller, request)).await,
-        HotRpc::GetWfRunMoment => Box::pin(correction::moment::handle(frontend, caller, request)).await,
+        HotRpc::GetWfRunHistory => {
+            Box::pin(operations::correction::get_wf_run_history(frontend, caller, request)).await
+        }
+        HotRpc::GetWfRunMoment => Box::pin(operations::correction::moment::handle(frontend, caller, request)).await,
         HotRpc::ChangeInboxTask => Box::pin(user_task_run::change_in_inbox(frontend, caller, request)).await,
         HotRpc::ChangeSchedule => Box::pin(scheduled_wf_run::change(frontend, caller, request)).await,
         HotRpc::GetSchedule => Box::pin(scheduled_wf_run::get_details(frontend, caller, request)).await,
-        HotRpc::CancelWfRun => Box::pin(correction::cancel_wf_run(frontend, caller, request)).await,
-        HotRpc::RerunWfRun => Box::pin(correction::rerun_wf_run(frontend, caller, request)).await,
-        HotRpc::SetVariable => Box::pin(correction::set_variable(frontend, caller, request)).await,
+        HotRpc::CancelWfRun => Box::pin(operations::correction::cancel_wf_run(frontend, caller, request)).await,
+        HotRpc::RerunWfRun => Box::pin(operations::correction::rerun_wf_run(frontend, caller, request)).await,
+        HotRpc::SetVariable => Box::pin(operations::correction::set_variable(frontend, caller, request)).await,
         HotRpc::GetPermitWait => Box::pin(limit_use::get_permit_wait(frontend, caller, request)).await,
         HotRpc::ListLimitUse => Box::pin(limit_use::list_limit_use(frontend, caller, request)).await,
         HotRpc::CompleteTaskInputs => Box::pin(put_checkpoint::complete_inputs(frontend, caller, request)).await,

@@ -25,7 +25,7 @@ use shard_replay::ShardReplay;
 
 use crate::{
     ports::{Store, shard_name},
-    shard::{log::LogError, open::OpenError},
+    shard::{log::LogError, opening::open::OpenError},
 };
 
 /// Reason why the stores cannot be brought to a moment.

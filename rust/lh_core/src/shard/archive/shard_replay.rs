@@ -14,7 +14,7 @@ use prost::Message;
 use super::{ArchiveError, ReplayEnd};
 use crate::{
     ports::Store,
-    shard::{batching::chunks::ChunkAssembler, doctor::apply_batch, log::LogEntry, open},
+    shard::{batching::chunks::ChunkAssembler, doctor::apply_batch, log::LogEntry, opening::open},
 };
 
 /// Entries between two flushes. Bounds the changes that are only in memory.

@@ -25,7 +25,7 @@ pub use salvage::salvage;
 
 use super::{
     log::{ClusterId, LastWrite, LogError, LogInspection, RecoveredShards, all_entries, inspect},
-    open::{self, OpenError},
+    opening::open::{self, OpenError},
 };
 use crate::ports::{Disk, FailureKind, Store};
 

@@ -10,7 +10,7 @@ use lh_machine::{
 use super::store::{stream, whole_entry};
 use crate::{
     ports::Store,
-    shard::open::{self, OpenError},
+    shard::opening::open::{self, OpenError},
 };
 
 /// Bytes that are written at a time.

@@ -9,7 +9,7 @@ use std::{
 use super::{Log, LogRecord, SegmentPins};
 use crate::{
     ports::{BackgroundJob, DiskSpace, FailureHandler, JobHandle, JobSpawner, NextRun, ServerFailure, ServerMetrics},
-    shard::job_sender::{self, JobSender},
+    shard::store_jobs::job_sender::{self, JobSender},
 };
 
 /// Callback after the records were synced.

@@ -21,8 +21,8 @@ use crate::{
         is_disk_full,
     },
     shard::{
-        job_sender::{self, JobSender},
         limits,
+        store_jobs::job_sender::{self, JobSender},
     },
 };
 

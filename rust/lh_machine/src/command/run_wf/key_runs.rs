@@ -18,7 +18,7 @@ use crate::{
     operations::cancel::cancellation,
     pb::WfRunId,
     placement,
-    run::{Run, activation::unfinished_events, early_events, related_runs::Children},
+    run::{Run, activation::unfinished_events, related_runs::Children, waits::early_events},
 };
 
 /// Id of the pseudo child. No run has an id with a slash.

@@ -16,7 +16,7 @@ use crate::{
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{ChangeSchedule, Schedule},
     pb,
-    run::deadline,
+    run::waits::deadline,
     value::mask,
     version::{CALENDAR_DAYS, CALENDAR_SCHEDULES, DECLARED_SCHEDULES, KEPT_WAITING_STARTS, SCHEDULE_OPTIONS},
 };

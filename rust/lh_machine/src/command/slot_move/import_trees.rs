@@ -13,10 +13,11 @@ use crate::{
     mutants::{self, Mutant},
     node::task,
     run::{
-        Run, TaskRunRef, deadline,
+        Run, TaskRunRef,
         encoding::{archived_parts::PrecedingParts, large_values::whole_entry, record},
         related_runs::{self, Children},
         task_run_ref,
+        waits::deadline,
     },
     state::CorruptRecord,
 };

@@ -15,7 +15,7 @@ use crate::{
     key,
     limits::permit_pools,
     outbox,
-    run::{Run, deadline, related_runs::Children, task_run_ref},
+    run::{Run, related_runs::Children, task_run_ref, waits::deadline},
     version::TREE_MOVES,
 };
 

@@ -20,7 +20,7 @@ use crate::{
         ut_action_trigger::{Action, UtHook, UtaReassign},
         variable_value::Value,
     },
-    run::{NodeRunRef, Run, TaskRunRef, deadline, failure, milliseconds, scope::RunScope},
+    run::{NodeRunRef, Run, TaskRunRef, failure, milliseconds, scope::RunScope, waits::deadline},
     state::Context,
     value,
     version::{CORRECTED_INPUTS, FORM_ESCALATION},

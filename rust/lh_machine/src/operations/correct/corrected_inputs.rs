@@ -17,8 +17,8 @@ use crate::{
     run::{
         Run, TaskRunRef, activation, advance,
         control::{open_tasks, withdrawal},
+        maxima::size_limit,
         scope::{RunScope, VariableLocation},
-        size_limit,
     },
     spec::CompiledWfSpec,
     state::Context,

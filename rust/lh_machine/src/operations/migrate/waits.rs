@@ -19,7 +19,7 @@ use crate::{
         user_task_event::Event,
         ut_action_trigger::{Action, UtHook},
     },
-    run::{NodeRunRef, Run, deadline, failure, milliseconds},
+    run::{NodeRunRef, Run, failure, milliseconds, waits::deadline},
     spec,
     state::Context,
 };

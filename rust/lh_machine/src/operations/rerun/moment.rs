@@ -21,9 +21,10 @@ use crate::{
     operations::migrate,
     pb::{self, LhStatus, ThreadType, node_run::NodeType, thread_halt_reason::Reason},
     run::{
-        NodeRunRef, Run, VariableRef, events,
+        NodeRunRef, Run, VariableRef,
         history::{arrival, child_result},
         is_terminal, milliseconds,
+        waits::events,
     },
     state::Definitions,
 };

@@ -11,7 +11,7 @@ use crate::{
         node_run::NodeType,
         wait_for_threads_run::{WaitForThread, WaitingThreadStatus},
     },
-    run::{events, failure},
+    run::{failure, waits::events},
 };
 
 /// Removes from the copy of a NodeRun what stays with the old run: open reminders, checkpoints, and the task's queue

@@ -60,7 +60,7 @@ pub mod staging;
 pub(crate) mod steps;
 pub(crate) mod unfinished_events;
 
-use super::{NodeRunRef, Run, TaskRunRef, advance, correlation, is_terminal};
+use super::{NodeRunRef, Run, TaskRunRef, advance, is_terminal, waits::correlation};
 use crate::{
     admin::BranchStep,
     extensions::{self, ACTIVATION_NODE},

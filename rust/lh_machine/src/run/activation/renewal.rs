@@ -14,7 +14,8 @@ use crate::{
     operations::{cancel::cancellation, rescue::failed_handlers},
     pb::{self, node::Node},
     run::{
-        self, NodeRunRef, Run, control::abandonment, events, history::signed_values, scope::masking, start, timestamp,
+        self, NodeRunRef, Run, control::abandonment, history::signed_values, scope::masking, start, timestamp,
+        waits::events,
     },
     state::Context,
     version::UNFINISHED_EVENTS,
@@ -52,7 +53,7 @@ pub fn begin(
     }
     run.history.renewal = Some(Box::new(Renewal { start, unread }));
     run.deadlines.clear();
-    run::deadline::add(run, FIRST, context.now_ms, deadline::Kind::Delete(deadline::Delete {}));
+    run::waits::deadline::add(run, FIRST, context.now_ms, deadline::Kind::Delete(deadline::Delete {}));
     Ok(())
 }
 

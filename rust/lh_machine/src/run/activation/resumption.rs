@@ -9,7 +9,7 @@ use std::{cmp::Reverse, collections::BinaryHeap};
 use super::{branch, is_awaited, node_type};
 use crate::{
     pb::{LhStatus, node_run::NodeType},
-    run::{NodeRunRef, Run, advance, events, halt, milliseconds},
+    run::{NodeRunRef, Run, advance, halt, milliseconds, waits::events},
     state::Context,
 };
 

@@ -11,7 +11,7 @@ use crate::{
     admin::{ActivationResult, operation_outcome::Kind},
     internal::RunHistory,
     pb::{self, node_run::NodeType},
-    run::{NodeRunRef, Run, events},
+    run::{NodeRunRef, Run, waits::events},
 };
 
 fn label(id: &pb::ExternalEventId) -> String {

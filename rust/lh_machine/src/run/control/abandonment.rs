@@ -25,8 +25,9 @@ use crate::{
     run::{
         NodeRunRef, Run, TaskRunRef,
         activation::{order, shortcuts},
-        deadline, failure, halt, is_terminal,
+        failure, halt, is_terminal,
         scope::RunScope,
+        waits::deadline,
     },
     state::Context,
     value::Scope,

@@ -13,7 +13,7 @@ use crate::{
         resumable_rescue::{self, ChildRescue},
     },
     pb::{self, LhStatus, node::Node, workflow_retention_policy::WfGcPolicy},
-    run::{NodeRunRef, Run, deadline, history, is_terminal, milliseconds, related_runs},
+    run::{NodeRunRef, Run, history, is_terminal, milliseconds, related_runs, waits::deadline},
     state::Context,
     version::{
         FAILED_RUN_RETENTION, INHERITED_RETENTION, LATEST_RETENTION, RETAINED_FAILED_CHILDREN, RETAINED_NEEDED_CHILDREN,

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     index, internal, key, pb,
-    run::{Run, VariableRef, events::names},
+    run::{Run, VariableRef, waits::events::names},
     state::{CorruptRecord, Writes},
 };
 

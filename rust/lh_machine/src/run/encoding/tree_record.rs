@@ -11,8 +11,8 @@ use crate::{
     pb,
     run::{
         Run, StoreState, TrackedMap,
-        events::RunEvents,
         related_runs::{self, Children},
+        waits::events::RunEvents,
     },
     spec::CompiledWfSpec,
 };

@@ -7,7 +7,7 @@ pub mod masking;
 
 use std::{cell::Cell, collections::BTreeMap};
 
-use super::{Run, VariableRef, loop_guard::Work, related_runs::RelatedRuns};
+use super::{Run, VariableRef, maxima::loop_guard::Work, related_runs::RelatedRuns};
 use crate::{
     MachineVersion, extensions, pb,
     state::{Context, Definitions},

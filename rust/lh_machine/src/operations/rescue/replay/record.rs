@@ -21,8 +21,9 @@ use crate::{
     run::{
         NodeRunRef, Run, VariableRef,
         activation::{outcomes, unfinished_events},
-        events, history, is_terminal, milliseconds,
+        history, is_terminal, milliseconds,
         task_run_ref::is_open,
+        waits::events,
     },
     state::Definitions,
     value::mask,

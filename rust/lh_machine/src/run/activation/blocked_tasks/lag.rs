@@ -15,8 +15,9 @@ use crate::{
         NodeRunRef, Run,
         activation::{activations_mut, node_type, order},
         control::abandonment::is_abandoned,
-        correlation, history, is_terminal, milliseconds,
+        history, is_terminal, milliseconds,
         related_runs::RelatedRuns,
+        waits::correlation,
     },
     state::Context,
 };

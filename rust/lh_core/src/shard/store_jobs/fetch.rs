@@ -13,12 +13,12 @@ use std::{
 use lh_machine::run::encoding::archived_parts::read_records;
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::{
-    event::ShardEvent,
-    job_sender::{self, JobSender},
-    limits,
-};
 use crate::ports::{BackgroundJob, JobSpawner, NextRun, ServerFailure, Store};
+use crate::shard::{
+    event::ShardEvent,
+    limits,
+    store_jobs::job_sender::{self, JobSender},
+};
 
 /// Stored values by key; `None` if the store has no such key.
 pub type FetchReply = Vec<(Vec<u8>, Option<Vec<u8>>)>;

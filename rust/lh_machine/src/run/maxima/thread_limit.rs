@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{NodeRunRef, Run, deadline, halt, is_terminal, milliseconds, scope::masking, start};
+use crate::run::{NodeRunRef, Run, halt, is_terminal, milliseconds, scope::masking, start, waits::deadline};
 use crate::{
     internal::{self, ThreadGroup, deadline::Archive, deadline::Kind},
     pb::{self, LhStatus, ThreadType, thread_retention_policy::ThreadGcPolicy},
@@ -21,12 +21,12 @@ const ARCHIVE_FROM: usize = ACTIVE_THREADS_MAX * 9 / 10;
 
 /// Returns whether a new thread of this type has to wait. Handlers never wait: the threads that they serve could wait
 /// for them forever (03/E-915).
-pub(super) fn must_wait(run: &Run, kind: ThreadType) -> bool {
+pub(in crate::run) fn must_wait(run: &Run, kind: ThreadType) -> bool {
     kind == ThreadType::Child && run.wf_run.thread_runs.len() >= ACTIVE_THREADS_MAX
 }
 
 /// Queues a new thread. It has its final number, but neither Variables nor NodeRuns (03/E-911).
-pub(super) fn enqueue(
+pub(in crate::run) fn enqueue(
     run: &mut Run,
     mut thread: pb::ThreadRun,
     inputs: BTreeMap<String, pb::VariableValue>,
@@ -44,7 +44,7 @@ pub(super) fn enqueue(
 
 /// Starts queued threads in order while the limit allows. Halted ones do not block later ones (03/E-912, E-914).
 /// Returns whether anything changed.
-pub(super) fn start_queued(run: &mut Run, context: &mut Context<'_>) -> bool {
+pub(in crate::run) fn start_queued(run: &mut Run, context: &mut Context<'_>) -> bool {
     let is_halted =
         |queued: &internal::QueuedThread| queued.thread.as_ref().is_some_and(|it| it.status() == LhStatus::Halted);
     // Avoids iterating over a queue that may be long, in each of many passes.
@@ -96,7 +96,7 @@ fn has_capacity(run: &Run, group: Option<ThreadGroup>) -> bool {
 }
 
 /// Schedules the archiving of a completed thread, if its ThreadSpec has a retention period.
-pub(super) fn schedule_archiving(run: &mut Run, number: i32, context: &Context<'_>) {
+pub(in crate::run) fn schedule_archiving(run: &mut Run, number: i32, context: &Context<'_>) {
     if let Some(seconds) = run.thread(number).and_then(|thread| retention_seconds(run, thread)).filter(|it| *it > 0) {
         let due_ms = context.now_ms.saturating_add(seconds.saturating_mul(1000));
         // The position -1 makes this a deadline of the thread, and not of one of its NodeRuns.
@@ -111,14 +111,14 @@ fn retention_seconds(run: &Run, thread: &pb::ThreadRun) -> Option<i64> {
 }
 
 /// Archives all completed threads while there are many. Called at the start of a pass and when a thread completes.
-pub(super) fn archive_if_crowded(run: &mut Run) {
+pub(in crate::run) fn archive_if_crowded(run: &mut Run) {
     if run.wf_run.thread_runs.len() >= ARCHIVE_FROM {
         archive(run, |_, _| true);
     }
 }
 
 /// Archives threads whose retention period has ended (03/E-921). Called when the run has finished its passes.
-pub(super) fn archive_expired(run: &mut Run, now_ms: i64) {
+pub(in crate::run) fn archive_expired(run: &mut Run, now_ms: i64) {
     if run.wf_run.thread_runs.len() > 1 && (run.spec.archives_threads || run.migration.is_some()) {
         archive(run, |run, thread| {
             let end_ms = thread.end_time.as_ref().map(milliseconds).unwrap_or_default();

@@ -94,7 +94,7 @@ pub async fn rerun_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) 
 }
 
 /// Returns the name of the caller in the history of a run.
-pub(super) fn client_name(caller: &Caller) -> String {
+pub(in crate::frontend::hot) fn client_name(caller: &Caller) -> String {
     caller.identity.as_deref().unwrap_or_else(|| caller.principal_id()).to_owned()
 }
 

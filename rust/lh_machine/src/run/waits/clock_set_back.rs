@@ -2,7 +2,7 @@
 //!
 //! If the clock was a year ahead when a sleep of one minute began, the sleep would now last for a year and a minute.
 
-use super::{NodeRunRef, Run, TaskRunRef, milliseconds};
+use crate::run::{NodeRunRef, Run, TaskRunRef, milliseconds};
 use crate::{
     MachineVersion, Stamp,
     claims::outages,

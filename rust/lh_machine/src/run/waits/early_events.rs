@@ -13,10 +13,11 @@ use crate::{
     mutants::{self, Mutant},
     pb::{self, WfRunId},
     run::{
-        Run, TreeRecord, deadline,
+        Run, TreeRecord,
         encoding::tree_record,
-        events::{self, RunEvents},
         related_runs::{self, Children},
+        waits::deadline,
+        waits::events::{self, RunEvents},
     },
     state::Context,
 };

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{NodeRunRef, Run, activation::order::keys, events, halt, is_terminal};
+use crate::run::{NodeRunRef, Run, activation::order::keys, halt, is_terminal, waits::events};
 use crate::{
     MachineVersion,
     effects::PendingMessage,

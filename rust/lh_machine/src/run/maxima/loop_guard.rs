@@ -15,7 +15,9 @@ use std::{
 
 use prost::Message;
 
-use super::{NodeRunRef, Run, VariableRef, deadline, endless_loop, failure, is_terminal, scope::RunScope};
+use crate::run::{
+    NodeRunRef, Run, VariableRef, failure, is_terminal, maxima::endless_loop, scope::RunScope, waits::deadline,
+};
 use crate::{
     internal::deadline::{Continue, Kind},
     pb::{self, variable_value::Value},
@@ -57,17 +59,17 @@ pub struct Work {
     is_interrupted: bool,
     /// The most important *type notes* (what a stored value records of its Python type) that the evaluation of the
     /// latest shortcut has lost.
-    pub(super) lost_notes: Cell<Option<crate::value::type_notes::NotesKind>>,
+    pub(in crate::run) lost_notes: Cell<Option<crate::value::type_notes::NotesKind>>,
 }
 
 impl Work {
     /// Returns the cost up to which a thread that starts to pass NOP nodes may continue.
-    pub(super) fn limit(&self) -> u64 {
+    pub(in crate::run) fn limit(&self) -> u64 {
         SLICE_COST.max(self.cost.get() + THREAD_COST_MIN)
     }
 
     /// Records a NOP node. Returns false if the limit does not allow it.
-    pub(super) fn record_node(&mut self, limit: u64) -> bool {
+    pub(in crate::run) fn record_node(&mut self, limit: u64) -> bool {
         let is_allowed = self.cost.get() < limit;
         *self.cost.get_mut() += 1;
         self.is_interrupted |= !is_allowed;
@@ -75,14 +77,14 @@ impl Work {
     }
 
     /// Records that a variable was read. Only text is parsed or searched as a whole each time.
-    pub(super) fn record_read(&self, value: &pb::VariableValue) {
+    pub(in crate::run) fn record_read(&self, value: &pb::VariableValue) {
         if let Some(Value::JsonArr(text) | Value::JsonObj(text) | Value::Str(text)) = &value.value {
             self.cost.set(self.cost.get() + (text.len() / BYTES_PER_COST) as u64);
         }
     }
 
     /// Records that a value of this size was written.
-    pub(super) fn record_write(&mut self, bytes: usize, is_changed: bool) {
+    pub(in crate::run) fn record_write(&mut self, bytes: usize, is_changed: bool) {
         *self.cost.get_mut() += (bytes / BYTES_PER_COST) as u64;
         self.changes += u64::from(is_changed);
     }
@@ -101,7 +103,7 @@ pub struct LoopGuard {
     /// Whether the run has had its slice of this command.
     has_yielded: bool,
     /// The work of the run while related runs are advanced.
-    pub(super) work: Work,
+    pub(in crate::run) work: Work,
 }
 
 impl Default for LoopGuard {

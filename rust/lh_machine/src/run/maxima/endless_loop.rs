@@ -17,7 +17,7 @@ use crate::{
 /// Returns whether a thread can never leave these nodes. That is certain if all are NOP nodes, the edges that hold now
 /// stay among them, and no condition can change its result. A condition cannot change if the loop does not write its
 /// variables, or if it compares a counter with a bound from which the counter moves away.
-pub(super) fn is_endless(nodes: &BTreeMap<&str, &pb::Node>, scope: &dyn Scope) -> bool {
+pub(in crate::run) fn is_endless(nodes: &BTreeMap<&str, &pb::Node>, scope: &dyn Scope) -> bool {
     let edges = || nodes.values().flat_map(|node| &node.outgoing_edges);
     let mutations: Vec<_> = edges().flat_map(|edge| &edge.variable_mutations).collect();
     let is_constant = |value: &pb::VariableAssignment| {

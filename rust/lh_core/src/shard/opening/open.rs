@@ -10,16 +10,16 @@ use lh_machine::{
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{
-    ReplicationConfig, limits,
-    log::{ClusterId, LogError, RecoveredShard},
-    replica_core::applied_entry,
-};
 use crate::ports::{FailureKind, ServerFailure, Store, shard_name};
 use crate::shard::replication::{
     compatibility::{UnsupportedVersion, check_entries, check_version},
     consensus::{ConsensusError, EntryId},
     raft::{Raft, RaftConfig},
+};
+use crate::shard::{
+    ReplicationConfig, limits,
+    log::{ClusterId, LogError, RecoveredShard},
+    replica_core::applied_entry,
 };
 
 /// Reason why the shards cannot be opened. No acknowledged data was changed.

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use super::{fetch::FetchReply, limits};
+use crate::shard::{limits, store_jobs::fetch::FetchReply};
 
 /// Pins of the records, by command, the oldest first.
 #[derive(Debug, Default)]

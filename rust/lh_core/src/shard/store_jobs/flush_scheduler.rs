@@ -14,13 +14,13 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{
+use crate::ports::{DiskSpace, ShardError};
+use crate::shard::replication::consensus::{Consensus, EntryId};
+use crate::shard::{
     limits,
     log::{LogRecord, RecordKind},
     replica_core::{ReplicaCore, applied_entry},
 };
-use crate::ports::{DiskSpace, ShardError};
-use crate::shard::replication::consensus::{Consensus, EntryId};
 
 /// Receives the result of a flush.
 type FlushWaiter = oneshot::Sender<Result<(), ShardError>>;
@@ -40,7 +40,7 @@ pub struct FlushScheduler {
     /// Callers that need everything applied by now in the store.
     waiters: Vec<FlushWaiter>,
     /// Set by every tick: the next flush check also checks the length of the log.
-    pub(super) check_log_length: bool,
+    pub(in crate::shard) check_log_length: bool,
     /// Index up to which the log is compacted.
     compacted_to: u64,
     /// The last flush of a stopping shard has been started.
@@ -125,13 +125,13 @@ impl FlushScheduler {
 
 impl<C> ReplicaCore<C> {
     /// Returns whether the state is at an entry that the store may be flushed to.
-    pub(super) fn can_flush(&self) -> bool {
+    pub(in crate::shard) fn can_flush(&self) -> bool {
         !self.chunks.is_open() && !self.is_amid_entry
     }
 
     /// Returns whether the runs in memory exceed their limit by more than 1 / `share` of it. Dirty runs cannot be
     /// evicted.
-    pub(super) fn exceeds_memory_by(&self, share: usize) -> bool {
+    pub(in crate::shard) fn exceeds_memory_by(&self, share: usize) -> bool {
         self.parts.state.memory_bytes() > self.memory_bytes(share)
     }
 
@@ -142,12 +142,12 @@ impl<C> ReplicaCore<C> {
     }
 
     /// Returns the current memory limit of runs. A process that exceeds its own limit still grants them a minimum.
-    pub(super) fn run_memory_limit(&self) -> usize {
+    pub(in crate::shard) fn run_memory_limit(&self) -> usize {
         self.parts.memory.bytes(limits::RUNS_BYTES_MIN)
     }
 
     /// Returns how many more runs of average size fit into memory before all commands wait for a flush.
-    pub(super) fn free_run_capacity(&self) -> usize {
+    pub(in crate::shard) fn free_run_capacity(&self) -> usize {
         let state = &self.parts.state;
         let most = self.memory_bytes(limits::OVERSIZE_REFUSE_DIVISOR);
         most.saturating_sub(state.memory_bytes()) / state.average_run_bytes().max(1)
@@ -156,7 +156,7 @@ impl<C> ReplicaCore<C> {
 
 impl<C: Consensus> ReplicaCore<C> {
     /// Starts a flush if one is due and none is running.
-    pub(super) fn flush_if_due(&mut self) {
+    pub(in crate::shard) fn flush_if_due(&mut self) {
         self.encode_flush_slice();
         if !self.can_flush() || self.has_failed || self.flushes.flushing.is_some() {
             return;
@@ -185,7 +185,7 @@ impl<C: Consensus> ReplicaCore<C> {
     }
 
     /// Returns how long a change may stay out of the store. A busy follower waits longer (decision 009).
-    pub(super) fn flush_delay(&self) -> Duration {
+    pub(in crate::shard) fn flush_delay(&self) -> Duration {
         let is_busy = self.flushes.dirty_entries >= limits::BUSY_FOLLOWER_ENTRIES;
         let factor = if is_busy && !self.parts.consensus.is_leader() { limits::FOLLOWER_FLUSH_FACTOR } else { 1 };
         self.parts.flush_after * factor
@@ -200,7 +200,7 @@ impl<C: Consensus> ReplicaCore<C> {
     /// Returns whether commands must wait for the current flush because runs take twice their memory limit. There is a
     /// batch between any two flushes, so the shard continues at the pace of the store. On a full disk commands do not
     /// wait: runs continue in memory and log until admission control rejects commands.
-    pub(super) fn blocks_on_flush(&self) -> bool {
+    pub(in crate::shard) fn blocks_on_flush(&self) -> bool {
         let has_space = !self.flushes.is_disk_full && self.parts.disk_space.get() < DiskSpace::Full;
         has_space && self.flushes.flushing.is_some() && self.exceeds_memory_by(limits::OVERSIZE_REFUSE_DIVISOR)
     }
@@ -208,7 +208,7 @@ impl<C: Consensus> ReplicaCore<C> {
     /// Starts a flush if runs take too much memory, and returns whether a follower must wait for it. A follower with
     /// many unapplied entries would otherwise always be in the middle of an entry, and could neither flush nor evict
     /// (03/E-1932).
-    pub(super) fn flush_before_entry(&mut self) -> bool {
+    pub(in crate::shard) fn flush_before_entry(&mut self) -> bool {
         if self.flushes.is_idle() && self.exceeds_memory_by(limits::OVERSIZE_FLUSH_DIVISOR) {
             self.flush_if_due();
         }
@@ -241,7 +241,7 @@ impl<C: Consensus> ReplicaCore<C> {
     }
 
     /// Evicts runs, and completes a written flush unless `must_wait`. Must be called between two batches only.
-    pub(super) fn release_memory(&mut self, must_wait: impl FnOnce() -> bool) {
+    pub(in crate::shard) fn release_memory(&mut self, must_wait: impl FnOnce() -> bool) {
         let has_packed = self.parts.state.pack(self.parts.flush_slice * limits::SLICES_TO_PACK);
         let has_swept = self.parts.state.drop_finished(self.parts.flush_slice);
         self.evictions += u64::from(has_packed || has_swept);
@@ -274,7 +274,7 @@ impl<C: Consensus> ReplicaCore<C> {
     }
 
     /// Flushes everything before the shard stops. Returns true once it is in the store.
-    pub(super) fn finish_flush(&mut self) -> bool {
+    pub(in crate::shard) fn finish_flush(&mut self) -> bool {
         if self.flushes.flushing.is_some() {
             return false;
         }

@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::{
+use crate::ports::{PeerInbox, ShardHandle, StoredReplica};
+use crate::shard::{
     OpenError,
     log::RecoveredShard,
-    replica_opener::{self, ReplicaOpener},
+    opening::replica_opener::{self, ReplicaOpener},
     replication::{consensus::Consensus, raft::Raft},
     shard_host::ShardHost,
 };
-use crate::ports::{PeerInbox, ShardHandle, StoredReplica};
 
-/// Opens further run shards, and passes them to [`super::Shards::run_on`].
+/// Opens further run shards, and passes them to [`crate::shard::Shards::run_on`].
 pub struct ShardAdder<C = Raft> {
-    pub(super) opener: Arc<ReplicaOpener<C>>,
-    pub(super) hosts: UnboundedSender<ShardHost<C>>,
+    pub(in crate::shard) opener: Arc<ReplicaOpener<C>>,
+    pub(in crate::shard) hosts: UnboundedSender<ShardHost<C>>,
 }
 
 impl<C: Consensus> ShardAdder<C> {

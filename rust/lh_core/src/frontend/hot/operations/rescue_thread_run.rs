@@ -13,7 +13,7 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     let mut request: pb::RescueThreadRunRequest = decode("RescueThreadRun", request)?;
     // The machine trusts these fields, so whatever the client has sent in them is replaced.
     request.overrider = caller.overrider(request.is_forced || request.overrides_signatures);
-    request.principal = super::correction::client_name(caller);
+    request.principal = crate::frontend::hot::operations::correction::client_name(caller);
     let root = placement::root_id(required_wf_run_id(request.wf_run_id.as_ref(), "wf_run_id")?);
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
     match frontend.propose(&shard, caller, command::Kind::RescueThreadRun(request)).await? {

@@ -1,7 +1,7 @@
 //! Stores the ExternalEvents that were posted to a WfRunId, and the WorkflowEvents that its run has thrown (spec 05).
 //!
 //! Both are part of the run's record. If a run has thrown many WorkflowEvents, they get records of their own (decision
-//! 015). Events that were posted to an id without a WfRun are [`super::early_events::EarlyEvents`].
+//! 015). Events that were posted to an id without a WfRun are [`crate::run::waits::early_events::EarlyEvents`].
 //!
 //! An ExternalEvent is *unclaimed* until a waiting NodeRun or an interrupt *claims* it, which has nothing to do with a
 //! worker's claim of a task. A NodeRun takes the oldest eligible event, by the *sequence* that numbers the events in
@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{NodeRunRef, Run, TrackedMap, deadline, encoding::archived_parts, milliseconds, timestamp};
+use crate::run::{NodeRunRef, Run, TrackedMap, encoding::archived_parts, milliseconds, timestamp, waits::deadline};
 use crate::{
     MachineVersion,
     internal::{self, deadline::Kind},
@@ -100,12 +100,12 @@ impl RunEvents {
     }
 
     /// Returns an ExternalEvent with its place in the order of arrival.
-    pub(super) fn posted(&self, id: &pb::ExternalEventId) -> Option<&internal::PostedEvent> {
+    pub(in crate::run) fn posted(&self, id: &pb::ExternalEventId) -> Option<&internal::PostedEvent> {
         self.external_events.get(&names(id))
     }
 
     /// Returns the highest sequence number below `end` among the unclaimed events that had arrived by a time.
-    pub(super) fn latest_unclaimed(&self, end: u64, until_ms: i64) -> Option<u64> {
+    pub(in crate::run) fn latest_unclaimed(&self, end: u64, until_ms: i64) -> Option<u64> {
         let mut latest = None;
         let mut next = self.unclaimed.first_key_value();
         while let Some(((definition, _), _)) = next {
@@ -209,7 +209,7 @@ impl RunEvents {
     }
 
     /// Returns the claimed events of a definition that have no correlation key, the latest first.
-    pub(super) fn latest_claimed(&self, definition: &str) -> Vec<&internal::PostedEvent> {
+    pub(in crate::run) fn latest_claimed(&self, definition: &str) -> Vec<&internal::PostedEvent> {
         let from = self.external_events.range((definition.to_owned(), String::new())..);
         let all = from.take_while(|(names, _)| names.0 == definition).map(|(_, posted)| posted);
         let mut claimed: Vec<_> = all.filter(|it| it.key.is_empty() && it.event.iter().any(|it| it.claimed)).collect();
@@ -331,7 +331,7 @@ pub fn claim_for_interrupt(run: &mut Run, id: &pb::ExternalEventId) {
 
 /// Unclaims events without a correlation key: for each time that a name occurs in `definitions`, the latest claimed
 /// event of that definition.
-pub(super) fn release_latest<'a>(run: &mut Run, definitions: impl Iterator<Item = &'a str>) {
+pub(in crate::run) fn release_latest<'a>(run: &mut Run, definitions: impl Iterator<Item = &'a str>) {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     definitions.for_each(|definition| *counts.entry(definition).or_default() += 1);
     let latest = counts.into_iter().flat_map(|(name, count)| run.events.latest_claimed(name).into_iter().take(count));

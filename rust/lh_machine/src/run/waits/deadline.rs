@@ -4,7 +4,7 @@
 //! when a new deadline is earlier. So it may fire too early, but never too late, and a task that ends before its
 //! timeout causes no write to the timer table.
 
-use super::{NodeRunRef, Run};
+use crate::run::{NodeRunRef, Run};
 use crate::{
     TimerUpdate,
     internal::{self, deadline::Kind},

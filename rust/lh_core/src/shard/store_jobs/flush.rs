@@ -12,13 +12,13 @@ use lh_machine::{
 };
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::{
-    event::ShardEvent,
-    job_sender::{self, JobSender},
-    limits,
-};
 use crate::ports::{
     BackgroundJob, DiskSpace, JobSpawner, NextRun, ServerFailure, SharedDiskSpace, Store, is_disk_full,
+};
+use crate::shard::{
+    event::ShardEvent,
+    limits,
+    store_jobs::job_sender::{self, JobSender},
 };
 
 struct FlushRequest {

@@ -5,12 +5,13 @@ use std::sync::{Arc, atomic::AtomicU64};
 use lh_machine::{MachineConfig, State};
 use tokio::sync::oneshot;
 
-use super::{
+use crate::ports::{
+    ClaimSource, EffectExecutor, Environment, NewRunGate, ShardMetrics, SharedLeader, Store, StoredReplica,
+};
+use crate::shard::{
     ShardsConfig,
-    fetch::Fetcher,
-    flush::Flusher,
     log::{HardState, LogHandle, LogRecord, RecordKind, RecoveredShard},
-    open::{self, OpenError},
+    opening::open::{self, OpenError},
     remote_shard::ShardChannels,
     replica::Replica,
     replica_core::{ReplicaParts, applied_entry},
@@ -20,9 +21,8 @@ use super::{
         vote_transfer::merged_hard_state,
     },
     shard_metrics,
-};
-use crate::ports::{
-    ClaimSource, EffectExecutor, Environment, NewRunGate, ShardMetrics, SharedLeader, Store, StoredReplica,
+    store_jobs::fetch::Fetcher,
+    store_jobs::flush::Flusher,
 };
 
 /// Everything that the replicas of a server share.
