@@ -16,8 +16,16 @@ import pytest
 
 from littlehorse.client import NotAllowed
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest
-from littlehorse.durable import application, ask_signed, emit, task, workflow
-from littlehorse.model import RunWfRequest, ScheduleWfRequest, SearchWfRunRequest, WfRunId
+from littlehorse.durable import application, ask_signed, deploy, emit, task, workflow
+from littlehorse.model import (
+    PollTaskRequest,
+    PutExternalEventDefRequest,
+    RunWfRequest,
+    ScheduleWfRequest,
+    SearchWfRunRequest,
+    TaskDefId,
+    WfRunId,
+)
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.server_client import ServerClient
@@ -40,8 +48,13 @@ ROLES = {
     "requester": "--acl requester:purchase",
     "starter": "--acl workflow:run:purch*",
     "clerk": "--acl inbox:finance",
+    "any-worker": "--acl task:read,task:run",
+    "pay-worker": "--acl task:read:pay,task:run:pay",
+    "team-worker": "",
+    "deployer": "",
     "on-call": "",
 }
+"""The flags of each principal. Those without flags get a grant for the application."""
 
 
 @dataclass
@@ -79,10 +92,11 @@ def staff(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Staff]:
             if status:
                 staff.answer("signer", form, {"approved": True})
                 eventually(lambda run=run, status=status: run.status() == status, f"{key} has ended")
+        staff.call(ADMIN, "PutExternalEventDef", PutExternalEventDefRequest(name="note"))
         commands = [f"principals put {ADMIN} --admin", "principals put anonymous --overwrite"]
         commands += [f"principals put {role} {rights}" for role, rights in ROLES.items() if rights]
         commands += [
-            "applications grant buying --on-call on-call",
+            "applications grant buying --on-call on-call --deployer deployer --worker team-worker",
             "schedules create purchase '0 3 1 1 *' --var euros=1",
         ]
         assert [staff.lh(ADMIN, *shlex.split(command)) for command in commands] == [0] * len(commands)
@@ -98,10 +112,12 @@ def dashboard_of(staff: Staff, role: str) -> closing[ServerClient]:
 
 ALL_RUNS = "auditor reader support assistant viewer"
 ONE_RUN = f"{ALL_RUNS} on-call"
-LISTS = f"{ONE_RUN} team"
+LISTS = f"{ONE_RUN} team deployer"
+COUNTS = f"{ONE_RUN} deployer"
 DEFINITIONS = f"{LISTS} requester"
 ALL_ROLES = " ".join(ROLES)
 TASKS = "auditor reader"
+WORKERS = "any-worker pay-worker team-worker"
 FORMS = "auditor reader support assistant"
 
 # The request of a page, and the roles for which it opens.
@@ -123,23 +139,30 @@ PAGES = {
     "signatures id=done": ONE_RUN,
     "timeline id=done": ONE_RUN,
     "inputs id=done": ONE_RUN,
+    "text id=done": ONE_RUN,
     "compare one=done other=failed": ONE_RUN,
     "workflows": DEFINITIONS,
     "workflow name=purchase": DEFINITIONS,
     "diagram name=purchase version=0.0": DEFINITIONS,
     "start-form name=purchase version=0.0": DEFINITIONS,
     "steps name=purchase version=0.0": ONE_RUN,
+    "compare-versions workflow=purchase one=0.0 other=0.0": ONE_RUN,
+    "event-form name=note": f"{TASKS} deployer on-call",
     "repairs": ONE_RUN,
+    "repair-plan workflow=purchase status=ERROR": ONE_RUN,
     "saved-views": ALL_ROLES,
     "tasks": f"{TASKS} on-call",
-    "numbers": ONE_RUN,
+    "numbers": COUNTS,
     "events": f"{TASKS} on-call",
     "definitions": ALL_ROLES,
+    "definition kind=workflow name=purchase version=0.0": DEFINITIONS,
+    "definition kind=task name=pay": f"{TASKS} {WORKERS} deployer on-call",
     "inbox": f"{FORMS} clerk",
     "signature-export": FORMS,
     "access": "reader",
     "notifications": "reader",
     "servers": "",
+    "release": ALL_ROLES,
     "suggestions text=pur": ALL_ROLES,
     "find text=done": ALL_ROLES,
 }
@@ -160,12 +183,12 @@ COMMANDS = {
     "runs result done": ONE_RUN,
     "steps list done": ONE_RUN,
     "variables list done": ONE_RUN,
-    "tasks list done": f"{TASKS} on-call",
+    "tasks list done": f"{TASKS} any-worker on-call",
     "user-tasks list done": f"{FORMS} on-call",
     "signatures export done": FORMS,
-    "schedules list": ONE_RUN,
+    "schedules list": COUNTS,
     "repairs list": ONE_RUN,
-    "runs start purchase --var euros=3": "assistant requester",
+    "runs start purchase --var euros=3": "assistant requester deployer",
     "principals list": "reader",
 }
 
@@ -197,7 +220,7 @@ def test_pages(staff: Staff, role: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "role", [it if it in ("support", "team") else pytest.param(it, marks=pytest.mark.slow) for it in ROLES]
+    "role", [it if it in ("support", "team", "deployer") else pytest.param(it, marks=pytest.mark.slow) for it in ROLES]
 )
 def test_commands(staff: Staff, role: str) -> None:
     worked = {command for command in COMMANDS if exit_code(staff, role, command) == 0}
@@ -218,13 +241,22 @@ def test_a_page_says_what_it_leaves_out(staff: Staff) -> None:
     ]
 
 
+def test_the_page_of_events_says_what_it_leaves_out(staff: Staff) -> None:
+    with dashboard_of(staff, "on-call") as client:
+        page = VIEWS["events"](client, Query({}))
+    assert [event["name"] for event in page["events"]] == ["note"]
+    assert "You may not read the events that no run has consumed, so they are left out." in page["gaps"]
+
+
 @pytest.mark.parametrize("role", ROLES)
 def test_the_navigation_has_the_pages_that_open(staff: Staff, role: str) -> None:
     views = {"now": "now", "runs": "runs", "run": "run id=done", "metrics": "numbers", "signatures": "signature-export"}
     views |= {page: page for page in ("tasks", "events", "servers", "access", "inbox")}
     with dashboard_of(staff, role) as client:
         closed = VIEWS["me"](client, Query({}))["closedPages"]
-    assert set(closed) == {page for page, view in views.items() if role not in PAGES[view].split()}
+    # A deployer is a program. It may count runs for its checks, and is offered no page for that.
+    unlisted = {"metrics"} if role == "deployer" else set()
+    assert set(closed) == {page for page, view in views.items() if role not in PAGES[view].split()} | unlisted
 
 
 def refusal_code(staff: Staff, role: str, rpc: str, request: object) -> grpc.StatusCode:
@@ -232,6 +264,30 @@ def refusal_code(staff: Staff, role: str, rpc: str, request: object) -> grpc.Sta
         staff.call(role, rpc, request)
     code: grpc.StatusCode = refused.value.code()
     return code
+
+
+@pytest.mark.parametrize(
+    ("task_name", "workers"), [("pay", WORKERS), ("purchase-python-step", "any-worker team-worker")]
+)
+def test_only_workers_get_tasks(staff: Staff, task_name: str, workers: str) -> None:
+    """A deployer has all rights for the tasks of its application (08/E-4220)."""
+    poll = PollTaskRequest(client_id="roles", task_def_id=TaskDefId(name=task_name))
+    codes = {role: staff.code(role, "PollTask", poll) for role in ROLES}
+    assert codes == dict.fromkeys(ROLES, "PERMISSION_DENIED") | dict.fromkeys([*workers.split(), "deployer"], "OK")
+
+
+def test_only_the_deployer_may_deploy(staff: Staff) -> None:
+    def may_deploy(role: str) -> bool:
+        staff.sign_in(role)
+        try:
+            deploy(purchase, payment)
+        except grpc.RpcError as error:
+            if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
+                raise
+            return False
+        return True
+
+    assert [role for role in ROLES if may_deploy(role)] == ["deployer"]
 
 
 def test_a_requester_starts_its_workflow_and_nothing_else(staff: Staff) -> None:

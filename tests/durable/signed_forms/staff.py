@@ -71,6 +71,11 @@ class Staff:
         self.sign_in(name)
         return self._callers.call(name, rpc, request)
 
+    def code(self, name: str, rpc: str, request: Any) -> str:
+        """Returns the status of a call, which may be a poll."""
+        self.sign_in(name)
+        return self._callers.code(name, rpc, request=request)
+
     def answer(self, name: str, form: UserTask, answer: object, user: str = "") -> None:
         """Completes a form, possibly on behalf of another user."""
         self.client(name).user_task(form.id).complete(user or name, answer)

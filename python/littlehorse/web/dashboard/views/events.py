@@ -18,7 +18,7 @@ from littlehorse.model import (
     SearchNodeRunRequest,
 )
 from littlehorse.text.run_ids import run_name
-from littlehorse.web.dashboard.gaps import first_results
+from littlehorse.web.dashboard.gaps import first_results, omitting
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rows import key_values
@@ -39,8 +39,12 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         search = SearchExternalEventDefRequest()
         chosen = first_results(client, "SearchExternalEventDef", search, _DEFINITIONS_MAX, "kinds of events")
     definitions: list[ExternalEventDef] = [client.call("GetExternalEventDef", id) for id in chosen]
-    waiting = [found for id in chosen for found in _waiting(client, id)]
-    loose = [found for id in chosen for found in _unconsumed(client, id)]
+    waiting: list[dict[str, Any]] = []
+    with omitting("the runs that wait for events"):
+        waiting = [found for id in chosen for found in _waiting(client, id)]
+    loose: list[dict[str, Any]] = []
+    with omitting("the events that no run has consumed"):
+        loose = [found for id in chosen for found in _unconsumed(client, id)]
     return {
         "events": [_event(definition) for definition in definitions],
         "waiting": sorted(waiting, key=lambda found: int(found["since"])),
