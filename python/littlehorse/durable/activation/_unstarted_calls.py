@@ -38,6 +38,8 @@ def recall_unstarted_calls(state: RunState) -> None:
 def check_unstarted_calls(state: RunState, is_over: bool) -> None:
     """Applies the table above to the recorded calls, after the heap has written its rows. Raises Fault."""
     records = [record for record in scope.unstarted.values() if record.call.is_unstarted()]
+    if not records:  # as after `gather(ship(), notify())`
+        return
     misused = [record for record in records if not all(_awaits(state.program, *use) for use in record.uses)]
     stored = [] if is_over else [record for record in records if state.heap.parts_of(record.call) is not None]
     is_followed = len(state.heap) <= _FOLLOWED_ROWS_MAX
