@@ -9,6 +9,7 @@ from datetime import timedelta
 from pydantic.alias_generators import to_camel
 
 from littlehorse.client import RunRow
+from littlehorse.text.keys import id_of_key
 from tests.conformance.oracle import Effect, Facts
 from tests.conformance.program import ledger
 from tests.conformance.runs import Case
@@ -47,7 +48,7 @@ def _paths(stage: Stage, scene: Scene) -> dict[str, str]:
     return {name: f"claim.{edit.broker if name == 'broker' else to_camel(name)}" for name in names}
 
 
-def check_rows(stage: Stage, scene: Scene, cases: Sequence[Case], starter: Interface) -> Iterator[str]:
+def check_rows(stage: Stage, scene: Scene, cases: Sequence[Case]) -> Iterator[str]:
     """The list has each run, with its key and its searchable values."""
     rows: Mapping[str, RunRow] = {row.id: row for row in stage.client.list_runs(scene.target.workflow).rows}
     for case in cases:
@@ -55,8 +56,10 @@ def check_rows(stage: Stage, scene: Scene, cases: Sequence[Case], starter: Inter
         if row is None:
             yield f"the list lacks the {case.name} run"
             continue
-        if case.address.key not in (None, row.key) and starter.sends_keys:
-            yield f"the row of the {case.name} run has the key {row.key!r} instead of {case.address.key!r}"
+        if case.address.key is not None:
+            key = case.address.key if case.has_given_key else id_of_key(case.address.key)
+            if row.key != key:
+                yield f"the row of the {case.name} run has the key {row.key!r} instead of {key!r}"
         fields = {**_DEFAULTS, **case.final_fields}
         expected = {path: ledger.describe(fields[name]) for name, path in _paths(stage, scene).items()}
         shown = {path: ledger.describe(row.variables[path]) for path in expected if path in row.variables}

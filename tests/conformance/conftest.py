@@ -52,14 +52,19 @@ def site_for(shared_site: Callable[[Server], Site], tmp_path: Path) -> Iterator[
         yield find
 
 
+@pytest.fixture(scope="package")
+def released_python(tmp_path_factory: pytest.TempPathFactory) -> Callable[[], Path]:
+    """Returns a Python with the SDK of the last release, which is checked out when the first row needs it."""
+    return functools.cache(lambda: python_of_release(LAST_RELEASE, tmp_path_factory.mktemp("release")))
+
+
 @pytest.fixture(scope="package", autouse=True)
-def _released_client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+def _released_client(released_python: Callable[[], Path]) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
 
         @functools.cache
         def start() -> ReleasedProcess:
-            python = python_of_release(LAST_RELEASE, tmp_path_factory.mktemp("release"))
-            return stack.enter_context(released_process(python, ROOT))
+            return stack.enter_context(released_process(released_python(), ROOT))
 
         ReleasedClient.process = staticmethod(start)
         yield

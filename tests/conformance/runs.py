@@ -34,6 +34,8 @@ class Case:
     fields: Fields
     address: Address
     amendment: Fields | None = None
+    has_given_key: bool = True
+    """Whether the server has got and stored its key. Otherwise its row has the id of the key."""
 
     @property
     def final_fields(self) -> Fields:

@@ -28,6 +28,11 @@ class Stage:
         self.site = site
         self.access = access
         self.company = company
+        self.deployers = company
+        """Runs `lh deploy`. Before an upgrade, that is the command of the last release, as is that of `workers`."""
+        self.workers = company
+        self.stores_keys = True
+        """Whether all servers can store the key of a new run."""
         self.first_release = release
         self.release = release
         """The release that was deployed last."""
@@ -51,7 +56,7 @@ class Stage:
 
     def deploy(self) -> None:
         """Deploys the release."""
-        self.company.lh(f"deploy {ENTRY}", folder=self.release.folder)
+        self.deployers.lh(f"deploy {ENTRY}", folder=self.release.folder)
 
     def deploy_other(self, source: str) -> None:
         """Deploys a file of `program/` from a folder of its own."""
@@ -62,7 +67,7 @@ class Stage:
         """Starts a worker of the release, unless it has nothing for Python to execute."""
         if not self.has_worker:
             return
-        self._worker = self.company.start(f"work {ENTRY}", self.release.folder, {})
+        self._worker = self.workers.start(f"work {ENTRY}", self.release.folder, {})
         self._worker.await_work()
 
     def kill_worker(self) -> None:
@@ -70,18 +75,22 @@ class Stage:
         if self._worker is not None:
             self._worker.send(signal.SIGKILL)
 
-    def roll_out(self) -> None:
-        """Deploys the next release, and replaces the worker."""
-        self.release = self.next_release
-        deployment = self.company.start(f"deploy {ENTRY}", self.release.folder, {})
-        if deployment.wait() != 0:
-            assert _REFUSED_EDITS.search(deployment.text) or _REFUSED_OUTPUT.search(deployment.text), deployment.text
-            self.company.lh(f"deploy {ENTRY} --force", folder=self.release.folder)
-            self.is_forced = True
+    def replace_worker(self) -> None:
+        """Starts another worker, and then stops the present one."""
         earlier = self._worker
         self.start_worker()
         if earlier is not None:
             earlier.stop()
+
+    def roll_out(self) -> None:
+        """Deploys the next release, and replaces the worker."""
+        self.release = self.next_release
+        deployment = self.deployers.start(f"deploy {ENTRY}", self.release.folder, {})
+        if deployment.wait() != 0:
+            assert _REFUSED_EDITS.search(deployment.text) or _REFUSED_OUTPUT.search(deployment.text), deployment.text
+            self.deployers.lh(f"deploy {ENTRY} --force", folder=self.release.folder)
+            self.is_forced = True
+        self.replace_worker()
         if _REFUSED_OUTPUT.search(deployment.text):
             self.migrate()
 

@@ -18,7 +18,7 @@ from unittest.mock import patch
 from littlehorse.client import ClientError, Conflict
 from littlehorse.text.keys import id_of_key
 from tests.conformance import checks
-from tests.conformance.disturbances import DISTURBANCES, OUTAGE_TASK_SECONDS, Moment, Server
+from tests.conformance.disturbances import DISTURBANCES, OUTAGE_TASK_SECONDS, Disturbance, Moment, Server
 from tests.conformance.interfaces import INTERFACES
 from tests.conformance.operations import OPERATIONS
 from tests.conformance.oracle import ORACLE_MODULES, Outcome, direct_call
@@ -42,10 +42,13 @@ _TYPED_INTERFACES = ("typed client", "released client", "outbox")
 _BY_OPERATORS = ("correct", "supply")
 
 
-def play(row: Row, site: Site, forker: subprocess.Popen[str], folder: Path) -> list[str]:
-    """Returns the faults of a row, each as a sentence."""
+def play(
+    row: Row, site: Site, forker: subprocess.Popen[str], folder: Path, disturbance: Disturbance | None = None
+) -> list[str]:
+    """Returns the faults of a row, each as a sentence. `disturbance` replaces the one that the row names."""
     with ExitStack() as stack:
-        trial = Trial(row, site, Company(forker, folder, site.server.address), stack)
+        company = Company(forker, folder, site.server.address)
+        trial = Trial(row, disturbance or DISTURBANCES[row.disturbance], site, company, stack)
         try:
             trial.play()
         except Stopped as error:
@@ -58,12 +61,12 @@ def play(row: Row, site: Site, forker: subprocess.Popen[str], folder: Path) -> l
 class Trial:
     """A row with its program, its tenant and its interface."""
 
-    def __init__(self, row: Row, site: Site, company: Company, stack: ExitStack) -> None:
+    def __init__(self, row: Row, disturbance: Disturbance, site: Site, company: Company, stack: ExitStack) -> None:
         self.faults: list[str] = []
         self.row = row
         self.scene = SCENES[row.scene]
         self.operation = OPERATIONS[row.operation]
-        self.disturbance = DISTURBANCES[row.disturbance]
+        self.disturbance = disturbance
         access = site.new_tenant()
         variables = self._variables(site, company.folder)
         stack.enter_context(patch.dict(os.environ, variables))
@@ -129,7 +132,7 @@ class Trial:
         if self.operation.method == "send_early_event" and not is_sent_early:
             self._send_early(late_fields, stage.release)
         late = self._start("late", late_fields)
-        # No schema describes the arguments of another language's task (03/E-6307).
+        # A start by name has no class, and the TaskDef of another language has no schema (03/E-6307).
         is_unchecked = self.scene.is_external and self.scene.target.is_job and self.operation.method in _STARTS
         if self.interface.checks_mistakes and self.scene.has_class and not is_unchecked:
             self._make_mistakes()
@@ -140,8 +143,8 @@ class Trial:
         self._check([early, late])
 
     def _register_jobs(self) -> None:
-        """Creates the workflow of a task's jobs, which pages and tools list only after its first use."""
-        if self.scene.target.is_job and self.row.interface in ("dashboard", "assistant", "webhook"):
+        """Creates the workflow of a task's jobs, which the web and tools know only after its first use."""
+        if self.scene.target.is_job and self.row.interface in ("HTTP", "dashboard", "assistant", "webhook"):
             inputs = self.scene.target.inputs(self._sample(SPARE).python())
             self.stage.client.schedule(self.stage.release.module("app").main, YEARLY, inputs=inputs).delete()
 
@@ -175,7 +178,7 @@ class Trial:
             address = self.interface.schedule(name, self._sample(fields))
         else:
             address = self._performer("start").start(str(fields["number"]), self._sample(fields))
-        return Case(name, fields, address)
+        return Case(name, fields, address, has_given_key=self._performer("start").sends_keys and self.stage.stores_keys)
 
     def _disturb_early_run(self) -> Case:
         stage, moment = self.stage, self.disturbance.moment
@@ -310,7 +313,7 @@ class Trial:
                 self.faults.append(f"reading the {case.name} run is refused: {refusal}")
             else:
                 self.faults += checks.differences(f"the result of the {case.name} run", result, expected.result)
-        self.faults += checks.check_rows(stage, scene, cases, self._performer("start"))
+        self.faults += checks.check_rows(stage, scene, cases)
         self.faults += checks.check_searches(stage, scene, cases, self._performer("search"))
         if scene.signers:
             self.faults += checks.check_signatures(stage, cases)
