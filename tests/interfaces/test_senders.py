@@ -16,6 +16,7 @@ from littlehorse.cli.main import main
 from littlehorse.client import Client, InvalidRequest, RunFailed
 from littlehorse.durable import Limit, current_run, deploy, receive, send_event, task, workflow
 from littlehorse.testing import Server
+from littlehorse.text.keys import id_of_key
 from tests.durable.background_workers import served
 from tests.web.api.conftest import ok, problem, serving
 
@@ -72,6 +73,16 @@ async def keyed_runs(key: str) -> str:
     return await own_key.with_options(key=key)(0)
 
 
+MONTHLY = own_key.with_options(key="books/monthly")
+
+
+@workflow(masked="card")
+async def keys_beside_a_mask(number: str, card: str) -> None:
+    await own_key.with_options(key=f"{number}/public")(0)
+    await own_key.with_options(key=f"card/{card}")(0)
+    await MONTHLY(0)
+
+
 @workflow
 async def meet() -> list[str]:
     return [(await receive("at", datetime)).isoformat(), (await receive("zoned", AwareDatetime)).isoformat()]
@@ -121,7 +132,7 @@ async def new_handle() -> NewClaim:
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    definitions = book, pay, collect, refund, own_key, keyed_runs, notify, meet
+    definitions = book, pay, collect, refund, own_key, keyed_runs, keys_beside_a_mask, notify, meet
     with served(lh_server_of_session, *definitions, prepare=lambda: deploy(earlier_refund)) as client:
         yield client
 
@@ -235,6 +246,14 @@ def test_a_key_in_the_options_of_a_workflow_is_stored_too(client: Client) -> Non
     assert client.start(keyed_runs, "2027/7").result() == "2027/7"
     assert client.run("2027/7/independent").result() == "2027/7/independent"
     assert client.start(own_key.with_options(key="2027/8"), 0).result() == "2027/8"
+
+
+def test_only_a_masked_key_stays_an_id(client: Client) -> None:
+    """03/E-6308: also the key of a constant is stored."""
+    run = client.start(keys_beside_a_mask, "2027/9", "4711")
+    assert run.wait() == "COMPLETED"
+    children = [child for child in client.runs(own_key) if child.id.startswith(f"{run.id}_")]
+    assert {child.result() for child in children} == {"2027/9/public", id_of_key("card/4711"), "books/monthly"}
 
 
 def test_a_path_may_have_a_key_with_a_slash_but_no_other_path(client: Client, api: httpx.Client) -> None:

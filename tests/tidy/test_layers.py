@@ -59,7 +59,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "options direct policy_settings",
         "limit schedule values format awaited_calls signatures debugging",
         "wrappers",
-        "written_values",
+        "written_values _declared_keys",
         "analysis",
         "policies",
     ),

@@ -28,6 +28,7 @@ from typing import (
 
 from littlehorse.definitions.calls import CallRules
 from littlehorse.definitions.workflow_release import checked_release
+from littlehorse.durable._declared_keys import declare_key
 from littlehorse.durable.awaited_calls import require_await
 from littlehorse.durable.declarations import CallOfTask, call_in_world
 from littlehorse.durable.decorated import _Definition
@@ -71,7 +72,7 @@ from littlehorse.durable.task_defaults import defaults_for
 from littlehorse.durable.written_values import setting_defaults, unwritten_defaults
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
-from littlehorse.text.keys import Key
+from littlehorse.text.keys import Key, key_text
 from littlehorse.values.compiled.direct_calls import (
     as_one_run,
     as_task,
@@ -428,6 +429,7 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         variant = self._with(workflow_overrides(key=key))
         if key is not None:
             variant._given_key = key
+            declare_key(variant.overrides["key"], key_text(key), variant)
         return variant
 
     async def start(self, /, *args: P.args, **kwargs: P.kwargs) -> str:

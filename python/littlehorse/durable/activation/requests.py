@@ -13,11 +13,13 @@ from littlehorse.connection.admin.inbox_pb2 import AnswerAuthor
 from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.definitions.calls import BINDING_INPUT, PLAIN_CALLS
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
+from littlehorse.durable._declared_keys import declared_key
 from littlehorse.durable.activation._shown_values import declared_values
 from littlehorse.durable.activation.arguments.bound_calls import inputs_by_rules
 from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS, converting, raise_conversion_fault
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.plan import CallPlan, VersionPlan
+from littlehorse.durable.format.flows import OPTIONS
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.operations import Call
 from littlehorse.durable.machine.scope import Request, scope
@@ -86,15 +88,17 @@ def _run(call: Call, context: RequestContext) -> Request:
         for name, value, is_masked in write_for_other_run(touch, _inputs, call, plan, context.masks)
     }
     options = dict(call.target.options)
-    child_id = literal(_id_with_key(options, context.masks)) if "key" in options else None
+    child_id = literal(_id_with_key(options, plan.node, context.masks)) if "key" in options else None
     return plan.node, Node(run_child_wf={"inputs": inputs, "child_id": child_id}).SerializeToString()
 
 
-def _id_with_key(options: dict[str, str], masks: Masks) -> VariableValue:
-    """Returns the id of a run, with a note that has its key (03/E-6308). A key that may be secret stays a hash."""
+def _id_with_key(options: dict[str, str], node: str, masks: Masks) -> VariableValue:
+    """Returns the id of a run, with a note that has its key (03/E-6308). A masked key stays a hash."""
     id = VariableValue(str=options["key"])
     given = options.get("given_key")
-    if given is None or masks.is_active or id_of_key(given) != id.str:  # later options may have replaced the key
+    if given is None or id_of_key(given) != id.str:  # later options may have replaced the key
+        given = declared_key(id.str)
+    if given is None or given == id.str or masks.hides_argument(node, OPTIONS, given):
         return id
     return with_notes(id, encode_notes(Kind.UNSET_FIELDS, {"given_key": given}))
 

@@ -25,6 +25,9 @@ INSIDE = "?"
 ITSELF = "="
 """Precedes a source if a value may be that source itself, and not just derive from it."""
 
+OPTIONS = "*"
+"""Stands for the options of a call among its parameters."""
+
 
 class Flows(TypedDict):
     """The sources of each value that leaves a run. A value is masked if one of its sources was masked in this run."""
