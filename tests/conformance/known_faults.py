@@ -34,10 +34,4 @@ KNOWN_FAULTS = [
         "agent,start,HTTP,none",
         ("agent",),
     ),
-    KnownFault(
-        "the inbox gives a time without a zone the zone of the page",
-        "visit_?[aA]t = ",
-        "workflow,answer,dashboard,none",
-        ("answer", "dashboard"),
-    ),
 ]

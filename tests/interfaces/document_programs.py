@@ -1,9 +1,11 @@
 """Workflows and tasks whose models have files, amounts and aliases."""
 
 import hashlib
+import math
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from decimal import Decimal
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, RootModel, field_validator, model_validator
 from pydantic.alias_generators import to_camel
@@ -135,6 +137,48 @@ async def await_measure() -> str:
     return repr(await receive("measure", Measure))
 
 
+@dataclass
+class Sensor:
+    value: float | None = field(default=None, metadata={"formerly": "reading"})
+    extra: Any = None
+
+
+class Gauge(BaseModel):
+    value: float | None
+    extra: Any = None
+
+
+UNTYPED: dict[str, object] = {
+    "bytes": b"\xff\x00",
+    "NaN": math.nan,
+    "decimal": Decimal("1.10"),
+    "naive time": datetime(2027, 1, 1, 9),
+    "time": datetime(2027, 1, 1, 9, tzinfo=UTC),
+    "tuple": (1.0, math.inf),
+    "long integer": 2**70,
+}
+
+
+@workflow
+async def make_untyped(kind: str) -> dict:
+    return {"plain": UNTYPED[kind]}
+
+
+@workflow
+async def make_gauge(kind: str) -> Gauge:
+    return Gauge(value=math.nan, extra=UNTYPED[kind])
+
+
+@workflow
+async def echo_untyped(data: dict, anything: Any, gauge: Gauge) -> list[Any]:
+    return [data, anything, gauge]
+
+
+@workflow
+async def take_sensor(sensor: Sensor) -> str:
+    return repr(sensor)
+
+
 @external_task
 async def stamp(document: Document) -> Document:
     raise NotImplementedError
@@ -151,4 +195,4 @@ async def await_document() -> Document:
 
 
 SERVED = [make_folder, scan_folder, take_folder, file_folder, await_folder, own_encodings]
-SERVED += [measure, take_measures, await_measure]
+SERVED += [measure, take_measures, await_measure, make_untyped, make_gauge, echo_untyped, take_sensor]

@@ -2,8 +2,10 @@
 
 import base64
 import json
+import math
 from collections.abc import Iterator
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +14,17 @@ import pytest
 
 from littlehorse.cli.main import main
 from littlehorse.client import Client
+from littlehorse.config import LHConfig
+from littlehorse.model import (
+    JSON_OBJ,
+    TASK_SUCCESS,
+    PollTaskRequest,
+    PutTaskDefRequest,
+    ReportTaskRun,
+    ReturnType,
+    TaskDefId,
+    TypeDefinition,
+)
 from littlehorse.testing import Server
 from tests.durable.background_workers import served
 from tests.interfaces import document_programs as programs
@@ -123,3 +136,69 @@ def test_special_floats_pass_from_a_result_to_a_start(
     ok(api.post(f"/runs/{waiting.id}/events/measure", json={"content": measure}), 201)
     assert waiting.result() == repr(expected)
     assert "number" in problem(api.post("/workflows/take-measures/runs", json=inputs | {"single": "nan"}), 422)
+
+
+UNTYPED_JSON = {
+    "bytes": "/wA=",
+    "NaN": "NaN",
+    "decimal": "1.10",
+    "naive time": "2027-01-01T09:00:00",
+    "time": "2027-01-01T09:00:00+00:00",
+    "tuple": [1.0, "Infinity"],
+}
+
+
+@pytest.mark.parametrize("kind", UNTYPED_JSON)
+def test_a_value_without_a_type_is_the_same_json_again(api: httpx.Client, kind: str) -> None:
+    """03/E-5302, E-6309."""
+    data = result_of(api, "make-untyped", kind=kind)
+    gauge = result_of(api, "make-gauge", kind=kind)
+    assert data == {"plain": UNTYPED_JSON[kind]}
+    assert gauge["value"] == "NaN"
+    assert gauge["extra"] in (data["plain"], "2027-01-01T09:00:00Z")  # Pydantic's spelling of UTC
+
+    echoed = result_of(api, "echo-untyped", data=data, anything=data["plain"], gauge=gauge)
+    assert echoed == [data, data["plain"], gauge]
+
+
+def test_a_long_integer_is_shown_exactly_and_refused_as_an_input(api: httpx.Client) -> None:
+    """03/E-5302."""
+    data = result_of(api, "make-untyped", kind="long integer")
+    gauge = result_of(api, "make-gauge", kind="long integer")
+    assert data["plain"] == gauge["extra"] == 2**70
+
+    valid = {"data": {}, "anything": 0, "gauge": {"value": 0}}
+    for name, value in {"data": data, "anything": 2**70, "gauge": gauge}.items():
+        assert "64 bits" in problem(api.post("/workflows/echo-untyped/runs", json=valid | {name: value}), 422)
+
+
+@pytest.mark.parametrize("name", ["value", "reading"])
+def test_a_dict_in_place_of_a_record_keeps_the_numbers_that_json_lacks(client: Client, name: str) -> None:
+    """03/E-2200."""
+    run = client.start(programs.take_sensor, {name: math.nan, "extra": 2**70})
+    assert run.result() == repr(programs.Sensor(math.nan, 2**70))
+
+
+def test_a_job_without_a_schema_shows_its_digits(
+    client: Client, api: httpx.Client, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """03/E-6307."""
+    written = '{"total": 1234567890123456.78, "rates": [0.5]}'
+    result_type = ReturnType(return_type=TypeDefinition(primitive_type=JSON_OBJ))
+    with LHConfig() as config:
+        stub = config.stub()
+        stub.PutTaskDef(PutTaskDefRequest(name="add-up", return_type=result_type))
+        job = client.run_task("add-up")
+        polls = stub.PollTask(iter([PollTaskRequest(task_def_id=TaskDefId(name="add-up"), client_id="java")]))
+        report = ReportTaskRun(task_run_id=next(polls).result.task_run_id, status=TASK_SUCCESS)
+        report.time.GetCurrentTime()
+        report.output.json_obj = written
+        stub.ReportTask(report)
+        polls.cancel()
+
+    exact = partial(json.loads, parse_float=Decimal)
+    assert exact(api.get(f"/runs/{job.id}?wait=50").text)["result"] == exact(written)
+    capsys.readouterr()
+    assert main(["runs", "result", job.id]) == 0
+    assert exact(capsys.readouterr().out) == exact(written)
+    assert exact(printed(capsys, "runs", "result", job.id, "--output", "json")["jsonObj"]) == exact(written)

@@ -25,13 +25,15 @@ Many schemas define the same classes. The stored text therefore has each definit
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import WfSpec
+
+COMPILER_KEY = "compiler"
 
 _EXIT = "1-exit-EXIT"
 """The contract has no field for schemas, so they are the result of this node in the thread PYTHON_RULES."""
@@ -65,6 +67,11 @@ def schemas_of(spec: WfSpec | PutWfSpecRequest) -> dict[str, Any]:
     for named in _definitions_in(schemas):
         named |= {name: definitions[index] for name, index in named.items()}
     return schemas
+
+
+def has_present_rules(schemas: Mapping[str, object]) -> bool:
+    """Returns whether these are the schemas of code that a release after 0.4.0 has first deployed (03/E-6450)."""
+    return COMPILER_KEY in schemas
 
 
 def external_children(spec: WfSpec) -> set[str]:

@@ -29,6 +29,7 @@ from littlehorse.runs.display.terminal import (
     visible,
     wrap,
 )
+from littlehorse.text._digits import dump_with_digits
 
 # Longer cells are truncated in tables. JSON contains everything.
 CELL_LENGTH_MAX = 60
@@ -196,7 +197,11 @@ def _json_content(result: CommandResult) -> dict[str, Any]:
 
 
 def _text(content: Any) -> str:
-    return _escaped(json.dumps(content, indent=2, ensure_ascii=False), _CONTROL_CHARACTERS)
+    try:
+        text = json.dumps(content, indent=2, ensure_ascii=False)
+    except TypeError:  # a result has a long number
+        text = dump_with_digits(content, indent=2, ensure_ascii=False)
+    return _escaped(text, _CONTROL_CHARACTERS)
 
 
 def _escaped(text: str, characters: re.Pattern[str]) -> str:

@@ -16,7 +16,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import noting_naive_times, parse_annotated, refusing
 from littlehorse.definitions.calls import BINDING_INPUT, ArgumentBinding, rules_by_name
-from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.definitions.spec_schemas import has_present_rules, schemas_of
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
 from littlehorse.runs._declared.schemas import fetch_task_schemas
 from littlehorse.runs.fallback.names import is_python
@@ -32,7 +32,9 @@ class Parameters:
     def __init__(self, connection: Connection, wf_spec: WfSpec, signature: str = "", task_schemas: str = "") -> None:
         self._connection, self._wf_spec = connection, wf_spec
         self._signature, self._task_schemas = signature, task_schemas
-        self.schema: dict[str, Any] = schemas_of(wf_spec).get("inputs") or self._workflow().schema
+        schemas = schemas_of(wf_spec)
+        self._has_present_rules = has_present_rules(schemas)
+        self.schema: dict[str, Any] = schemas.get("inputs") or self._workflow().schema
 
     def _workflow(self) -> Workflow:
         from littlehorse.client.catalog.workflow import Workflow  # slow to import
@@ -81,7 +83,11 @@ class Parameters:
         return self._checked(name, noting_naive_times(name, value, expected.schema))
 
     def _schema_of(self, name: str) -> dict[str, Any]:
+        from littlehorse.values.converter.json_schema import NOT_FINITE_DECIMALS  # slow to import
+
         own = self.schema["properties"][name] if self.is_described(name) else {}
+        if own and self._has_present_rules:
+            own = own | {NOT_FINITE_DECIMALS: True}
         return own | {"$defs": self.schema.get("$defs", {})}
 
     def _checked(self, name: str, value: VariableValue) -> VariableValue:

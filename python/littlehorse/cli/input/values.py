@@ -42,7 +42,6 @@ __all__ = [
 _JSON_TYPES = (VariableType.JSON_OBJ, VariableType.JSON_ARR)
 # The types whose values are strings in JSON.
 _QUOTED_TYPES = (VariableType.STR, VariableType.TIMESTAMP, VariableType.BYTES)
-_NOT_FINITE = ("NaN", "Infinity", "-Infinity")
 _NAIVE_TIME = re.compile(r'"([0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]{5,18})"')
 
 
@@ -77,8 +76,6 @@ def parse_annotated(
 ) -> VariableValue:
     """Like `parse_value`, for a receiver in Python, whose annotation has this schema. Other receivers have None."""
     is_scalar = declared.HasField("primitive_type") and declared.primitive_type not in _JSON_TYPES
-    if schema and text in _NOT_FINITE and declared.primitive_type == VariableType.DOUBLE:
-        return VariableValue(str=text)  # the server reads it by the schema
     is_time = declared.primitive_type == VariableType.TIMESTAMP
     if schema is None or (is_scalar and not is_time and "type" in schema):
         return parse_value(text, declared, name, role, struct_defs)

@@ -9,7 +9,7 @@ from littlehorse.client.catalog.schemas import converted, schema_of, to_json
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_schema import Schema, record_schema
+from littlehorse.values.converter.json_schema import NAIVE_TIMES, Schema, record_schema
 from littlehorse.values.readers.json_text import read_json
 from littlehorse.values.readers.schema_values import (
     allows_null,
@@ -28,6 +28,8 @@ class Answers:
         self.is_checked = bool(task.form_schema)
         """Whether the server checks answers against `schema`."""
         stored = read_json(task.form_schema or "{}")
+        self.keeps_naive_times = bool(stored.get(NAIVE_TIMES))
+        """Whether the dashboard leaves a time without a zone as it is (03/E-5301)."""
         self._types = {each.name: TypeDefinition(primitive_type=each.type) for each in task.form.fields}
         properties = {}
         for each in task.form.fields:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from functools import lru_cache, partial
 from typing import Any
 
@@ -88,11 +88,13 @@ def describe_user_task(found: InboxTask) -> dict[str, Any]:
     }
 
 
-async def outcome(connection: AsyncConnection, run: WfRun) -> dict[str, Any]:
+async def outcome(
+    connection: AsyncConnection, run: WfRun, convert: Callable[[VariableValue], object] = to_json
+) -> dict[str, Any]:
     """Returns the `output` of a completed run; for a workflow of the builder that has none, its `variables`."""
     output = next((thread.output for thread in run.thread_runs if thread.number == 0), VariableValue())
     if output.WhichOneof("value") is not None:
-        return {"output": to_json(output)}
+        return {"output": convert(output)}
     wf_spec = await connection.read(connection.rpcs.GetWfSpec, run.wf_spec_id)
     if wf_spec is not None and is_function(wf_spec):
         return {"output": None}

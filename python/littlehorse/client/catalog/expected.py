@@ -14,7 +14,7 @@ from littlehorse.client.catalog.readers import reader_of
 from littlehorse.client.catalog.schemas import converted_with, time_in
 from littlehorse.client.catalog.time_notes import TimeDescriber, may_have_times, with_time_note
 from littlehorse.model import TypeDefinition, VariableValue
-from littlehorse.values.converter.json_schema import UNCHECKED, Schema
+from littlehorse.values.converter.json_schema import NOT_FINITE_DECIMALS, UNCHECKED, Schema
 from littlehorse.values.notes._senders import SenderKind, with_sender
 from littlehorse.values.readers.composites import StructDefs
 from littlehorse.values.readers.schema_values import has_several_types, screened, sent_value, with_decimal_texts
@@ -67,7 +67,7 @@ class ExpectedValue:
             return with_sender(self._converted(content), SenderKind.JSON)
         except ValueError:
             # If the schema constrains nothing, the server would not find the mistake either.
-            if self.schema.get(UNCHECKED) or not self.schema.keys() - {"$defs", "default"}:
+            if self.schema.get(UNCHECKED) or not self.schema.keys() - {"$defs", "default", NOT_FINITE_DECIMALS}:
                 raise
             return self.read(content)  # the server names the wrong part in the terms of the schema
 
@@ -97,6 +97,13 @@ def naive_time_json(text: str) -> str:
     if not time.is_naive:
         raise ValueError("write it without a time zone")
     return time.as_written.isoformat()
+
+
+def written_time_json(text: str) -> str:
+    """Returns the JSON of a time that a person has typed, with a zone only if it has one. Raises ValueError."""
+    with local_zone(UTC):  # its clocks skip no hour
+        time = time_in(text)
+        return time.as_written.isoformat() if time.is_naive else aware_time_json(text)
 
 
 def _iso_time(text: str, needs_zone: bool) -> WrittenTime:

@@ -23,12 +23,13 @@ from littlehorse.model import (
     VariableValue,
     WfRunId,
 )
+from littlehorse.text._digits import read_with_digits
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import INTEGER, Schema, key_schema, or_null, record_schema, text_schema
 from littlehorse.values.converter.json_values import require_supported
 from littlehorse.values.notes.format import notes_of
-from littlehorse.values.notes.messages import json_data
+from littlehorse.values.notes.messages import JsonWriter
 from littlehorse.values.readers.composites import typed_value
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.timestamps import WrittenTime, parse_datetime
@@ -183,6 +184,15 @@ def to_json(value: VariableValue) -> Any:
     return jsonable(read(value), None if keeps_naive_times else UTC)
 
 
+def to_result_json(output: VariableValue) -> Any:
+    """Like `to_json`, for `dump_with_digits`. The result of a job may have more digits than a float (03/E-6307)."""
+    text = output.json_obj or output.json_arr
+    if text and not notes_of(output):
+        with suppress(ValueError):  # `to_json` reports invalid JSON
+            return read_with_digits(text)
+    return to_json(output)
+
+
 def to_exact_json(value: VariableValue) -> Any:
     """Like `to_json`, but numbers in JSON and timestamps keep all their digits. Invalid JSON stays text."""
     if value.HasField("utc_timestamp") and not notes_of(value):
@@ -212,7 +222,15 @@ def jsonable(content: object, zone: tzinfo | None = UTC) -> Any:
     if isinstance(content, WfRunId):
         return run_name(content)
     # Type notes restore any other class, such as Decimal, which gets the JSON that its sender has written.
-    return content if type(content) in (str, int, float) else json_data(content)
+    return content if type(content) in (str, int, float) else _NumberKeeper().data(content)
+
+
+class _NumberKeeper(JsonWriter):
+    """Keeps the numbers that only type notes can restore: NaN, the infinities, and integers beyond 64 bits."""
+
+    def data(self, value: Any, depth: int = 0) -> Any:
+        """See `JsonWriter`."""
+        return value if type(value) in (int, float) else super().data(value, depth)
 
 
 def _key(key: object, zone: tzinfo | None) -> str:

@@ -36,7 +36,7 @@ from littlehorse.client.catalog.schemas import (
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.definitions.spec_extensions import EXPIRES, PYTHON_RULES
-from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.definitions.spec_schemas import has_present_rules, schemas_of
 from littlehorse.durable.deploying.job_workflow import DELAY, OPTIONS
 from littlehorse.model import (
     ThreadVarDef,
@@ -45,7 +45,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_schema import WRAPPED, Schema, record_schema
+from littlehorse.values.converter.json_schema import NOT_FINITE_DECIMALS, WRAPPED, Schema, record_schema
 from littlehorse.values.converter.unions import WRAPPER
 from littlehorse.values.readers.schema_values import json_types, screened, unwrapped, without_wrapper
 
@@ -150,6 +150,11 @@ class Workflow:
         return bool(self._described) and not self.signature
 
     @property
+    def has_present_rules(self) -> bool:
+        """Whether it is Python code that a release after 0.4.0 has first deployed (03/E-6450)."""
+        return has_present_rules(self._described)
+
+    @property
     def result_schema(self) -> Schema:
         """The schema of the result."""
         schema: Schema = self._described.get("result", {})
@@ -232,6 +237,8 @@ class Workflow:
     def expected(self, name: str) -> ExpectedValue:
         """Describes an input of a version that `is_checked`."""
         schema = self.schema["properties"][name] | {"$defs": self.schema["$defs"]}
+        if self.has_present_rules:
+            schema[NOT_FINITE_DECIMALS] = True
         return ExpectedValue(schema, declared_type(self.inputs[name].var_def), partial(struct_def_in, self.struct_defs))
 
     def read_input(self, name: str, content: Any) -> VariableValue:

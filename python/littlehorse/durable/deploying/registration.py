@@ -18,7 +18,7 @@ from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find,
 from littlehorse.definitions._event_types import EVENT_TYPES, EventTypes
 from littlehorse.definitions.retention import set_failed_retention
 from littlehorse.definitions.spec_extensions import activation_header, class_name, is_resumable, needs_worker
-from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
+from littlehorse.definitions.spec_schemas import COMPILER_KEY, schemas_of, set_schemas
 from littlehorse.definitions.workflow_release import set_release
 from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.activation.masks import shown_values
@@ -37,6 +37,7 @@ from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 from littlehorse.runs.fallback.refusals import refusal_reason
+from littlehorse.values.converter.json_schema import FORMAT_BOUNDS, Schema
 from littlehorse.values.raised.writer import attributes_of
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_registration import ExplainedRefusal
@@ -75,7 +76,7 @@ class Registration(Workflow):
         """The version of each UserTaskDef that the workflow uses, by name."""
         self.event_types: EventTypes | None = None
         """The types of its events, unless it uses those of the shared definitions."""
-        self._compiler = _UNRECORDED_COMPILER
+        self._compiler: int | None = None
         """The compiler with which its code was first deployed. `register` finds that out."""
         self.binding = Binding()
         """The schemas and major versions that the workflow expects of other programs (`callees.py`)."""
@@ -118,8 +119,11 @@ class Registration(Workflow):
             tasks[name] |= {"raised": needed, "id": tasks[name]["id"] + FOR_ALL_WORKERS}
         if self.event_types is not None:
             schemas[EVENT_TYPES] = self.event_types
-        if self._compiler > _UNRECORDED_COMPILER:
-            schemas["compiler"] = self._compiler
+        if self._compiler == _UNRECORDED_COMPILER:
+            for name, schema in schemas.get("events", {}).items():
+                schemas["events"][name] = _with_zone(schema)
+        elif self._compiler is not None:
+            schemas[COMPILER_KEY] = self._compiler
         if self.exceptions:
             schemas["exceptions"] = self.exceptions
         if self.caught:
@@ -255,7 +259,7 @@ class Registration(Workflow):
             stored = self._stored(config)
         if stored is None or not has_code(stored, bundle):
             return None
-        return int(schemas_of(stored).get("compiler", _UNRECORDED_COMPILER))
+        return int(schemas_of(stored).get(COMPILER_KEY, _UNRECORDED_COMPILER))
 
     def warn_if_untrusted(self, config: LHConfig, lacks_shared_key: bool) -> bool:
         """Warns if workers with changed code would not continue the runs of the latest version (03/E-2454).
@@ -298,3 +302,12 @@ class Registration(Workflow):
         number = f"{stored.id.major_version}.{stored.id.revision}"
         self.warn(f"Workflow {self.name}: version {number} stays in force, because {reason}")
         return True
+
+
+def _with_zone(event: Schema) -> Schema:
+    """Returns the schema of an event as 0.4.0 has stored it: a time that is the whole content needs a zone."""
+    if "anyOf" in event:
+        return event | {"anyOf": [_with_zone(member) for member in event["anyOf"]]}
+    if event.get("format") != "date-time":
+        return event
+    return event | {FORMAT_BOUNDS: {"hasZone": True} | event.get(FORMAT_BOUNDS, {})}

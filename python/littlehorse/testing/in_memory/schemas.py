@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import copy
 import json
 import logging
 from collections.abc import Iterable
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
+from littlehorse.definitions.spec_schemas import COMPILER_KEY, schemas_of, set_schemas
+from littlehorse.durable.format.bundle import COMPILER
 from littlehorse.model import PutWfSpecRequest, VariableValue, WfSpec
 from littlehorse.testing.in_memory.events import Event
 
@@ -23,7 +26,10 @@ class Schemas:
         except ImportError:
             _log.info("A world checks no schemas without the extension, which is not installed")
             return
-        spec = WfSpec(thread_specs=request.thread_specs, entrypoint_thread_name=request.entrypoint_thread_name)
+        present = copy.deepcopy(request)
+        if schemas := schemas_of(request):
+            set_schemas(present, schemas | {COMPILER_KEY: COMPILER})
+        spec = WfSpec(thread_specs=present.thread_specs, entrypoint_thread_name=present.entrypoint_thread_name)
         self._checks = SchemaChecks(spec.SerializeToString())
 
     def refusal_of_inputs(self, inputs: Iterable[ActivationVariable], *, is_from_workflow: bool) -> str | None:

@@ -38,6 +38,8 @@ BOUNDS = "x-bounds"
 """The keyword for the bounds of a decimal: those of numbers, as texts, and `maxDigits` and `decimalPlaces`."""
 FIELDS = "x-fields"
 """The keyword for the names of the items of a named tuple."""
+FINITE = "x-finite"
+"""Marks a float, or the bounds of a decimal, whose annotation excludes NaN and the infinities."""
 FORMAT_BOUNDS = "x-format-bounds"
 """The keyword for the bounds of a time or a duration, as texts, with `hasZone`, and for the `version` of a UUID."""
 LAX = "x-lax"
@@ -46,6 +48,10 @@ MEMBERS = "x-members"
 """The keyword for the values of an enum by their names. It is left out if each value only spells its name."""
 MULTILINE = "x-multiline"
 """Marks a text of several lines."""
+NAIVE_TIMES = "x-naive-times"
+"""Marks the root of a form in which a time that is typed without a zone stays so. It is never stored (03/E-5301)."""
+NOT_FINITE_DECIMALS = "x-not-finite-decimals"
+"""Marks the root of inputs whose decimals may be NaN or an infinity. It is never stored (03/E-6309)."""
 OWN_DEFAULTS = "x-own-defaults"
 """Marks a record whose defaults the server does not fill in, because validators would see them."""
 PARTIAL = "x-partial"
@@ -86,3 +92,8 @@ def key_schema(schema: Schema) -> Schema:
     if schema.get("type") == "integer":
         return text_schema("integer-text")
     return schema if schema.get("type") == "string" else {"type": "string"}
+
+
+def may_lack_zone(schema: Schema) -> bool:
+    """Returns whether a schema is that of a `datetime` which may have a zone or none."""
+    return schema.get("format") == "date-time" and "hasZone" not in schema.get(FORMAT_BOUNDS, {})

@@ -92,6 +92,11 @@ def _is_same_scalar(value: object, other: object) -> bool:
     return type(value) is type(other) and (repr(value) == repr(other) if type(value) is float else value == other)
 
 
+def _is_number_outside_json(value: object) -> bool:
+    """Returns whether a value is NaN, an infinity or an integer beyond 64 bits, which are written as null or text."""
+    return type(value) in (int, float) and json_data(value) != value
+
+
 def _is_same_when_encoded(encoding: TypeEncoding, value: Any, other: Any) -> bool:
     """Returns whether `other` is an intact copy of a value of a registered type, judging by their encoded data."""
     if encoding.from_data is None:
@@ -481,6 +486,12 @@ class Describer:
         read_fields = records.fields_of(part.current)
         typed = {name: item for name, item in value.items() if name in read_fields and type(item) not in _SCALARS}
         notes = {name: self._part(item, whole.field(cls, name, read_fields), name) for name, item in typed.items()}
+        aliases = getattr(whole.codec, "aliases", {})
+        for key, item in value.items():
+            name = aliases.get(key, key)
+            if name in read_fields and _is_number_outside_json(item):
+                field = whole.field(cls, name, read_fields)._replace(data=json_data(item))
+                notes[str(key)] = self._part(item, field, key)
         return _shortest({"parts": {name: note for name, note in notes.items() if note}})
 
     # ---- Records

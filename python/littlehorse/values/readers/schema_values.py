@@ -19,7 +19,7 @@ from typing import Any, TypeVar
 from littlehorse.model import VariableType, VariableValue
 from littlehorse.text.definition_names import folded_name
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_schema import ALIASES, UNCHECKED, WRAPPED, Schema
+from littlehorse.values.converter.json_schema import ALIASES, NOT_FINITE_DECIMALS, UNCHECKED, WRAPPED, Schema
 from littlehorse.values.converter.json_values import require_supported
 from littlehorse.values.converter.unions import WRAPPER
 from littlehorse.values.readers.json_text import WrittenFloat, read_json, write_json
@@ -195,7 +195,7 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
 
     The server tolerates some values for the sake of Python programs, but from a person they are probably mistakes. A
     field that no record at its position has may be a typo, so it is refused, or dropped with `drops_unknown`. A decimal
-    must be finite, or spelled as in a result. A whole number becomes a float where a float is declared, because
+    must be finite, unless `root` says otherwise. A whole number becomes a float where a float is declared, because
     JavaScript cannot write 2.0.
     """
     members = list({id(it): it for each in schemas for it in members_of(each, root)}.values())
@@ -206,7 +206,8 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
     if type(content) is int and abs(content) < 1e308 and {each["type"] for each in members} == {"number"}:
         return float(content)
     is_decimal = {each.get("format") for each in members} == {"decimal"}
-    if is_decimal and type(content) is str and content not in NOT_FINITE and _NOT_FINITE_WORD.search(content):
+    allowed = NOT_FINITE if root.get(NOT_FINITE_DECIMALS) else ()
+    if is_decimal and type(content) is str and content not in allowed and _NOT_FINITE_WORD.search(content):
         raise ValueMismatch("must be a finite decimal number")
     if is_decimal and type(content) is float and float(f"{content:.15g}") != content:  # its parser may have rounded it
         raise ValueMismatch("must be text if it has more than 15 digits")

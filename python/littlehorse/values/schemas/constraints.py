@@ -9,7 +9,16 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any
 
-from littlehorse.values.converter.json_schema import BOUNDS, FORMAT_BOUNDS, LAX, MULTILINE, STRIPPED, UNCHECKED, Schema
+from littlehorse.values.converter.json_schema import (
+    BOUNDS,
+    FINITE,
+    FORMAT_BOUNDS,
+    LAX,
+    MULTILINE,
+    STRIPPED,
+    UNCHECKED,
+    Schema,
+)
 from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.passing.conditions import is_field_info
 
@@ -72,6 +81,8 @@ def _bounded(schema: Schema, metadata: list[object], strips: bool, has_patterns:
         return schema | ({FORMAT_BOUNDS: limits} if limits else {})
     bounds: Schema = {STRIPPED: True} if kind == "string" and strips else {}
     for each in metadata:
+        if kind in ("number", "decimal") and getattr(each, "allow_inf_nan", None) is False:
+            bounds[FINITE] = True
         for attribute, keyword in _KEYWORDS.get(kind, {}).items():
             bound = getattr(each, attribute, None)
             if keyword == "pattern":

@@ -16,6 +16,7 @@ from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, Not
 from littlehorse.client_interceptors import retry_delay_seconds
 from littlehorse.connection.trouble import is_connection_failure
 from littlehorse.runs.fallback.refusals import refused_value
+from littlehorse.text._digits import dump_with_digits
 from littlehorse.values.converter import ValueMismatch
 
 JSON = "application/json"
@@ -43,8 +44,8 @@ def json_response(
     """Returns a response with a line of JSON. NaN and infinities, which JSON lacks, become text."""
     try:
         text = _ENCODER.encode(content)
-    except ValueError:
-        text = _ENCODER.encode(json.loads(json.dumps(content), parse_constant=str))
+    except (TypeError, ValueError):  # it has a long number, or one that JSON lacks
+        text = dump_with_digits(content, separators=(",", ":"))
     return Response(f"{text}\n", status, headers, media_type)
 
 

@@ -18,6 +18,7 @@ from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_end import read_at_end
 from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.catalog.descriptions import failure_content, outcome, summary, time_text
+from littlehorse.client.catalog.schemas import to_result_json
 from littlehorse.client.errors import Conflict
 from littlehorse.client.failures import failure_of
 from littlehorse.client.repairs import report_rescue, skip_named
@@ -75,7 +76,7 @@ async def state_of(connection: CallerConnection, run: WfRun) -> dict[str, Any]:
 
 
 async def _result_of(connection: CallerConnection, run: WfRun) -> dict[str, Any]:
-    found = await outcome(connection, run)
+    found = await outcome(connection, run, to_result_json)
     result = found.pop("output", None)
     # A real result may equal the mask, so only the history can tell whether it is masked.
     if result == MASK and (await connection.call_admin("GetWfRunHistory", run.id)).has_masked_output:

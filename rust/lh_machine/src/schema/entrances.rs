@@ -423,8 +423,11 @@ fn read_event<'a>(
     let mut schemas: Vec<&Schema> = Vec::new();
     for spec in receivers {
         let Some(schema) = spec.schemas().and_then(|it| it.events.get(name)) else { return Ok(content) };
-        if schemas.iter().all(|known| known.digest != schema.digest) {
-            schemas.push(schema);
+        match schemas.iter_mut().find(|known| known.digest == schema.digest) {
+            // The event may reach a run of either version.
+            Some(known) if !schema.reads_special_floats => *known = schema,
+            Some(_) => {}
+            None => schemas.push(schema),
         }
     }
     let fits =

@@ -82,6 +82,9 @@ impl Schemas {
         let named = |part: &str| -> Result<BTreeMap<String, Schema>, String> {
             members(part).map(|(name, schema)| Ok((name.clone(), compile(schema)?))).collect()
         };
+        // Code that 0.4.0 has deployed may rely on the refusal of NaN, and so may any task, which has no versions.
+        let reads_special_floats = json["compiler"].is_number();
+        let with_floats = |schema: Schema| Schema { reads_special_floats, ..schema };
         let mut task_results = BTreeMap::new();
         for (name, task) in members("tasks") {
             let (schema, is_external) = (compile(&task["result"])?, task["external"] == true);
@@ -90,7 +93,7 @@ impl Schemas {
             }
         }
         Ok(Self {
-            inputs: json.get("inputs").map(compile).transpose()?,
+            inputs: json.get("inputs").map(compile).transpose()?.map(with_floats),
             result: json.get("result").map(compile).transpose()?,
             variables: named("variables")?,
             task_results,
@@ -99,7 +102,7 @@ impl Schemas {
             child_results: members("children")
                 .filter_map(|(name, child)| Some((name.clone(), compile(&child["result"]).ok()?)))
                 .collect(),
-            events: named("events")?,
+            events: named("events")?.into_iter().map(|(name, schema)| (name, with_floats(schema))).collect(),
             event_types: event_types::parse(&json["event_types"]),
             forms: named("forms")?,
             attributes: json["attributes"].clone(),
@@ -125,7 +128,7 @@ impl Schemas {
     /// As [`Self::parse`].
     pub fn of_job(task_def: &str, result: &str) -> Result<Self, String> {
         let result: Json = serde_json::from_str(result).map_err(|error| error.to_string())?;
-        let schema = Schema::compile(&result, &Json::Null)?;
+        let schema = Schema { reads_special_floats: true, ..Schema::compile(&result, &Json::Null)? };
         let expected = schema.has_rules_for_result(true).then_some(TaskResult { schema, is_external: true });
         let task_results = expected.map(|expected| (task_def.to_owned(), expected)).into_iter().collect();
         Ok(Self { task_results, ..Self::default() })

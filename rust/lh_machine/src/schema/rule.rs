@@ -7,6 +7,7 @@ use serde_json::Value as Json;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{decimal::ExactNumber, formats::TextFormat};
+use crate::{MachineVersion, version::SPECIAL_FLOATS};
 
 /// Returns whether a bound allows a value that compares with it in this way.
 type Comparison = fn(Ordering) -> bool;
@@ -30,6 +31,8 @@ pub struct Schema {
     pub class_names: Vec<String>,
     /// Whether any of its rules `is_file`.
     pub has_files: bool,
+    /// Whether a float may be a text such as `NaN`, and must then keep its bounds (03/E-6309).
+    pub reads_special_floats: bool,
 }
 
 /// A part of a schema.
@@ -79,6 +82,16 @@ pub struct NumberBounds {
     pub step: Option<ExactNumber>,
     pub digits_max: Option<u64>,
     pub places_max: Option<u64>,
+    /// Whether the annotation excludes NaN and the infinities.
+    pub is_finite: bool,
+}
+
+impl NumberBounds {
+    /// Returns whether they allow NaN or an infinity. NaN breaks every limit.
+    pub fn allow_special(&self, float: f64) -> bool {
+        let is_within = |limit: &ValueLimit<ExactNumber>| float.partial_cmp(&0.0).is_some_and(limit.allows);
+        !self.is_finite && self.step.is_none() && self.limits.iter().all(is_within)
+    }
 }
 
 #[derive(Debug)]
@@ -180,8 +193,14 @@ impl Schema {
             digest: xxh3_128(&text),
             class_names: names.iter().map(|name| (*name).to_owned()).collect(),
             has_files: definitions.iter().any(Rule::has_files),
+            reads_special_floats: false,
             definitions,
         })
+    }
+
+    /// Returns whether it `reads_special_floats` in a machine version.
+    pub fn has_special_floats(&self, version: MachineVersion) -> bool {
+        self.reads_special_floats && version.is_at_least(SPECIAL_FLOATS)
     }
 
     /// Returns whether any of its classes has a field with this name or alias.
@@ -353,6 +372,7 @@ fn bounds_of(schema: &Json) -> NumberBounds {
         step: number("multipleOf"),
         digits_max: schema["maxDigits"].as_u64(),
         places_max: schema["decimalPlaces"].as_u64(),
+        is_finite: schema["x-finite"] == true,
     }
 }
 

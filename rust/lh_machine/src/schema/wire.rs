@@ -10,14 +10,14 @@ use super::{
     formats::{TextFormat, date_time_text},
     offsets,
     reader::{self, Defaults, Mismatch, Strictness},
-    rule::{Rule, RuleKind, Schema},
+    rule::{NumberBounds, Rule, RuleKind, Schema},
 };
 use crate::{
     MachineVersion,
     node::instant,
     pb::{self, TypeDefinition, VariableType, VariableValue, variable_value::Value},
     value::{self, StructDefs, json, json_conversion, types},
-    version::{SPECIAL_FLOATS, STRICT_SCHEMAS, TIMESTAMP_OFFSETS},
+    version::{STRICT_SCHEMAS, TIMESTAMP_OFFSETS},
 };
 
 /// The only key of the object around a value of a union without a common type.
@@ -92,11 +92,11 @@ fn read_with(
     defaults: Defaults,
     version: MachineVersion,
 ) -> Result<Option<VariableValue>, Mismatch> {
-    let Some(text) = text_of(value) else { return Ok(None) };
-    let Some(data) = Data::parse(&text).filter(has_distinct_keys) else { return Ok(None) };
-    if let Some(float) = data.text().and_then(|text| whole_special_float(text, rule, strictness, version)) {
+    if let Some(float) = whole_special_float((schema, rule), value, strictness, version)? {
         return Ok(Some(value::of(Value::Double(float))));
     }
+    let Some(text) = text_of(value) else { return Ok(None) };
+    let Some(data) = Data::parse(&text).filter(has_distinct_keys) else { return Ok(None) };
     let wrapped = match &data.content {
         Content::Members(members) if rule.is_wrapped && members.len() == 1 => data.member(WRAPPER),
         _ => None,
@@ -153,11 +153,30 @@ fn read_with(
 }
 
 /// Returns the float that a text such as `NaN` stands for, if a whole value is declared as a float (03/E-6309).
-fn whole_special_float(text: &str, rule: &Rule, strictness: Strictness, version: MachineVersion) -> Option<f64> {
+///
+/// # Errors
+/// The value is such a float already, and its bounds exclude it.
+fn whole_special_float(
+    (schema, rule): (&Schema, &Rule),
+    value: &VariableValue,
+    strictness: Strictness,
+    version: MachineVersion,
+) -> Result<Option<f64>, Mismatch> {
+    let applies = strictness == Strictness::Strict && schema.has_special_floats(version);
+    match (&value.value, applies.then(|| float_bounds(rule)).flatten()) {
+        (Some(Value::Str(text)), Some(bounds)) => Ok(reader::special_float(text, bounds).map(|(float, _)| float)),
+        (Some(Value::Double(float)), Some(bounds)) if !float.is_finite() && !bounds.allow_special(*float) => {
+            Err(Mismatch::out_of_bounds("must be a finite number"))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Returns the bounds of a rule whose only values besides null are floats.
+fn float_bounds(rule: &Rule) -> Option<&NumberBounds> {
     let mut members = rule.present_members();
     let (RuleKind::Double(bounds), None) = (&members.next()?.kind, members.next()) else { return None };
-    let (float, _) = reader::special_float(text, bounds)?;
-    (strictness == Strictness::Strict && version.is_at_least(SPECIAL_FLOATS)).then_some(float)
+    Some(bounds)
 }
 
 /// Gives the fields of Structs in JSON the names that their StructDef has, and returns whether any field was renamed.

@@ -31,8 +31,9 @@ def test_starts_events_and_answers(
 ) -> None:
     """03/E-5301, 06/E-5320."""
     drawn = [sample for sample in map(sample_of, range(100, 1000)) if sample.value.json and not sample.is_omitted]
-    drawn = [sample for sample in drawn if not sample.is_naive_time]  # the label of a field names a zone
-    samples = [next(sample for sample in drawn if sample.kind.annotation == wanted) for wanted in ANNOTATIONS]
+    zoned = [sample for sample in drawn if not sample.is_naive_time]
+    samples = [next(sample for sample in zoned if sample.kind.annotation == wanted) for wanted in ANNOTATIONS]
+    samples.append(next(sample for sample in drawn if sample.is_naive_time and sample.kind.annotation == "datetime"))
     # The form has the containers as its prefill, and the user leaves them as they are.
     in_form = [sample._replace(is_omitted=not sample.kind.is_text) for sample in samples]
     (tmp_path / "form").mkdir()

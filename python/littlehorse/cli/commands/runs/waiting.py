@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import json
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,6 +17,7 @@ from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import COMPLETED, LHStatus, VariableValue, WfRun
 from littlehorse.runs.display.spelling import status_word
 from littlehorse.runs.display.terminal import ANYWHERE, Screen
+from littlehorse.text._digits import dump_with_digits, read_with_digits
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import parse_duration
 
@@ -64,8 +64,8 @@ def result(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         raise CliError(f"Run {name} has completed, but its result is masked.")
     data = _data_of(output)
     case = output.WhichOneof("value")
-    if case in ("json_obj", "json_arr") and json.loads(getattr(output, case)) != data:  # it has null for NaN
-        setattr(output, case, json.dumps(data, ensure_ascii=False, separators=(",", ":")))
+    if case in ("json_obj", "json_arr") and read_with_digits(getattr(output, case)) != data:  # it has null for NaN
+        setattr(output, case, dump_with_digits(data, ensure_ascii=False, separators=(",", ":")))
     # The result of a union type is stored as {"value": ...}. Only its schema tells that from a real dict.
     if isinstance(data, dict) and data.keys() == {"value"}:
         wf_spec = if_permitted(lambda: find(connection, "GetWfSpec", wf_run.wf_spec_id), otherwise=None)
@@ -75,9 +75,9 @@ def result(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
 def _data_of(output: VariableValue) -> Any:
     """Returns the JSON of a result as the HTTP API shows it, with texts for NaN and the infinities (03/E-6309)."""
-    from littlehorse.client.catalog.schemas import to_json  # slow to import
+    from littlehorse.client.catalog.schemas import to_result_json  # slow to import
 
-    return json.loads(json.dumps(to_json(output)), parse_constant=str)
+    return read_with_digits(dump_with_digits(to_result_json(output)))
 
 
 def _ended(connection: Connection, arguments: argparse.Namespace, *, follows: bool = False) -> WfRun:

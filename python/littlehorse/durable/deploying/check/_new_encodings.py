@@ -1,17 +1,18 @@
-"""Names the values that a new version reads in another way than the deployed one, although its code is the same."""
+"""Names the values that a new version reads in another way than the deployed one, despite the same annotations."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
-from littlehorse.values.converter.json_schema import FORMAT_BOUNDS, Schema
-from littlehorse.values.readers.schema_values import members_of
+from littlehorse.values.converter.json_schema import BOUNDS, FINITE, Schema, may_lack_zone
 from littlehorse.values.schemas._files import has_files
+
+_EXCLUDING_NAN = frozenset(("minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", FINITE))
 
 
 def changed_encodings(name: str, deployed: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
-    """Yields a note for the files and for each time of a workflow or a task. The arguments are its stored schemas."""
+    """Yields a note for the files of a workflow or a task. The arguments are its stored schemas."""
     known_files = dict(_bytes_fields(deployed))
     files = sorted({field for field, is_file in _bytes_fields(new) if is_file and known_files.get(field) is False})
     if files:
@@ -19,12 +20,51 @@ def changed_encodings(name: str, deployed: Mapping[str, Any], new: Mapping[str, 
             f"In {name}, the bytes of {', '.join(files)} become base64 outside Python. If other programs send or read "
             'them as text, set val_json_bytes="utf8" in the configuration of the model'
         )
-    for event, schema in new.get("events", {}).items():
-        if _zone_demands(deployed.get("events", {}).get(event, {})) == {True} and _zone_demands(schema) == {None}:
-            yield (
-                f"In {name}, a time without a zone in the event {event} now arrives without one, as in a start. To "
-                "demand a zone, annotate it as AwareDatetime"
-            )
+
+
+def changed_rules(name: str, new: Mapping[str, Any]) -> Iterator[str]:
+    """Yields a note for the times and for the numbers of a workflow whose code first changes after 0.4.0."""
+    entering = [*_values_in({"": new.get("inputs", {})}), *_values_in(new.get("events", {}))]
+    classes_of_forms = {name: {"$defs": form.get("$defs", {})} for name, form in new.get("forms", {}).items()}
+    typed = [*entering, *_values_in(classes_of_forms)]
+    if times := sorted({value.name for value in typed if may_lack_zone(value.schema)}):
+        yield (
+            f"In {name}, a time without a zone in {', '.join(times)} now arrives without one, also from the dashboard "
+            "and in an event. To get a zone, annotate it as AwareDatetime"
+        )
+    if numbers := sorted({value.name for value in entering if _may_be_nan(value.schema)}):
+        yield (
+            f'In {name}, JSON may now have "NaN" for {", ".join(numbers)}, and no such float is above a limit. To '
+            "refuse it, annotate a bound such as Field(ge=0), or Field(allow_inf_nan=False)"
+        )
+
+
+class _SingleValue(NamedTuple):
+    """A value without parts, with the name of the parameter, event or field that has it."""
+
+    name: str
+    schema: Schema
+
+
+def _values_in(roots: Mapping[str, Schema]) -> Iterator[_SingleValue]:
+    for name, root in roots.items():
+        yield from _single_values(name, root)
+        for cls, definition in root.get("$defs", {}).items():
+            yield from _single_values(cls, definition)
+
+
+def _single_values(name: str, schema: Schema) -> Iterator[_SingleValue]:
+    for field, part in schema.get("properties", {}).items():
+        yield from _single_values(f"{name}.{field}" if name else field, part)
+    items = (schema.get(keyword) for keyword in ("items", "additionalProperties"))
+    for part in (*schema.get("anyOf", ()), *schema.get("prefixItems", ()), *filter(None, items)):
+        yield from _single_values(name, part)
+    yield _SingleValue(name, schema)
+
+
+def _may_be_nan(schema: Schema) -> bool:
+    is_number = schema.get("type") == "number" or schema.get("format") == "decimal"
+    return is_number and _EXCLUDING_NAN.isdisjoint(schema | schema.get(BOUNDS, {}))
 
 
 def _bytes_fields(schemas: object) -> Iterator[tuple[str, bool]]:
@@ -38,8 +78,3 @@ def _bytes_fields(schemas: object) -> Iterator[tuple[str, bool]]:
                     yield f"{cls}.{field}", has_files(schema)
         elif key != "forms":  # their files have always been base64
             yield from _bytes_fields(part)
-
-
-def _zone_demands(schema: Schema) -> set[bool | None]:
-    times = (member for member in members_of(schema, schema) if member.get("format") == "date-time")
-    return {time.get(FORMAT_BOUNDS, {}).get("hasZone") for time in times}

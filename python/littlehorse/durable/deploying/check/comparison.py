@@ -26,10 +26,10 @@ from littlehorse.connection.reads import find
 from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.definitions.compatibility import breaks_callers
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES, is_resumable, needs_worker
-from littlehorse.definitions.spec_schemas import external_children, schemas_of
+from littlehorse.definitions.spec_schemas import external_children, has_present_rules, schemas_of
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.check import boundaries
-from littlehorse.durable.deploying.check._new_encodings import changed_encodings
+from littlehorse.durable.deploying.check._new_encodings import changed_encodings, changed_rules
 from littlehorse.durable.deploying.check._retention import extended_runs
 from littlehorse.durable.deploying.check.arguments import may_pass
 from littlehorse.durable.deploying.check.boundaries import Defaulted, Schemas
@@ -45,6 +45,7 @@ from littlehorse.durable.deploying.check.removals import RemovalCheck
 from littlehorse.durable.deploying.check.shared_events import check_receivers, new_receivers
 from littlehorse.durable.deploying.check.task_defs import TaskDefCheck
 from littlehorse.durable.deploying.plan import Plan
+from littlehorse.durable.deploying.stored_code import has_code
 from littlehorse.durable.deploying.task_schemas import function_id
 from littlehorse.model import (
     ExternalEventDefId,
@@ -164,6 +165,8 @@ class DeploymentCheck:
             if latest := self._replaced(name):
                 self._findings.breaking_changes += self._broken_stored_events(latest)
                 self._findings.notes += changed_encodings(name, schemas_of(latest), self._workflows[name])
+                if self._gets_present_rules(latest):
+                    self._findings.notes += changed_rules(name, self._workflows[name])
                 if name not in self._inheriting_retention:
                     self._findings.notes += extended_runs(self._call, latest, self._requests[name])
                 if is_strict and needs_worker(self._requests[name]):
@@ -273,6 +276,11 @@ class DeploymentCheck:
                 raise
             self._findings.notes.append(f"Other workflows that call these tasks were not checked: {error.details()}")
         return find_in_use(self._call, list(self._workflows)), False
+
+    def _gets_present_rules(self, latest: WfSpec) -> bool:
+        """Returns whether this is the first change to code that a release up to 0.4.0 has deployed (03/E-6450)."""
+        bundle = self._deployment.bundles.get(latest.id.name)
+        return bundle is not None and not has_present_rules(schemas_of(latest)) and not has_code(latest, bundle)
 
     def _replaced(self, name: str) -> WfSpec | None:
         """Returns the stored version that this deployment replaces, which is the latest version of the workflow.

@@ -15,7 +15,7 @@ from littlehorse.connection._version_key import VersionKey
 from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, WfSpecSource
 from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.definitions.signers import Restriction, SignedForm
-from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.definitions.spec_schemas import has_present_rules, schemas_of
 from littlehorse.model import (
     ASSIGNED,
     UNASSIGNED,
@@ -50,7 +50,7 @@ from littlehorse.server.search.inbox.title_values import (
 )
 from littlehorse.server.search.run_index import RunIndex, whole_record
 from littlehorse.shard.scan import FORMAT, View
-from littlehorse.values.converter.json_schema import Schema
+from littlehorse.values.converter.json_schema import NAIVE_TIMES, Schema
 from littlehorse.values.notes.secrets import has_secret_notes
 
 # Largest value that is taken directly from a record. It is well below the size from which rows shorten a value.
@@ -170,7 +170,9 @@ class TaskReader:
         thread = node.node_run.id.thread_run_number
         key = (shard, run.migration.spec_uids.get(thread, run.spec_uid))
         if key not in self._schemas:
-            self._schemas[key] = schemas_of(self._spec(shard, run, thread)).get("forms", {})
+            schemas = schemas_of(self._spec(shard, run, thread))
+            rules = {NAIVE_TIMES: True} if has_present_rules(schemas) else {}
+            self._schemas[key] = {name: form | rules for name, form in schemas.get("forms", {}).items()}
         return self._schemas[key]
 
     def run_record(self, shard: int, id: WfRunId) -> RunRecord:

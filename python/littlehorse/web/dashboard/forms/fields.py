@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from littlehorse.values.converter.json_schema import BOUNDS, FORMAT_BOUNDS, INTEGER, MULTILINE, Schema
+from littlehorse.values.converter.json_schema import BOUNDS, FORMAT_BOUNDS, INTEGER, MULTILINE, Schema, may_lack_zone
 from littlehorse.values.readers.schema_values import json_types, members_of
 
 ABSENT: Final = object()
@@ -22,7 +22,7 @@ _KINDS = {
     "BOOL": "Yes or no", "BYTES": "Bytes", "CHOICE": "Choice", "DATE": "Date", "DECIMAL": "Decimal number",
     "DOUBLE": "Number", "DURATION": "Duration", "ID": "UUID", "INT": "Whole number", "JSON_ARR": "List", "LIST": "List",
     "JSON_OBJ": "Object", "MAP": "Entries", "ROW": "Row", "TIME": "Time of day", "TIMESTAMP": "Date and time",
-    "LOCAL_TIME": "Date and time",
+    "LOCAL_TIME": "Date and time", "WRITTEN_TIME": "Date and time",
 }  # fmt: skip
 """The titles of the members of a union."""
 _LIMITS = {
@@ -107,17 +107,22 @@ class FormField:
         return next((k for k, it in self.choices.items() if it == content and isinstance(it, bool) is is_bool), None)
 
 
-def fields_of(record: Schema) -> dict[str, FormField]:
-    """Returns the fields for the properties of a schema. One without a title is shown under its name."""
-    builder, required = _FieldBuilder(record), record.get("required", ())
+def fields_of(record: Schema, keeps_naive_times: bool = False) -> dict[str, FormField]:
+    """Returns the fields for the properties of a schema. One without a title is shown under its name.
+
+    A time that is typed without a zone gets that of the page, unless the form `keeps_naive_times` (03/E-5301).
+    """
+    builder = _FieldBuilder(record, keeps_naive_times)
+    required = record.get("required", ())
     return {
         name: builder.field(name, name, schema, (), name in required) for name, schema in record["properties"].items()
     }
 
 
 class _FieldBuilder:
-    def __init__(self, root: Schema) -> None:
+    def __init__(self, root: Schema, keeps_naive_times: bool) -> None:
         self._root, self._count = root, 0
+        self._keeps_naive_times = keeps_naive_times
 
     def field(
         self, name: str, title: str, schema: Schema, outer: tuple[int, ...], is_required: bool = True
@@ -157,6 +162,8 @@ class _FieldBuilder:
             return replace(found, type="CHOICE", choices=dict(zip(texts, values, strict=True)))
         if schema.get("format") == "date-time" and schema.get(FORMAT_BOUNDS, {}).get("hasZone") is False:
             return replace(found, type="LOCAL_TIME", help="A date and a time without a zone, e.g. 2026-12-20 14:30.")
+        if self._keeps_naive_times and may_lack_zone(schema):
+            return replace(found, type="WRITTEN_TIME", help="It has a zone only if you add one, such as +01:00.")
         if kind == "string":
             is_line = "pattern" in schema or schema.get("maxLength", _LINE_LENGTH_MAX + 1) <= _LINE_LENGTH_MAX
             text = "LINES" if is_multiline or schema.get(MULTILINE) else "LINE" if is_line else "STR"

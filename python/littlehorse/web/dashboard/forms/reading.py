@@ -21,7 +21,7 @@ from zoneinfo import ZoneInfo
 
 import grpc
 
-from littlehorse.client.catalog.expected import aware_time_json, naive_time_json
+from littlehorse.client.catalog.expected import aware_time_json, naive_time_json, written_time_json
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.runs.fallback.refusals import refused_value
@@ -234,6 +234,8 @@ class Reading:
                     return aware_time_json(text)
             case "LOCAL_TIME":
                 return naive_time_json(text)
+            case "WRITTEN_TIME":
+                return written_time_json(text)
             case "TIME":
                 return _time_of_day(plain(text))
             case "DURATION":

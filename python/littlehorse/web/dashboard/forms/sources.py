@@ -21,6 +21,7 @@ from littlehorse.client.catalog.workflow import Workflow, needs_source
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.reads import PERMISSION_DENIED
 from littlehorse.definitions._event_types import own_event_types, with_own_type
+from littlehorse.definitions.spec_schemas import has_present_rules, schemas_of
 from littlehorse.model import (
     ExternalEventDef,
     ExternalEventDefId,
@@ -67,15 +68,14 @@ def fetch_workflow(client: ServerClient, wf_spec: WfSpec) -> Workflow:
 
 def start_form(workflow: Workflow) -> Form:
     """Returns the form for the inputs of a workflow."""
-    return Form(fields_of(workflow.schema), workflow.read_input, workflow.content_of)
+    return Form(fields_of(workflow.schema, workflow.has_present_rules), workflow.read_input, workflow.content_of)
 
 
 def answer_form(task: InboxTask) -> Form:
     """Returns the form of a user task. Its results can be null only if it has a schema."""
     answers = Answers(task)
-    fields = {
-        name: replace(each, is_nullable=answers.takes_null(name)) for name, each in fields_of(answers.schema).items()
-    }
+    derived = fields_of(answers.schema, answers.keeps_naive_times)
+    fields = {name: replace(each, is_nullable=answers.takes_null(name)) for name, each in derived.items()}
     return Form(fields, answers.value_of, answers.content_of)
 
 
@@ -84,7 +84,7 @@ def event_form(client: ServerClient, name: str, run: WfRunId | None) -> Form:
     version = WfSpec() if run is None else fetch_version(client.call, run)
     schema = event_schema_in(version, name)
     if schema:
-        return _content_form(schema)
+        return _content_form(schema, has_present_rules(schemas_of(version)))
     definition: ExternalEventDef = client.call("GetExternalEventDef", ExternalEventDefId(name=name))
     declared = with_own_type(definition, own_event_types(version)).type_information.return_type
     has_type = declared.WhichOneof("defined_type") is not None
@@ -95,10 +95,10 @@ def event_form(client: ServerClient, name: str, run: WfRunId | None) -> Form:
     return replace(form, fields={CONTENT: replace(form.fields[CONTENT], title="Content", is_required=has_type)})
 
 
-def _content_form(schema: Schema) -> Form:
+def _content_form(schema: Schema, keeps_naive_times: bool = False) -> Form:
     """Returns the form for an event of a Python workflow. Without an annotation, the content is optional."""
     root = record_schema({CONTENT: schema | {"title": "Content"}}, [CONTENT] if schema else [])
-    fields = fields_of(root | {"$defs": schema.get("$defs", {})})
+    fields = fields_of(root | {"$defs": schema.get("$defs", {})}, keeps_naive_times)
     return Form(fields, lambda _, content: ExpectedValue(schema).read_typed(content))
 
 

@@ -22,10 +22,7 @@ use super::{
     decimal::ExactNumber,
     rule::{LengthBounds, ListRule, MapRule, Rule, RuleKind, Schema},
 };
-use crate::{
-    MachineVersion,
-    version::{SPECIAL_FLOATS, STRICT_SCHEMAS},
-};
+use crate::{MachineVersion, version::STRICT_SCHEMAS};
 
 /// The budget of steps for any value, and the further steps for each of its bytes. A step is the visit of a part or a
 /// field. Only nested unions whose members look the same can exceed the budget.
@@ -68,7 +65,7 @@ impl Mismatch {
         Self { path: Vec::new(), allowed, is_unreadable: false, is_out_of_bounds: false, is_unknown_choice: false }
     }
 
-    fn out_of_bounds(allowed: impl Into<String>) -> Self {
+    pub fn out_of_bounds(allowed: impl Into<String>) -> Self {
         Self { is_out_of_bounds: true, ..Self::new(allowed) }
     }
 
@@ -169,7 +166,7 @@ pub fn read(
         is_probing: false,
         follows_hints: false,
         defaults,
-        accepts_special_floats: version.is_at_least(SPECIAL_FLOATS)
+        accepts_special_floats: schema.has_special_floats(version)
             && strictness == Strictness::Strict
             && data.text().is_none(),
         version,

@@ -91,7 +91,8 @@ impl Reader<'_> {
         let Some(number) = data.number().or(data.text()).and_then(ExactNumber::parse) else {
             // Infinity and NaN are accepted, because Python programs use them for "no limit" and "unknown".
             let is_special = matches!(data.text(), Some("Infinity" | "-Infinity" | "NaN"));
-            if is_special && strictness != Strictness::Lax && bounds.limits.is_empty() {
+            let must_be_finite = bounds.is_finite && self.schema.has_special_floats(self.version);
+            if is_special && strictness != Strictness::Lax && bounds.limits.is_empty() && !must_be_finite {
                 return self.copy(data);
             }
             return Err(Mismatch::new(r#"must be a decimal number such as "9.90""#).unreadable());
@@ -124,8 +125,7 @@ pub(in crate::schema) fn special_float(text: &str, bounds: &NumberBounds) -> Opt
         "-Infinity" => (f64::NEG_INFINITY, "-inf"),
         _ => return None,
     };
-    let is_allowed = bounds.limits.iter().all(|limit| float.partial_cmp(&0.0).is_some_and(limit.allows));
-    (is_allowed && bounds.step.is_none()).then_some((float, note))
+    bounds.allow_special(float).then_some((float, note))
 }
 
 fn number_in(data: &Data<'_>, is_lax: bool) -> Option<ExactNumber> {

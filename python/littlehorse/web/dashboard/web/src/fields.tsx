@@ -29,6 +29,7 @@ export interface FieldSpec {
 const HINTS: Record<string, string> = {
   JSON_OBJ: '{"key": "value"}', JSON_ARR: "[…]", BYTES: "base64", WF_RUN_ID: "id of a run", TIMESTAMP: `${dateForm()} HH:MM`,
   STRUCT: '{"field": "value"}', MAP: '{"key": "value"}', ARRAY: "[…]", JSON: "JSON", DATE: dateForm(), TIME: "HH:MM", DURATION: "such as 1h 30min",
+  WRITTEN_TIME: `${dateForm()} HH:MM`,
 };
 // Text on one line. All other types have a text area, which grows with its content.
 const ONE_LINE = ["ID", "LINE", "INT", "DOUBLE", "DECIMAL", "TIME", "DURATION", "WF_RUN_ID"];
@@ -37,6 +38,7 @@ const MODES: Record<string, "numeric" | "decimal"> = { INT: "numeric", DOUBLE: "
 // The types of the browser's calendar, and their formats.
 const CALENDARS: Record<string, ["date" | "datetime-local", RegExp]> = {
   DATE: ["date", /^\d{4}-\d\d-\d\d/], TIMESTAMP: ["datetime-local", /^\d{4}-\d\d-\d\dT\d\d:\d\d/],
+  WRITTEN_TIME: ["datetime-local", /^\d{4}-\d\d-\d\dT\d\d:\d\d/],
 };
 const LINE_LENGTH = 60;
 const LINES_MAX = 20;
@@ -167,12 +169,15 @@ function MomentInput({ kind, shared, enter }: { kind: string; shared: { value: s
   const calendar = useRef<HTMLInputElement>(null);
   const [type, format] = CALENDARS[kind]!;
   const [chosen = ""] = format.exec(shared.value.replace(" ", "T")) ?? [];
+  // The label of such a field names no zone, so the calendar keeps the offset in its text.
+  const [offset = ""] = (kind === "WRITTEN_TIME" && /(?:Z|[+-]\d\d:\d\d)$/.exec(shared.value)) || [];
+  const choose = (value: string) => enter(value ? value.replace("T", " ") + offset : null);
   return (
     <span class="moment">
       <input {...shared} type="text" autocomplete="off" />
       {!shared.disabled && <button type="button" aria-label="Open the calendar" onClick={() => calendar.current?.showPicker()}><Icon name="calendar" /></button>}
       <input ref={calendar} type={type as "date"} tabIndex={-1} aria-hidden="true"
-        value={chosen} onInput={(event) => enter(event.currentTarget.value.replace("T", " ") || null)} />
+        value={chosen} onInput={(event) => choose(event.currentTarget.value)} />
     </span>
   );
 }

@@ -1,0 +1,170 @@
+"""Code that 0.4.0 has deployed reads times and NaN as before, and changed code by the present rules (03/E-6450)."""
+
+import json
+import math
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from types import ModuleType
+
+import httpx
+import pytest
+from google.protobuf.json_format import MessageToDict
+
+from littlehorse.cli.main import main
+from littlehorse.client import Client, InvalidRequest
+from littlehorse.durable import deploy
+from littlehorse.durable.compiler.freezing.settings import provenance
+from littlehorse.testing import Server
+from littlehorse.text.run_ids import run_id_of
+from littlehorse.web.dashboard import writes
+from littlehorse.web.dashboard.server_client import ServerClient, ServerTarget
+from tests.durable.values.modules import SECONDS, module_of
+from tests.support.driver import eventually
+from tests.web.api.conftest import ok, problem, serving
+from tests.web.dashboard.forms.conftest import open_task
+
+PROGRAM = """
+from typing import Annotated
+from pydantic import AwareDatetime, Field
+from littlehorse.durable import ask, receive
+
+@dataclass
+class Visit:
+    at: datetime
+    zoned: AwareDatetime
+
+@dataclass
+class Payment:
+    amount: float = 0.0
+    fee: Decimal = Decimal(0)
+
+@task
+async def book(amount: float) -> str:
+    return repr(amount)
+
+@workflow
+async def pay(
+    amount: float = 0.0,
+    payment: Payment | None = None,
+    bounded: Annotated[float, Field(le=1000)] = 0.0,
+    finite: Annotated[float, Field(allow_inf_nan=False)] = 0.0,
+    exact: Annotated[Decimal, Field(allow_inf_nan=False)] = Decimal(0),
+) -> str:
+    return f"{amount} {payment} RELEASE"
+
+@workflow
+async def collect() -> str:
+    return f"{await receive('paid', Payment)} RELEASE"
+
+@workflow
+async def meet(at: datetime) -> list[str]:
+    sent = await receive("at", datetime)
+    visit = await ask(Visit, group="office")
+    return [time.isoformat() for time in (at, sent, visit.at, visit.zoned)] + ["RELEASE"]
+"""
+
+NAIVE = "2027-03-04T09:30:00"
+IN_BERLIN = f"{NAIVE}+01:00"
+
+
+def program(folder: Path, release: str) -> ModuleType:
+    return module_of(PROGRAM.replace("RELEASE", release), folder)
+
+
+def definitions(module: ModuleType) -> list[object]:
+    return [module.book, module.pay, module.collect, module.meet]
+
+
+@contextmanager
+def upgraded(server: Server, folder: Path, release: str) -> Iterator[Client]:
+    """Deploys the release `first` as 0.4.0 did, and then deploys and serves `release`."""
+    with pytest.MonkeyPatch.context() as earlier_release:
+        earlier_release.setattr(provenance, "COMPILER", 1)
+        deploy(*definitions(program(folder, "first")))
+    served = definitions(program(folder, release))
+    deploy(*served)
+    with server.workers(*served), Client() as client:
+        yield client
+
+
+@pytest.fixture
+def api(lh_server: Server) -> Iterator[httpx.Client]:
+    with serving(lh_server.address) as api:
+        yield api
+
+
+def times_from_dashboard(server: Server, client: Client, typed: str) -> object:
+    """Types a time into a start, an event and a form, on a page in Berlin."""
+    with closing(ServerClient(ServerTarget(server.address))) as pages:
+
+        def submit(rpc: str, request: dict[str, object], *fields: str) -> None:
+            form = {"request": request, "texts": dict.fromkeys(fields, typed), "zone": "Europe/Berlin"}
+            writes.submit(pages, rpc, json.dumps(form).encode(), "ada")
+
+        run_id = f"typed-{len(typed)}"
+        submit("RunWf", {"wfSpecName": "meet", "id": run_id}, "at")
+        run = client.run_by_id(run_id)
+        eventually(lambda: run.waits_for("at"), "the wait")
+        id = MessageToDict(run_id_of(run_id))
+        submit("PutExternalEvent", {"wfRunId": id, "externalEventDefId": {"name": "at"}}, "content")
+        task_id = {"wfRunId": id, "userTaskGuid": open_task(run).id.partition("/")[2]}
+        submit("CompleteUserTaskRun", {"userTaskRunId": task_id, "userId": "ada"}, "at", "zoned")
+    return run.result(timeout=SECONDS)
+
+
+def test_unchanged_code_still_gets_a_zone(
+    lh_server: Server, api: httpx.Client, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """03/E-1358, E-5301."""
+    with upgraded(lh_server, tmp_path, "first") as client:
+        assert times_from_dashboard(lh_server, client, "2027-03-04 09:30") == [*[IN_BERLIN] * 4, "first"]
+        waiting = ok(api.post("/workflows/meet/runs", json={"at": NAIVE}), 201)["run"]
+        assert "zone" in problem(api.post(f"/runs/{waiting}/events/at", json={"content": NAIVE}), 422)
+    assert "without a zone" not in caplog.text
+
+
+def test_changed_code_gets_a_time_as_it_is_typed(
+    lh_server: Server, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """03/E-5301."""
+    with upgraded(lh_server, tmp_path, "second") as client:
+        assert times_from_dashboard(lh_server, client, "2027-03-04 09:30") == [*[NAIVE] * 3, IN_BERLIN, "second"]
+        assert times_from_dashboard(lh_server, client, f"{NAIVE}+05:45") == [*[f"{NAIVE}+05:45"] * 4, "second"]
+    assert "In meet, a time without a zone in Visit.at, at now arrives without one" in caplog.text
+
+
+def test_unchanged_code_and_jobs_still_refuse_nan_as_text(
+    lh_server: Server, api: httpx.Client, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """03/E-6309."""
+    with upgraded(lh_server, tmp_path, "first") as client:
+        for inputs in ({"amount": "NaN"}, {"payment": {"amount": "-Infinity"}}, {"payment": {"fee": "NaN"}}):
+            assert "number" in problem(api.post("/workflows/pay/runs", json=inputs), 422)
+        waiting = client.start("collect")
+        refusal = api.post(f"/runs/{waiting.id}/events/paid", json={"content": {"amount": "NaN"}})
+        assert "number" in problem(refusal, 422)
+        client.run_task("book", 1.0).result(timeout=SECONDS)
+        assert "number" in problem(api.post("/workflows/task-book/runs", json={"amount": "NaN"}), 422)
+
+        assert main(["runs", "start", "pay", "--id", "typed", "--var", "amount=NaN"]) == 0
+        assert client.run("typed").result(timeout=SECONDS) == "nan None first"
+    assert "NaN" not in caplog.text
+
+
+def test_changed_code_takes_nan_unless_its_annotation_excludes_it(
+    lh_server: Server, api: httpx.Client, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """03/E-6309."""
+    with upgraded(lh_server, tmp_path, "second") as client:
+        inputs = {"amount": "NaN", "payment": {"amount": "-Infinity", "fee": "NaN"}}
+        started = ok(api.post("/workflows/pay/runs?wait=50", json=inputs), 201)
+        assert started["result"] == "nan Payment(amount=-inf, fee=Decimal('NaN')) second"
+
+        for name in ("bounded", "finite", "exact"):
+            assert name in problem(api.post("/workflows/pay/runs", json={name: "NaN"}), 422)
+        for name in ("bounded", "finite"):
+            for number in (math.nan, math.inf):
+                with pytest.raises(InvalidRequest, match=f"{name}: it must be a finite number"):
+                    client.start("pay", inputs={name: number})
+    assert 'In pay, JSON may now have "NaN" for Payment.amount, Payment.fee, amount, and no' in caplog.text
