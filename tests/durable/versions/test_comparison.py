@@ -257,3 +257,18 @@ def test_an_alias_renames_a_field_in_both_directions(new: type) -> None:
     assert value.json_arr == text.replace("cents", "amount")
     Renaming(*schemas[::-1]).apply(value, *schemas[::-1])
     assert value.json_arr == text
+
+
+class Upload(BaseModel):
+    content: bytes
+    weight: Annotated[float, Field(allow_inf_nan=False)]
+
+
+def test_the_marks_of_files_and_finite_numbers_are_no_difference() -> None:
+    """03/E-6302, E-6309: an unchanged class has no such marks in the runs that 0.4.0 has started."""
+    present = schema_of(Upload)
+    stored = json.loads(json.dumps(present))
+    fields = stored["$defs"]["Upload"]["properties"]
+    del fields["content"]["contentEncoding"]
+    fields["weight"] = {"type": "number"}
+    assert differences(stored, present) == differences(present, stored) == []
