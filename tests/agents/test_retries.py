@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -28,6 +30,16 @@ async def test_a_400_is_not_retried(library: Library, provider: Provider) -> Non
         assert len(provider.requests) == 1
         await run.rescue()
         await run.result()
+
+
+@pytest.mark.parametrize("status", ["401", "403", "404"])
+@in_event_loop
+async def test_a_refusal_that_may_pass_is_retried(status: str, provider: Provider) -> None:
+    """11/E-5605: a key is being replaced, or a model is being deployed."""
+    provider.script, provider.faults = [], {0: status}
+    async with started(partial(LIBRARIES["pydantic_ai"](Shop())[0], model=PATIENT)) as run:
+        await run.result()
+    assert len(provider.requests) == 2
 
 
 class FlakyShop(Shop):
@@ -104,28 +116,103 @@ async def test_an_inner_request_is_retried_without_the_tool_around_it() -> None:
     assert sorted(shop.effects) == [*3 * ["asked a"], *3 * ["asked b"], "began a", "began b"]
 
 
+async def with_retries(loop: Loop, delegate: Callable[[], Awaitable[None]]) -> None:
+    await loop.tool("delegate", {}, delegate)
+
+
+async def with_another_exception(loop: Loop, delegate: Callable[[], Awaitable[None]]) -> None:
+    async def report() -> None:
+        with suppress(ConnectionError):
+            return await delegate()
+        raise ValueError("the clerk has failed")
+
+    await loop.tool("delegate", {}, report)
+
+
+async def with_its_own_retry(loop: Loop, delegate: Callable[[], Awaitable[None]]) -> None:
+    try:
+        await loop.tool("once", {}, delegate)
+    except ConnectionError:
+        await loop.tool("once", {}, delegate)
+
+
+@pytest.mark.parametrize("call", [with_retries, with_another_exception, with_its_own_retry])
 @in_event_loop
-async def test_an_inner_tool_keeps_its_own_retries() -> None:
-    """11/E-5601: those of the outer tool do not repeat a failed payment, and a rescue repeats no finished one."""
+async def test_another_attempt_of_a_tool_repeats_its_failed_inner_tool(call: Callable[..., Awaitable[None]]) -> None:
+    """11/E-6600: with the same key. It repeats neither a finished one, nor one whose failure the tool has handled."""
     shop = Shop()
 
     async def pay(name: str) -> None:
-        if shop.effects.count(shop.note(name)) == 1 and name == "second":
+        if shop.effects.count(shop.note(name)) == 1 and name != "first":
             raise ConnectionError("the bank is closed")
 
     async def work(loop: Loop, prompt: str) -> None:
         async def delegate() -> None:
+            with suppress(ConnectionError):
+                await loop.tool("pay", {"name": "optional"}, partial(pay, "optional"))
             for name in ("first", "second"):
                 await loop.tool("pay", {"name": name}, partial(pay, name))
 
-        await loop.tool("delegate", {}, delegate)
+        await call(loop, delegate)
 
-    async with started(partial(DurableLoop, work, tools={"delegate": PATIENT})) as run:
-        assert "the bank is closed" in await failure(run)
-        assert shop.effects == ["first", "second"]
-        await run.rescue()
+    async with started(partial(DurableLoop, work, tools={"delegate": replace(PATIENT, retries=1)})) as run:
         await run.result()
-    assert [shop.keys.index(each) for each in shop.keys] == [0, 1, 1]
+    assert shop.effects == ["optional", "first", "second", "second"]
+    assert [shop.keys.index(each) for each in shop.keys] == [0, 1, 2, 2]
+
+
+@in_event_loop
+async def test_the_retries_of_an_inner_and_an_outer_tool_add_up() -> None:
+    """11/E-6600: the run fails after both."""
+    shop = Shop()
+
+    async def pay() -> None:
+        raise ConnectionError(shop.note("the bank is closed"))
+
+    async def work(loop: Loop, prompt: str) -> None:
+        await loop.tool("delegate", {}, partial(loop.tool, "pay", {}, pay))
+
+    tools = {"delegate": replace(PATIENT, retries=2), "pay": replace(PATIENT, retries=3)}
+    async with started(partial(DurableLoop, work, tools=tools)) as run:
+        assert "the bank is closed" in await failure(run)
+    assert len(shop.effects) == 6
+
+
+@in_event_loop
+async def test_the_retries_of_a_tool_cover_a_crash_in_its_inner_tool() -> None:
+    """11/E-5601."""
+    shop = Shop()
+
+    async def work(loop: Loop, prompt: str) -> None:
+        await loop.tool("delegate", {}, partial(loop.tool, "pay", {}, partial(shop.note, "paid")))
+
+    create = partial(DurableLoop, work, model=PATIENT, tools={"delegate": PATIENT})
+    async with started(create, Crashes(loses_results=True)) as run:
+        await run.result()
+    assert shop.keys == 2 * shop.keys[:1]
+
+
+@each_library
+@in_event_loop
+async def test_the_retries_of_a_tool_reach_the_agent_in_it(library: Library, provider: Provider) -> None:
+    """11/E-6600: an agent of Pydantic AI in a tool of each library. No answered request is sent again."""
+    from pydantic_ai import Agent
+    from pydantic_ai.models.test import TestModel
+
+    import littlehorse.pydantic_ai  # noqa: F401
+
+    archive = FlakyShop()
+    clerk = Agent(TestModel(), tools=[archive.find_order])
+
+    class Delegating(Shop):
+        async def read_policy(self, topic: str) -> str:
+            """Asks the clerk."""
+            return (await clerk.run(topic)).output
+
+    provider.script = [[("read_policy", {"topic": "loss"})]]
+    async with started(partial(library(Delegating())[0], tools={"read_policy": replace(PATIENT, retries=2)})) as run:
+        assert "is lost" in await run.result()
+    assert (archive.keys, len(provider.requests)) == (3 * archive.keys[:1], 2)
 
 
 @in_event_loop

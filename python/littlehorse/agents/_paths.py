@@ -107,6 +107,12 @@ def is_inner(key: str) -> bool:
     return _INNER in scope_of(key)
 
 
+def is_inside(key: str, outer: str) -> bool:
+    """Returns whether a step runs directly in the tool call with the key `outer`."""
+    identities = outer, outer.rpartition("/")[0]  # a tool call of Pydantic AI has no number of a try
+    return key.startswith(tuple(digest_of(each) + _INNER for each in identities))
+
+
 def digest_of(content: object) -> str:
     """Returns a short name for JSON data."""
     return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()[:24]

@@ -11,6 +11,8 @@ A failed step is tried again at one of three times:
 * Usually the library gets the exception first. If it ends the loop, `_after_error` forgets the step.
 * A call that `is_retried_first` ends the pass instead, so that the library sees only the last exception.
 * An inner step is retried on the spot. Ending the pass would repeat the code of the tool around it.
+
+An inner step that has no retry left ends its tool. Each further attempt of that tool then gives it one more.
 """
 
 from __future__ import annotations
@@ -44,7 +46,7 @@ from littlehorse.agents.failures import (
     repeat,
     retry_delay_ms,
 )
-from littlehorse.agents.journal import Record
+from littlehorse.agents.journal import Entry, Record
 from littlehorse.agents.recorded_values import decode, encode_exactly
 from littlehorse.agents.state_changes import StateChanges
 from littlehorse.agents.step_context import StepContext, current_context
@@ -86,6 +88,9 @@ class StepRecorder:
         self._requests_by_outline = {record["outline"]: key for key, record in records.items() if "outline" in record}
         self._handled_errors = 0
         """Number of errors after which the loop has gone on to another step."""
+        self._handled_inner_errors: dict[str, int] = {}
+        """The same for each tool call, by its key."""
+        steps.forget_inner_failures = self._forget_inner_failures
         self._event_loop = asyncio.get_running_loop()
         self._thread = threading.current_thread()
 
@@ -183,8 +188,25 @@ class StepRecorder:
     def _on_progress(self) -> None:
         """Notes that the code has accepted all outcomes so far."""
         self._positions.last_response = None
-        if not self._is_in_step:
+        if (outer := enclosing_step.get()) is None:
             self._handled_errors = len(self._steps.errors)
+        else:
+            self._handled_inner_errors[outer.step.key] = len(self._steps.errors)
+
+    def _forget_inner_failures(self, tool: Step, error: BaseException) -> list[Entry]:
+        """Leaves out the errors after which the tool has gone on, because its later steps depend on them."""
+        causes = set(map(id, causes_of(error)))
+        first_unhandled = self._handled_inner_errors.pop(tool.key, len(self._steps.errors))
+        journal = self._steps.journal
+        failed = [
+            raised.step
+            for number, raised in enumerate(self._steps.errors)
+            if raised.step.parent == tool.key
+            and (number >= first_unhandled or id(raised.error) in causes)
+            and raised.step.key in journal.records  # otherwise, a retry has already forgotten it
+            and "result" not in journal.records[raised.step.key]
+        ]
+        return forgetting(journal, failed)
 
     async def _after_error(self, error: Exception) -> int:
         """Forgets the steps that have caused an error. Returns the delay before the retry in milliseconds.
@@ -288,10 +310,6 @@ class StepRecorder:
 
     def _has_retry(self, step: Step, error: Exception) -> bool:
         if isinstance(error, (*NEVER_RETRIED, *self._answer_errors, *self._steps.answers)) or self._is_final(error):
-            return False
-        causes = set(map(id, causes_of(error)))
-        # An inner step has used up its own retries, and another attempt of the tool would only replay its exception.
-        if any(each.step.parent == step.key and id(each.error) in causes for each in self._steps.errors):
             return False
         has_attempt = self._steps.journal.failed_attempts[step.attempts_key] < step.options.retries
         return has_attempt and not is_permanent(step, error)

@@ -7,7 +7,7 @@ import traceback
 from collections.abc import Iterable, Iterator, Mapping
 
 import littlehorse.worker.settings as settings
-from littlehorse.agents._paths import is_inner
+from littlehorse.agents._paths import is_inner, is_inside
 from littlehorse.agents.agent_workflow import AgentOptions, StepOptions
 from littlehorse.agents.dependencies import InvalidDeps
 from littlehorse.agents.journal import ConversationTooLarge, Entry, Journal
@@ -19,8 +19,8 @@ from littlehorse.worker.reports import truncate_text
 RETRY_AFTER_SECONDS_MAX = 3600
 """The longest delay that a provider can request."""
 
-PERMANENT_STATUSES = (400, 401, 403, 404, 413, 422)
-"""The HTTP statuses with which a provider would refuse the same request again."""
+PERMANENT_STATUSES = (400, 413, 422)
+"""The HTTP statuses that fault the request itself. Others may pass, such as a 401 while a key is being replaced."""
 
 
 class Diverged(Exception):
@@ -82,9 +82,13 @@ async def repeat(journal: Journal, failed: list[Step], others: list[str], error:
     """Forgets steps, so that the next pass through the loop executes them again. Returns the delay in ms.
 
     Each step in `failed` uses up an attempt, and the steps in `others` do not. If the error `is_final`, or a step has
-    no retry left, the failure of the run is recorded, and the result is 0.
+    no retry left, the failure of the run is recorded, and the result is 0. The retries of a failed tool also serve
+    its inner steps.
     """
-    entries = forgetting(journal, failed, others)
+    inner = [step for step in failed if any(is_inside(step.key, outer.key) for outer in failed)]
+    failed = [step for step in failed if step not in inner]
+    # The end of a tool has already forgotten its failed inner steps, unless its worker has crashed.
+    entries = forgetting(journal, [*failed, *(step for step in inner if step.key in journal.begun)], others)
     attempts = {step.key: journal.failed_attempts[step.attempts_key] + 1 for step in failed}
     journal.discard_notes()  # they may be what is too large, and the next pass makes them again
     summary = traceback.format_exception_only(error)[0].partition("\n")[0]

@@ -113,6 +113,8 @@ class Steps:
         self._resumed = asyncio.Event()
         self.is_restart: Callable[[BaseException], bool] = lambda _: False
         """Whether the library calls a tool again after an exception, which is therefore not recorded."""
+        self.forget_inner_failures: Callable[[Step, BaseException], list[Entry]] = lambda *_: []
+        """Returns the entries by which the next attempt of a failed tool repeats its failed inner steps."""
 
     async def run_loop(self, loop: Coroutine[Any, Any, Result]) -> Result:
         """Runs the loop of the agent. Raises its exception, that of `interrupt`, or Suspended."""
@@ -286,9 +288,9 @@ class Steps:
         if self.context._attempt.is_draining and self._has_executed and not self._running:
             await self.interrupt(Suspended([]))
 
-    async def _record(self, step: Step, record: Record, log: str) -> None:
+    async def _record(self, step: Step, record: Record, log: str, *others: Entry) -> None:
         lines = record.pop("log", "")
-        await self.write(f"{log}\n{lines}".strip(), {"end": step.key, "record": record})
+        await self.write(f"{log}\n{lines}".strip(), *others, {"end": step.key, "record": record})
 
     async def _record_error(self, step: Step, record: Record, error: BaseException) -> None:
         record.pop("result", None)
@@ -300,9 +302,11 @@ class Steps:
             details = "" if isinstance(error, self.answers) else "".join(traceback.format_exception(error))
             if step.is_retried_first(error):
                 record["is_retried"] = True
-            await self._record(step, record | {"error": encode(error)}, f"{step.title} raised {summary}\n{details}")
+            record["error"] = encode(error)
+            log = f"{step.title} raised {summary}\n{details}"
+            await self._record(step, record, log, *self.forget_inner_failures(step, error))
         elif self._interruption is None:
-            await self._record(step, record, f"{step.title} was cancelled")
+            await self._record(step, record, f"{step.title} was cancelled", *self.forget_inner_failures(step, error))
         elif step.is_tool and self.context._attempt.cancellation in (Cancellation.STOPPED, Cancellation.SHUTDOWN):
             # Like a task that is handed back, the call uses up no retry (04/TW-55a).
             await self.write(f"{step.title} was interrupted", restart)

@@ -11,7 +11,7 @@ from pydantic_ai import ApprovalRequired, CallDeferred, ModelRetry, ToolFailed
 from pydantic_ai.durable_exec import durable_unit_scope, record_durable_unit, replay_scope
 
 from littlehorse.agents.agent_workflow import StepOptions
-from littlehorse.agents.journal import Journal, Record
+from littlehorse.agents.journal import Entry, Journal, Record
 from littlehorse.agents.steps import Result, Step, Steps
 from littlehorse.worker import WorkerContext
 
@@ -57,6 +57,6 @@ class TurnSteps(Steps):
             with durable_unit_scope():
                 yield record
 
-    async def _record(self, step: Step, record: Record, log: str) -> None:
+    async def _record(self, step: Step, record: Record, log: str, *others: Entry) -> None:
         record_durable_unit(executed=True)
-        await super()._record(step, record, log)
+        await super()._record(step, record, log, *others)
