@@ -1,43 +1,68 @@
 """What a replay and a later turn get of the dependencies and of a graph's state, and what they refuse."""
 
+import asyncio
 import json
+from array import array
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any, TypedDict
 
 import pytest
+from pydantic import SecretStr
 
 from littlehorse.agents import DurableLoop, Loop
 from littlehorse.cli.main import main
 from littlehorse.config import LHConfig
 from tests.agents.libraries import Shop
 from tests.agents.provider import Provider
-from tests.agents.runs import answer, failure, in_event_loop, open_form, started
+from tests.agents.runs import PATIENT, Crashes, answer, failure, in_event_loop, open_form, started
 from tests.security.readable_data import caller_on, readable_data, rpcs_with
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 
 
 @dataclass
+class Account:
+    """A part of the dependencies with a credential that no tool changes."""
+
+    key: str
+    calls: int = 0
+
+
+@dataclass
 class Services:
-    """Dependencies with data of the run, a credential, a resource, and objects of all runs."""
+    """Dependencies with data of the run, credentials, a resource, and objects of all runs."""
 
     queue: list[str]
     tables: dict[str, list[str]]
+    account: Account = field(default_factory=lambda: Account("old key"))
     cart: list[object] = field(default_factory=list)
-    access_token: str = ""
+    session: str = ""
+    page_token: str = ""
+    _notes: list[str] = field(default_factory=list)
     connection: object = None
 
 
 class Item:
     """An object without a JSON form."""
 
+    def __init__(self) -> None:
+        self.count = 1
+
+
+def readers_of(text: str) -> set[str]:
+    """Returns the RPCs whose responses have a text."""
+    assert main(["tenants", "put", "default", "--changes"]) == 0
+    with LHConfig() as config:
+        return rpcs_with(text, readable_data(caller_on(config.channel())))
+
 
 @in_event_loop
 async def test_a_replay_restores_only_the_data_of_its_run() -> None:
-    """11/E-6601: what other runs have since taken from shared objects does not come back, and no token is stored."""
-    queue, table = list[str](), list[str]()
+    """11/E-6601: what other runs have since taken from shared objects does not come back, and nor does an old key."""
+    queue, table, keys = list[str](), list[str](), ["old key"]
 
     async def work(loop: Loop, prompt: str) -> object:
         deps = loop.deps
@@ -45,33 +70,69 @@ async def test_a_replay_restores_only_the_data_of_its_run() -> None:
         async def add() -> None:
             for each in (deps.queue, deps.tables["orders"], deps.cart):
                 each.append("tea")
-            deps.access_token, deps.connection = "open sesame", object()
+            deps.account.calls += 1
+            deps.connection = object()
 
         await loop.tool("add", {}, add)
         await loop.approve("order", {})
-        return [deps.cart, deps.queue, deps.tables["orders"] is table, deps.connection]
+        return [deps.cart, deps.queue, deps.tables["orders"] is table, deps.connection, vars(deps.account)]
 
-    async with started(partial(DurableLoop, work, deps=lambda _: Services(queue, {"orders": table}))) as run:
+    create = partial(DurableLoop, work, deps=lambda _: Services(queue, {"orders": table}, Account(keys[0])))
+    async with started(create) as run:
         await open_form(run)
         queue.clear()
+        keys[0] = "new key"
         await answer(run, {"approved": True})
-        assert await run.result() == [["tea"], [], True, None]
-    assert main(["tenants", "put", "default", "--changes"]) == 0
-    with LHConfig() as config:
-        assert rpcs_with("sesame", readable_data(caller_on(config.channel()))) == set()
+        assert await run.result() == [["tea"], [], True, None, {"key": "new key", "calls": 1}]
 
 
+@pytest.mark.parametrize("has_crashes", [False, True])
 @in_event_loop
-async def test_a_lost_change_fails_before_the_next_effect() -> None:
+async def test_every_change_is_restored_and_hidden_whatever_its_name(has_crashes: bool) -> None:
+    """11/E-6601: also an item that the run has taken from a shared object."""
+    offers = {"tea": ["green"]}
+
+    async def work(loop: Loop, prompt: str) -> object:
+        deps = loop.deps
+
+        async def log_in() -> None:
+            deps.session, deps.page_token = "open sesame", "page 2"
+            deps._notes.append("noted")
+            deps.cart.append(deps.tables["tea"])
+
+        await loop.tool("log_in", {}, log_in)
+        await loop.approve("order", {})
+        return [len(deps.session), deps.page_token, deps._notes, deps.cart]
+
+    create = partial(DurableLoop, work, model=PATIENT, deps=lambda _: Services([], offers))
+    async with started(create, Crashes() if has_crashes else None) as run:
+        await open_form(run)
+        assert await asyncio.to_thread(readers_of, "sesame") == set()
+        await answer(run, {"approved": True})
+        assert await run.result() == [11, "page 2", ["noted"], [["green"]]]
+    assert readers_of("sesame") == set()
+
+
+LOST_CHANGES = {
+    "added object": lambda deps: deps.cart.append(Item()),
+    "changed object": lambda deps: vars(deps.cart[0]).update(count=2),
+    "assigned object": lambda deps: vars(deps).update(cart=Item()),
+    "data of a library": lambda deps: vars(deps).update(cart=array("i", [1])),
+}
+
+
+@pytest.mark.parametrize("change", LOST_CHANGES.values(), ids=list(LOST_CHANGES))
+@in_event_loop
+async def test_a_lost_change_fails_before_the_next_effect(change: Callable[[Services], None]) -> None:
     """11/E-6601."""
     shop = Shop()
 
     async def work(loop: Loop, prompt: str) -> None:
-        await loop.tool("add", {}, partial(loop.deps.cart.append, Item()))
+        await loop.tool("add", {}, partial(change, loop.deps))
         await loop.approve("order", {})
         await loop.tool("order", {}, partial(shop.note, "ordered"))
 
-    async with started(partial(DurableLoop, work, deps=lambda _: Services([], {}))) as run:
+    async with started(partial(DurableLoop, work, deps=lambda _: Services([], {}, cart=[Item()]))) as run:
         await answer(run, {"approved": True})
         assert "has changed cart in the dependencies" in await failure(run)
     assert shop.effects == []
@@ -117,6 +178,34 @@ async def test_a_later_turn_of_the_openai_agents_sdk(provider: Provider) -> None
     assert seats == ["1A", "4A", "9C", ""]
     triage.handoffs.clear()
     assert "ended with the agent desk" in (await turn(create, conversation=conversation))[0]
+
+
+@dataclass
+class Login:
+    """A context that a function builds."""
+
+    session: str | SecretStr = ""
+
+
+@pytest.mark.parametrize("kind", [str, SecretStr])
+@in_event_loop
+async def test_a_conversation_shows_no_text_that_only_the_context_has(kind: type, provider: Provider) -> None:
+    """11/E-6607: the next turn fails, unless the text is declared as a credential."""
+    import agents
+
+    from littlehorse.openai_agents import DurableAgent
+
+    @agents.function_tool
+    def log_in(context: agents.RunContextWrapper[Login]) -> str:
+        context.context.session = kind("open sesame")
+        return "done"
+
+    create = partial(DurableAgent, agents.Agent(name="desk", model="fake", tools=[log_in]), deps=lambda _: Login())
+    provider.script = [[("log_in", {})]]
+    _, conversation = await turn(create)
+    outcome, _ = await turn(create, conversation=conversation)
+    assert ("lacks the field session" in str(outcome)) == (kind is str)
+    assert readers_of("sesame") == set()
 
 
 class Notes(TypedDict):

@@ -2,11 +2,12 @@
 
 import base64
 
+import pytest
 from pydantic import BaseModel
 
 from littlehorse.agents import DurableLoop, Loop
 from littlehorse.client import Client
-from littlehorse.durable import workflow
+from littlehorse.durable import deploy, workflow
 from littlehorse.testing import Server
 
 BINARY = bytes(range(200, 256))
@@ -41,5 +42,14 @@ def test_files_arrive_as_they_were_sent(lh_server: Server) -> None:
             expected = Scans(pages=pages, seen=[page.hex() for page in pages])
             assert client.start(inspector, "Look", Scans(pages=pages)).result() == expected
             assert client.start(archive, Scans(pages=pages)).result() == expected
-        deps = {"pages": [base64.b64encode(BINARY).decode(), "test"]}
-        assert client.start("inspect", inputs={"prompt": "Look", "deps": deps}).result(Scans).pages == [BINARY, b"test"]
+        deps = {"pages": [base64.b64encode(BINARY).decode(), "dGVzdA==", "no file"]}
+        pages = client.start("inspect", inputs={"prompt": "Look", "deps": deps}).result(Scans).pages
+        assert pages == [BINARY, b"test", b"no file"]
+
+
+def test_a_deployment_names_the_bytes_that_become_base64(lh_server: Server, caplog: pytest.LogCaptureFixture) -> None:
+    """11/E-6611: once. The first version has no schema, like one of 0.4.0."""
+    deploy(DurableLoop(inspect))
+    for _ in range(2):
+        deploy(inspector)
+    assert caplog.text.count("the bytes of Scans.pages become base64") == 1

@@ -27,11 +27,4 @@ class KnownFault:
         return set(self.only_with) <= set(row) and re.search(self.pattern, fault) is not None
 
 
-KNOWN_FAULTS = [
-    KnownFault(
-        "an agent accepts a mistyped field in its deps",
-        "`fees` for `fee` is accepted",
-        "agent,start,HTTP,none",
-        ("agent",),
-    ),
-]
+KNOWN_FAULTS: list[KnownFault] = []

@@ -17,8 +17,6 @@ from tests.support.driver import eventually
 
 _REFUSED_EDITS = re.compile(r"(event|request|form) \S+: \S*broker is not sent|priority is sent by the new code")
 """The manual refuses a renamed field of an event or a form, and a new field that an open run would pass on."""
-_REFUSED_OUTPUT = re.compile(r"agent \S+: result\.(broker|agency) ")
-"""It also refuses a renamed field in the output of an awaited agent (11/E-6610), which only a migrated run can read."""
 
 
 class Stage:
@@ -87,12 +85,10 @@ class Stage:
         self.release = self.next_release
         deployment = self.deployers.start(f"deploy {ENTRY}", self.release.folder, {})
         if deployment.wait() != 0:
-            assert _REFUSED_EDITS.search(deployment.text) or _REFUSED_OUTPUT.search(deployment.text), deployment.text
+            assert _REFUSED_EDITS.search(deployment.text), deployment.text
             self.deployers.lh(f"deploy {ENTRY} --force", folder=self.release.folder)
             self.is_forced = True
         self.replace_worker()
-        if _REFUSED_OUTPUT.search(deployment.text):
-            self.migrate()
 
     def migrate(self) -> None:
         """Moves the open runs that can move. The command exits with 1 if any has to stay."""

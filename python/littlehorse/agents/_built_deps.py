@@ -1,19 +1,20 @@
 """Finds the state of a run in dependencies that a function has built (11/E-6601).
 
-Such dependencies mix three things: data of the run, such as a cart; resources, such as a connection or a token; and
-objects that all runs share, such as a cache. Only the first may be stored and restored.
+Such dependencies mix three things: data of the run, such as a cart or a token; resources, such as a connection; and
+objects that all runs share, such as a cache. Only changes of the first kind are stored and restored. Nothing tells a
+token from other data, so the journal keeps all these changes as secrets.
 """
 
 from __future__ import annotations
 
 import json
-import re
 import sys
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import is_dataclass
 from enum import Enum
 from functools import cached_property
+from types import BuiltinFunctionType, MethodType
 from typing import Any, NamedTuple
 
 from pydantic import BaseModel
@@ -22,17 +23,29 @@ from littlehorse.agents.recorded_values import SECRETS, attributes_of, encode_ex
 from littlehorse.text.installed import is_in_library_folder
 
 DEPTH_MAX = 4
-"""Levels of objects whose fields are searched for data. Deeper levels are the insides of services."""
+"""Levels of objects whose fields are compared one by one. A deeper object is compared as a whole."""
+
+ENTRIES_MAX = 256
+"""Size up to which the entries of a dict are compared one by one. A larger one is a table rather than a record."""
 
 SHARED_BYTES_MAX = 64 * 1024
 """Size beyond which a field is compared in each step only if it belongs to the run. A shared cache may be huge."""
 
 UNRECORDABLE = "unrecordable"
-"""The only key of what stands for a collection of the application's objects that have no JSON form."""
+"""The only key of what stands for data that has no JSON form."""
 
-_CREDENTIAL = re.compile("token|secret|password|credential|api_?key", re.IGNORECASE)
+_HOLDER = "holder"
+"""The only key of what stands for an object whose fields have their own paths."""
+
 _ENCODING_ERRORS = (TypeError, ValueError, RuntimeError)  # the last also if another thread changes a shared object
 _COLLECTIONS = (list, set, dict, deque)
+_FUNCTIONS = (MethodType, BuiltinFunctionType)
+_RESOURCE = object()
+
+_DOT = "\0"
+"""Stands for a dot within a name of a path."""
+
+Snapshot = dict[str, object]
 
 
 class Part(NamedTuple):
@@ -44,46 +57,67 @@ class Part(NamedTuple):
 
     def assign(self, value: object) -> None:
         """Replaces the value."""
-        if isinstance(self.holder, dict):
-            self.holder[self.name] = value
+        if (fields := self._dict()) is not None:
+            fields[self.name] = value
         else:
             object.__setattr__(self.holder, self.name, value)  # a frozen dataclass can have a list that grows
 
+    def delete(self) -> None:
+        """Removes the field, if it exists."""
+        if (fields := self._dict()) is not None:
+            fields.pop(self.name, None)
+        elif self.name in attributes_of(self.holder):
+            object.__delattr__(self.holder, self.name)
 
-class _Field(NamedTuple):
-    """A field of the dependencies, at any depth."""
-
-    path: str
-    part: Part
-    data: object
+    def _dict(self) -> dict[str, object] | None:
+        if isinstance(self.holder, BaseModel) and self.name not in type(self.holder).model_fields:
+            is_private = self.name in self.holder.__private_attributes__
+            return self.holder.__pydantic_private__ if is_private else self.holder.__pydantic_extra__
+        return self.holder if isinstance(self.holder, dict) else None
 
 
 class BuiltDeps:
     """The data in the dependencies, by dotted paths. `rebuild` calls their function again, if they have one."""
 
-    def __init__(self, value: object, rebuild: Callable[[], object] | None) -> None:
+    def __init__(self, value: object, rebuild: Callable[[], object] | None, entries_max: int = ENTRIES_MAX) -> None:
         self.value = value
         self._rebuild = rebuild
+        self._entries_max = entries_max
         self._ignored: set[str] | None = None
 
-    def parts(self) -> dict[str, Part]:
-        """Returns the fields that are neither private nor credentials."""
-        return {path: part for path, part, _ in self._walk(self.value, "", DEPTH_MAX)}
+    def with_whole_dicts(self) -> BuiltDeps:
+        """Returns the same dependencies, in which only fields with an annotation have paths."""
+        return BuiltDeps(self.value, self._rebuild, entries_max=-1)
 
-    def snapshot(self) -> dict[str, object]:
-        """Returns the JSON of the fields that have data."""
-        found = {path: data for path, _, data in self._walk(self.value, "", DEPTH_MAX) if data is not _RESOURCE}
+    def snapshot(self) -> Snapshot:
+        """Returns what `change_since` compares. It is valid only in this process."""
+        found = {path: data for path, data in self._walk(self.value, "", DEPTH_MAX) if data is not _RESOURCE}
         if self._ignored is None:
             large = (path for path, data in found.items() if len(json.dumps(data)) > SHARED_BYTES_MAX)
             self._ignored = {path for path in large if not self.is_own(path)}
         return {path: data for path, data in found.items() if path not in self._ignored}
 
+    def change_since(self, old: Mapping[str, object]) -> tuple[dict[str, object], list[str]]:
+        """Returns the JSON of the run's fields that have changed, and the paths of those that were deleted."""
+        new = self.snapshot()
+        differing = [path for path in new | dict(old) if new.get(path, _RESOURCE) != old.get(path, _RESOURCE)]
+        # The change of an object covers its fields.
+        known = set(differing)
+        outermost = [path for path in differing if known.isdisjoint(_holders_of(path)) and self.is_own(path)]
+        changed, deleted = {}, []
+        for path in outermost:
+            part = self.find(path)
+            assert part is not None  # `is_own` has found it
+            if part.name not in _fields_of(part.holder):
+                deleted.append(path)
+            elif (data := self._data_of(part.value)) is not _RESOURCE:  # a connection may be opened on first use
+                changed[path] = {UNRECORDABLE: True} if _has_only_key(data, UNRECORDABLE) else data
+        return changed, sorted(deleted)
+
     def find(self, path: str) -> Part | None:
         """Returns a field, also one that a step has added to an object."""
-        holder, (*steps, name) = self.value, path.split(".")
-        for step in steps:
-            holder = _fields_of(holder).get(step)
-        can_have_it = isinstance(holder, dict) or self._is_applications(holder)
+        holder, name = _holder_in(self.value, path), path.rpartition(".")[2].replace(_DOT, ".")
+        can_have_it = isinstance(holder, dict) or self._has_fields(holder)
         return Part(holder, name, _fields_of(holder).get(name)) if can_have_it else None
 
     def is_own(self, path: str) -> bool:
@@ -91,7 +125,8 @@ class BuiltDeps:
         part = self.find(path)
         if part is None or self._rebuild is None:
             return part is not None
-        return self._shared.isdisjoint([id(part.holder), *map(id, self._mutable_objects(part.value))])
+        is_shared = self._is_same(part.value, _fields_of(_holder_in(self._twin, path)).get(part.name))
+        return not is_shared and id(part.holder) not in self._shared
 
     @cached_property
     def _twin(self) -> object:
@@ -100,60 +135,103 @@ class BuiltDeps:
 
     @cached_property
     def _shared(self) -> set[int]:
-        return set(map(id, self._mutable_objects(self._twin)))
-
-    def _mutable_objects(self, root: object) -> list[object]:
-        found: dict[int, object] = {}
-        pending = [root]
+        found: set[int] = set()
+        pending = [self._twin]
         while pending:
             value = pending.pop()
             if isinstance(value, tuple):
                 pending += value
-            elif id(value) not in found and (isinstance(value, _COLLECTIONS) or self._is_applications(value)):
-                found[id(value)] = value
+            elif id(value) not in found and (isinstance(value, _COLLECTIONS) or self._has_fields(value)):
+                found.add(id(value))
                 pending += _items_of(value) if isinstance(value, _COLLECTIONS) else attributes_of(value).values()
-        return list(found.values())
+        return found
 
-    def _walk(self, holder: object, prefix: str, depth: int) -> Iterator[_Field]:
-        for name, value in _fields_of(holder).items():
-            is_credential = isinstance(value, str | bytes) and _CREDENTIAL.search(name)
-            if name.startswith("_") or "." in name or is_credential or isinstance(value, SECRETS):
+    def _is_same(self, value: object, other: object) -> bool:
+        """Returns whether two runs have the same mutable object, or their own lists of such objects."""
+        if value is other and not isinstance(value, tuple):
+            return isinstance(value, _COLLECTIONS) or self._has_fields(value)
+        if not (isinstance(value, (*_COLLECTIONS, tuple)) and type(other) is type(value)):
+            return False
+        items, others = _items_of(value), _items_of(other)
+        return len(items) == len(others) > 0 and all(map(self._is_same, items, others))
+
+    def _walk(self, holder: object, prefix: str, depth: int) -> Iterator[tuple[str, object]]:
+        for name, value in self._own_fields(holder).items():
+            path = prefix + name.replace(".", _DOT)
+            if path in (self._ignored or ()):
                 continue
-            if prefix + name in (self._ignored or ()):
-                continue
-            if not self._is_applications(value):
-                yield _Field(prefix + name, Part(holder, name, value), self._data_of(value))
-                continue
-            try:
-                data = encode_exactly(value)
-            except _ENCODING_ERRORS:  # it may have data beside its resources
-                yield from self._walk(value, f"{prefix}{name}.", depth - 1) if depth else ()
+            if depth and (self._has_fields(value) or self._is_record(value)):
+                yield path, {_HOLDER: id(value)}
+                yield from self._walk(value, f"{path}.", depth - 1)
             else:
-                yield _Field(prefix + name, Part(holder, name, value), data)
+                yield path, self._data_of(value)
 
-    def _data_of(self, value: object) -> object:
+    def _is_record(self, value: object) -> bool:
+        return type(value) is dict and len(value) <= self._entries_max and all(isinstance(key, str) for key in value)
+
+    def _own_fields(self, holder: object) -> dict[str, object]:
+        """Leaves out the private attributes of a library's classes, such as the caches of its clients."""
+        is_open = isinstance(holder, dict) or _is_applications(type(holder))
+        return {name: value for name, value in _fields_of(holder).items() if is_open or not name.startswith("_")}
+
+    def _data_of(self, value: object, depth: int = DEPTH_MAX) -> object:
+        """Returns the JSON of a value, or else what shows its changes, or _RESOURCE."""
         try:
             return encode_exactly(value)
         except _ENCODING_ERRORS:
-            items = _items_of(value) if isinstance(value, _COLLECTIONS) else []
-            return {UNRECORDABLE: len(items)} if any(map(self._is_applications, items)) else _RESOURCE
+            if not depth or _can_be_closed(value):
+                return _RESOURCE
+        if isinstance(value, (*_COLLECTIONS, tuple, frozenset)):
+            parts = [self._data_of(item, depth - 1) for item in _items_of(value)]
+            has_data = any(part is not _RESOURCE for part in parts)
+        elif self._has_fields(value):
+            parts = [self._data_of(item, depth - 1) for item in self._own_fields(value).values()]
+            has_data = _is_applications(type(value))
+        else:  # a table or an image is compared by its content, and a client by its identity
+            parts = [id(value)]
+            has_data = type(value).__eq__ is not object.__eq__ and not isinstance(value, _FUNCTIONS)
+        return {UNRECORDABLE: [None if part is _RESOURCE else part for part in parts]} if has_data else _RESOURCE
 
-    def _is_applications(self, value: object) -> bool:
-        """Returns whether a value is an object with fields that the application has declared."""
+    def _has_fields(self, value: object) -> bool:
+        """Returns whether a value is a model, a dataclass, or an object of the application's classes."""
         kind = type(value)
-        if isinstance(value, type | Enum | str | int | tuple):
+        if isinstance(value, (type, Enum, str, int, tuple, *_COLLECTIONS, *SECRETS)):
             return False
-        if kind is type(self.value) or isinstance(value, BaseModel) or is_dataclass(kind):
-            return hasattr(value, "__dict__") or is_dataclass(kind)
-        file = getattr(sys.modules.get(kind.__module__), "__file__", None)
-        return hasattr(value, "__dict__") and file is not None and not is_in_library_folder(file)
+        is_declared = kind is type(self.value) or isinstance(value, BaseModel) or _is_applications(kind)
+        return is_dataclass(kind) or (is_declared and hasattr(value, "__dict__"))
 
 
-_RESOURCE = object()
+def data_below(snapshot: Mapping[str, object], path: str) -> Snapshot:
+    """Returns the JSON of a field and of the fields in it, which is the same in every process."""
+    below = {each: data for each, data in snapshot.items() if path in (each, *_holders_of(each))}
+    return {each: data for each, data in below.items() if not _has_only_key(data, _HOLDER, UNRECORDABLE)}
+
+
+def _has_only_key(data: object, *keys: str) -> bool:
+    return isinstance(data, dict) and next(iter(data)) in keys
+
+
+def _is_applications(kind: type) -> bool:
+    file = getattr(sys.modules.get(kind.__module__), "__file__", None)
+    return kind.__module__ == "__main__" or (file is not None and not is_in_library_folder(file))
+
+
+def _can_be_closed(value: object) -> bool:
+    return any(callable(getattr(type(value), name, None)) for name in ("close", "aclose"))
+
+
+def _holders_of(path: str) -> list[str]:
+    return [path[:index] for index, character in enumerate(path) if character == "."]
+
+
+def _holder_in(root: object, path: str) -> object:
+    for name in path.split(".")[:-1]:
+        root = _fields_of(root).get(name.replace(_DOT, "."))
+    return root
 
 
 def _fields_of(holder: object) -> dict[str, object]:
-    fields = holder if isinstance(holder, dict) else attributes_of(holder)
+    fields = dict(holder) if isinstance(holder, dict) else attributes_of(holder)
     return {name: value for name, value in fields.items() if isinstance(name, str)}
 
 

@@ -19,7 +19,6 @@ from littlehorse.model import VariableValue
 from littlehorse.values.notes._files import FILES, Base64Text, note_of_files
 from littlehorse.values.notes.format import Kind, encode_notes, notes_of, with_notes
 from littlehorse.values.notes.secrets import without_secrets
-from littlehorse.values.passing.sending import send_for_display
 from littlehorse.worker import WorkerContext
 
 Schema = Mapping[str, Any]
@@ -67,9 +66,9 @@ def deps_in(wrapper: Mapping[str, Any]) -> object:
     return with_notes(VariableValue(json_obj=json.dumps(wrapper["value"])), bytes.fromhex(notes))
 
 
-def noted_output(output: object) -> str:
+def noted_output(output: VariableValue) -> str:
     """Returns an output with its type notes, as the input of `return_output`."""
-    return base64.b64encode(send_for_display(output).SerializeToString()).decode()
+    return base64.b64encode(output.SerializeToString()).decode()
 
 
 async def return_output(output: str) -> dict[str, Any]:

@@ -13,8 +13,10 @@ import json
 from collections import Counter
 from collections.abc import Callable
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
+
+from pydantic_core import to_jsonable_python
 
 from littlehorse.agents.agent_workflow import StepOptions
 
@@ -48,6 +50,8 @@ class Call:
     decode: Callable[[object], object] | None = None
     context: object = None
     """An object that the step may change, such as the context of an inner agent."""
+    is_in_node: bool = False
+    """Whether the node of a graph runs it with another library. Like an inner step, it may then do without a record."""
 
 
 class Positions:
@@ -87,6 +91,8 @@ class EnclosingStep:
     records_steps: bool
     """True while a recorded tool call runs. The record of any other step covers the steps in it."""
     positions: Positions = field(default_factory=Positions)
+    is_in_thread: bool = False
+    """Whether its function has no `async`, so that the event loop is free while that function waits."""
 
     @property
     def key_prefix(self) -> str:
@@ -95,6 +101,42 @@ class EnclosingStep:
 
 
 enclosing_step: ContextVar[EnclosingStep | None] = ContextVar("enclosing_step", default=None)
+
+recorder_of_node: ContextVar[Callable[[], StepRecorder | None]] = ContextVar("recorder_of_node", default=lambda: None)
+"""Finds the loop of the graph whose node is running."""
+
+
+@dataclass(frozen=True)
+class InnerRunPath:
+    """The place of an agent that a step or the node of a graph runs."""
+
+    recorder: StepRecorder
+    path: str
+    """Tells the run from the other runs in the same place."""
+    is_recorded: bool
+    """False inside a model request or a guardrail, whose record covers the run. Only its tools are steps then."""
+    is_in_node: bool
+
+    def call_id(self, id: str) -> str:
+        """Returns what identifies a tool call besides its arguments. An unrecorded response has new ids each time."""
+        return id if self.is_recorded else ""
+
+    def adapt(self, call: Call) -> Call:
+        """Returns a step of the run. A node starts again after a crash, so that is no attempt of its tools."""
+        return replace(call, is_in_node=True, has_effects=False) if self.is_in_node else call
+
+
+def begin_inner_run(agent: str | None, prompt: object) -> InnerRunPath | None:
+    """Returns the place of an agent's run that begins now; None outside durable agents."""
+    outer = enclosing_step.get()
+    recorder = recorder_of_node.get()() if outer is None else outer.recorder
+    is_in_tool = outer is not None and outer.step.is_tool
+    # A run that 0.4.0 has begun keeps the keys of its nodes and requests.
+    if recorder is None or not (is_in_tool or recorder._steps.journal.has_paths):
+        return None
+    start = to_jsonable_python([agent, prompt], bytes_mode="base64", fallback=lambda value: type(value).__name__)
+    path = recorder._positions.next_identity(recorder._content("run", "", start))
+    return InnerRunPath(recorder, path, is_recorded=outer is None or outer.records_steps, is_in_node=outer is None)
 
 
 def scope_of(key: str) -> str:

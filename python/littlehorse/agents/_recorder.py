@@ -73,6 +73,9 @@ class StepRecorder:
     _answer_errors: tuple[type[Exception], ...] = ()
     """The exceptions with which a tool answers the model, such as that its arguments are invalid."""
 
+    _records_langchain = False
+    """Whether the adapter makes steps of LangChain's calls itself."""
+
     def __init__(self, steps: Steps, options: AgentOptions, answered: Iterable[str] = ()) -> None:
         self._steps = steps
         self._options = options
@@ -93,6 +96,7 @@ class StepRecorder:
         steps.forget_inner_failures = self._forget_inner_failures
         self._event_loop = asyncio.get_running_loop()
         self._thread = threading.current_thread()
+        self._unrecorded_lock = threading.Lock()
 
     # The adapters of this package use or override the following methods.
 
@@ -184,6 +188,21 @@ class StepRecorder:
             enclosing_step.reset(step_token)
             current_context.reset(context_token)
             record["log"] = context.log_output
+
+    @contextmanager
+    def _unrecorded(self, call: Call) -> Iterator[None]:
+        """Gives a block the idempotency key of an inner step, without the help of the event loop."""
+        positions = self._positions
+        with self._unrecorded_lock:
+            identity = positions.next_identity(call.content)
+        step = Step(identity, call.title, call.options, call.is_tool, identity)
+        try:
+            with self._inside(step, {}, is_recorded=False):
+                yield
+        except Exception:
+            with self._unrecorded_lock:
+                positions.on_failed(call.content, identity)
+            raise
 
     def _on_progress(self) -> None:
         """Notes that the code has accepted all outcomes so far."""
@@ -340,7 +359,8 @@ class StepRecorder:
     async def _execute(self, step: Step, call: Call, complete: Callable[[Record], None]) -> object:
         """An inner step that a replay could not restore is executed again if the tool around it is."""
         deps = self._deps_state.value if isinstance(self._deps_state, BuiltDeps) else self._deps_state
-        context = BuiltDeps(call.context if step.parent and call.context is not deps else None, None)
+        is_inner = bool(step.parent) or call.is_in_node
+        context = BuiltDeps(call.context if is_inner and call.context is not deps else None, None)
         context_before = context.snapshot()
         async with self._steps.execute(step) as record:
             try:
@@ -351,9 +371,9 @@ class StepRecorder:
             try:
                 record["result"] = (call.encode or self._encode)(result)
             except _UNRECORDABLE as error:
-                if not step.parent:
+                if not is_inner:
                     await self._steps.interrupt(Unsupported(f"The result of {step.title} cannot be recorded: {error}"))
-            if step.parent and not ("result" in record and _fits(record) and context.snapshot() == context_before):
+            if is_inner and not ("result" in record and _fits(record) and context.snapshot() == context_before):
                 record.update(result=None, is_unrecorded=True)
         return result
 

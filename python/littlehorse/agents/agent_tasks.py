@@ -20,6 +20,8 @@ from pydantic_core import to_jsonable_python
 
 from littlehorse.agents._files import deps_in, noted_output
 from littlehorse.agents._kept_passes import KeptPasses
+from littlehorse.agents._libraries import adapt_libraries
+from littlehorse.agents._schemas import ExpectedOutput, json_of
 from littlehorse.agents.agent_workflow import AgentOptions, LoopState
 from littlehorse.agents.approvals import Review
 from littlehorse.agents.dependencies import Dependencies
@@ -30,6 +32,7 @@ from littlehorse.exceptions import LHTaskException
 from littlehorse.text.run_ids import run_name
 from littlehorse.utils import sendable
 from littlehorse.values.notes._files import contains_bytes
+from littlehorse.values.passing.sending import send_for_display
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.calling.masked_texts import MaskedTexts
 from littlehorse.worker.calling.processes import RemoteTraceback
@@ -70,6 +73,7 @@ class AgentTasks:
         self._create_pass = create_pass
         self._keeps_passes = keeps_passes
         self._kept = KeptPasses()
+        self.output_type: object = Any
 
     async def run_agent(
         self,
@@ -98,6 +102,7 @@ class AgentTasks:
         # Most runs wait only once, and their single replay costs less than the memory.
         loop.steps.may_park = self._keeps_passes and bool(decisions)
         loop.returns_files = "returns_files" in deps
+        loop.expected_output = ExpectedOutput(self.output_type, deps.get("expected", ""))
         outcome = {} if journal.failure else await loop.run(prompt, deps_in(deps))
         if loop.steps.is_parked:
             journal.tasks[-1]["kept"] = self._kept.keep(loop, inputs, decisions)
@@ -143,6 +148,7 @@ class LoopPass(ABC):
         self.steps = steps
         self.returns_files = False
         """Whether the workflow has the task that returns an output with a binary file."""
+        self.expected_output = ExpectedOutput(Any, "")
         self._history = history
         self._history_size = _size(history)
 
@@ -168,6 +174,7 @@ class LoopPass(ABC):
         """Returns the output of the agent. Raises Suspended, or the exception of the loop."""
         if self.steps.is_parked:
             return await self.steps.resume()
+        adapt_libraries()
         if "run" not in self.steps.journal.records:
             self.steps.journal.note("run", {"id": str(uuid.uuid4()), "has_paths": True})
         self._require_same_prompt(prompt)
@@ -206,6 +213,7 @@ class LoopPass(ABC):
         """Returns the messages so far."""
 
     async def _outcome(self, prompt: str, deps: Any) -> dict[str, object]:
+        self.expected_output.require_fit()
         outcome: dict[str, object]
         try:
             outcome = {"is_done": True, **self._output(await self.run_loop(prompt, deps))}
@@ -222,7 +230,10 @@ class LoopPass(ABC):
         except ValueError:  # a model cannot write a binary file as text
             if not (self.returns_files and contains_bytes(output)):
                 raise
-            return {"noted_output": noted_output(output)}
+            renamed = self.expected_output.renamed(output, keeps_notes=True)
+            return {"noted_output": noted_output(renamed or send_for_display(output))}
+        if (renamed := self.expected_output.renamed(output, keeps_notes=False)) is not None:
+            data = json_of(renamed)
         return {"output": _storable(data)}
 
     def _stored(self) -> StoredConversation:

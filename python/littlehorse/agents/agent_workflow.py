@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NotRequired, TypedDict
 
 from littlehorse.agents.approvals import Review
-from littlehorse.model import ExponentialBackoffRetryPolicy, PutUserTaskDefRequest, UserTaskField, VariableType
-from littlehorse.workflow import WfRunVariable, WorkflowThread
+from littlehorse.definitions.spec_extensions import EXPECTED_RESULT, INPUT_SCHEMAS, add_empty_thread
+from littlehorse.definitions.spec_schemas import set_schemas
+from littlehorse.model import (
+    ExponentialBackoffRetryPolicy,
+    PutUserTaskDefRequest,
+    PutWfSpecRequest,
+    UserTaskField,
+    VariableType,
+)
+from littlehorse.values.converter.json_schema import Schema
+from littlehorse.workflow import WfRunVariable, Workflow, WorkflowThread
 
 CRASH_RETRIES = 30
 """Retries of the agent's task. It fails only if its worker or its server does; steps have their own retries."""
@@ -102,6 +111,7 @@ class AgentWorkflow:
     asks_questions: bool = False
     takes_files: bool = False
     returns_files: bool = False
+    returns_records: bool = False
 
     def __call__(self, thread: WorkflowThread) -> None:
         """Repeats the task of the agent until it has an output."""
@@ -148,6 +158,8 @@ class AgentWorkflow:
                 lambda block: block.execute(f"{self.name}-failure", state["failure"], retries=0),
             )
 
+        if self.returns_records:
+            _pass_expected_result(thread, wrapped_deps)
         history.assign(conversation)
         thread.do_while(state["is_done"] == False, continue_loop)  # noqa: E712  # the server compares
         if self.returns_files:
@@ -175,3 +187,26 @@ class AgentWorkflow:
         else:
             ask("approval", thread)
         thread.do_if(call["decision"].does_contain("arguments"), mark_as_edited)
+
+
+def _pass_expected_result(thread: WorkflowThread, wrapped_deps: WfRunVariable) -> None:
+    """Moves the schema that the server gives a child run to an input of the agent's task (`_schemas.py`)."""
+    expected = thread.declare_str(EXPECTED_RESULT, "")
+    wrapped_deps.with_json_path("$.expected").assign(expected)
+    expected.assign("")
+
+
+class _WorkflowWithInputs(Workflow):
+    """A workflow of the builder whose WfSpec has the schema that `describe_inputs` returns, if any."""
+
+    def __init__(self, function: AgentWorkflow, describe_inputs: Callable[[], Schema | None]) -> None:
+        super().__init__(function.name, function)
+        self._describe_inputs = describe_inputs
+
+    def compile(self) -> PutWfSpecRequest:
+        """See `Workflow`."""
+        request = super().compile()
+        if inputs := self._describe_inputs():
+            add_empty_thread(request, INPUT_SCHEMAS)
+            set_schemas(request, {"inputs": inputs}, INPUT_SCHEMAS)
+        return request

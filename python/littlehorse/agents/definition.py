@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Coroutine, Iterator
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from pydantic import PydanticUserError, TypeAdapter
 
 from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.agents._files import has_files, input_task, return_output
+from littlehorse.agents._schemas import has_records, input_schema
 from littlehorse.agents.agent_tasks import AgentTasks, LoopSettings, StoredConversation
-from littlehorse.agents.agent_workflow import AgentWorkflow, approval_form, question_form
+from littlehorse.agents.agent_workflow import AgentWorkflow, _WorkflowWithInputs, approval_form, question_form
 from littlehorse.agents.in_memory import python_workflow
 from littlehorse.config import LHConfig
 from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
@@ -48,9 +49,10 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
         self._file_tasks = {f"{name}-input": input_task(given)} if takes_files else {}
         self._file_tasks |= {f"{name}-output": return_output} if returns_files else {}
         options = settings.options
-        self.workflow = Workflow(
-            name, AgentWorkflow(name, approvers, options, deps_type, self._asks_questions, takes_files, returns_files)
-        )
+        features = self._asks_questions, takes_files, returns_files, has_records(output)
+        steps = AgentWorkflow(name, approvers, options, deps_type, *features)
+        self.workflow: Workflow = _WorkflowWithInputs(steps, partial(input_schema, settings.dependencies.declared_type))
+        tasks.output_type = output
         super().__init__(function, {"name": name})
 
     def compile(self) -> CompiledWorkflow:

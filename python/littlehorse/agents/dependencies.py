@@ -46,6 +46,8 @@ class Dependencies:
         """Whether each run has its own objects. A function may return objects that several runs share."""
         self.annotation: Any = dict[str, Any]
         """The type that callers give."""
+        self.declared_type: Any = Any if function is not None else deps_type
+        """The type that Pydantic reads from the input."""
         if function is not None or deps_type is NoneType:
             self._convert = function or (lambda _: None)
             return

@@ -7,6 +7,9 @@ A checkpoint is a JSON array of entries, as text, so that the server changes no 
 * `{"forget": KEY, "attempt": N}`: the step must be executed again, and N of its attempts have failed.
 * `{"failure": {...}}`: the run fails. Only a rescue continues it.
 
+Changes to the dependencies that are marked as secret are moved to the type notes of the checkpoint. The server returns
+these only to the workers of the run (11/E-6601).
+
 An entry that is stored twice has the same effect, so a checkpoint whose response was lost is sent again (04/TW-66).
 
 A *step* is a model request, a tool call or another operation whose outcome must not be computed twice. Its *record* is
@@ -34,6 +37,7 @@ from littlehorse.model import (
 from littlehorse.model.task_run_pb2 import VarNameAndVal
 from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.utils import sendable
+from littlehorse.values.notes.format import Kind, decode_notes, encode_notes, notes_of, with_notes
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.calling.masked_texts import MaskedTexts
 from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES, is_refused_for_its_size, truncate_text
@@ -43,6 +47,12 @@ Entry = dict[str, Any]
 
 READS_AT_ONCE = 16
 """Number of checkpoints that are fetched at the same time."""
+
+IS_SECRET = "is_secret"
+"""Marks the `deps` of a record."""
+
+_SECRETS = "journal"
+"""The key of the secrets in the type notes. The server's `read/get.rs` knows it."""
 
 _RUN_SUFFIX_LENGTH = 17
 """A hyphen and the digest of the run, in the guid of a task."""
@@ -146,21 +156,23 @@ class Journal:
     async def _write(self, log: str, entries: tuple[Entry, ...]) -> None:
         async with self._writing:
             notes, self._notes = self._notes, []
-            text = json.dumps([*notes, *entries], ensure_ascii=False, separators=(",", ":"))
+            shown, secrets = _split_secrets([*notes, *entries])
+            text = json.dumps(shown, ensure_ascii=False, separators=(",", ":"))
             # UTF-8 cannot encode a lone surrogate, but JSON can escape it.
             if sendable(text) != text:
-                text = json.dumps([*notes, *entries], separators=(",", ":"))
+                text = json.dumps(shown, separators=(",", ":"))
             stored = text.replace(self._prompt, _PROMPT) if self.is_prompt_masked else text
-            await self._put(stored, truncate_text(self._masked.mask(sendable(log)), settings.LOG_MAX_BYTES))
+            value = with_notes(VariableValue(str=stored), secrets)
+            await self._put(value, truncate_text(self._masked.mask(sendable(log)), settings.LOG_MAX_BYTES))
             self.size += len(text.encode())
             for entry in entries:
                 self._apply(entry)
 
-    async def _put(self, text: str, log: str) -> None:
+    async def _put(self, value: VariableValue, log: str) -> None:
         request = PutCheckpointRequest(
             task_run_id=self._context.task_run_id,
             task_attempt=self._context.attempt_number,
-            value=VariableValue(str=text),
+            value=value,
             logs=log,
         )
         if (size := request.ByteSize()) > settings.REPORT_MAX_BYTES:
@@ -190,7 +202,9 @@ class Journal:
                 raise
             for checkpoint in found:
                 self.size += checkpoint.value.ByteSize()
-                for entry in json.loads(checkpoint.value.str.replace(_PROMPT, self._prompt)):
+                entries = json.loads(checkpoint.value.str.replace(_PROMPT, self._prompt))
+                _restore_secrets(entries, notes_of(checkpoint.value))
+                for entry in entries:
                     self._apply(entry)
 
     def _apply(self, entry: Entry) -> None:
@@ -219,6 +233,24 @@ class UnstoredJournal(Journal):
         """Keeps entries in memory."""
         for entry in entries:
             self._apply(entry)
+
+
+def _split_secrets(entries: list[Entry]) -> tuple[list[Entry], bytes]:
+    """Returns the entries that every reader may see, and the type notes with the rest."""
+    shown, secrets = list(entries), {}
+    for number, entry in enumerate(entries):
+        if IS_SECRET in entry.get("record", {}).get("deps", {}):
+            secrets[number] = entry["record"]["deps"]
+            shown[number] = entry | {"record": entry["record"] | {"deps": {IS_SECRET: True}}}
+    # As text, so that the server finds none of its own keys in it.
+    return shown, encode_notes(Kind.SECRET, {_SECRETS: json.dumps(secrets)}) if secrets else b""
+
+
+def _restore_secrets(entries: list[Entry], notes: bytes) -> None:
+    for note in decode_notes(notes) if notes else ():
+        if isinstance(note, dict):
+            for number, change in json.loads(note.get(_SECRETS, "{}")).items():
+                entries[int(number)]["record"]["deps"] = change
 
 
 async def replaced_tasks(context: WorkerContext, first_position: int) -> list[TaskCheckpoints]:

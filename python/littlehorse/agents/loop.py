@@ -13,7 +13,7 @@ from typing import Any, TypeVar, overload
 
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._paths import digest_of, enclosing_step
+from littlehorse.agents._paths import digest_of, enclosing_step, recorder_of_node
 from littlehorse.agents._recorder import WHOLE_LOOP, StepRecorder
 from littlehorse.agents.agent_workflow import AgentOptions
 from littlehorse.agents.approvals import (
@@ -179,6 +179,7 @@ class Loop(StepRecorder):
         # A tool of another agent may call this agent directly.
         enclosing_step.set(None)
         context_of_node.set(lambda: None)
+        recorder_of_node.set(lambda: None)
         self._supervisor.restart_timer()
         try:
             result = await main

@@ -12,7 +12,7 @@ from pydantic_core import PydanticSerializationError
 
 from littlehorse.agents._built_deps import UNRECORDABLE, BuiltDeps
 from littlehorse.agents.failures import Unsupported
-from littlehorse.agents.journal import Record
+from littlehorse.agents.journal import IS_SECRET, Record
 from littlehorse.agents.recorded_values import attributes_of, decode, encode, encode_state
 
 _UNRECORDABLE = (PydanticSerializationError, ValueError, RecursionError)
@@ -58,6 +58,11 @@ class StateChanges:
         return self._versions[name, key] == version
 
     def _restore(self, name: str, target: Any, change: Record) -> None:
+        if "set" not in change:
+            raise Unsupported(
+                "A step has changed the dependencies, and the server gives these changes only to the run that made "
+                "them. Start a new run. If this is no rerun, upgrade the servers and rescue it"
+            )
         for key in [*change["set"], *change["deleted"]]:
             if not self.advance(name, key, change["version"]):
                 continue
@@ -71,13 +76,12 @@ class StateChanges:
 
 def change_since(old: Mapping[str, object], target: object) -> Record:
     """Returns how a value differs from an earlier snapshot; empty if it does not."""
+    if isinstance(target, BuiltDeps):
+        changed, deleted = target.change_since(old)
+        return {"set": changed, "deleted": deleted, IS_SECRET: True} if changed or deleted else {}
     new = snapshot(target)
     changed = {key: value for key, value in new.items() if key not in old or old[key] != value}
     deleted = sorted(old.keys() - new.keys())
-    if isinstance(target, BuiltDeps):
-        changed = {key: value for key, value in changed.items() if target.is_own(key)}
-        # A field that still exists has become a resource, such as a connection that is opened on first use.
-        deleted = [key for key in deleted if target.is_own(key) and key not in target.parts()]
     return {"set": changed, "deleted": deleted} if changed or deleted else {}
 
 
@@ -86,14 +90,15 @@ def _restore_built(deps: BuiltDeps, path: str, change: Record) -> None:
     if isinstance(encoded, dict) and UNRECORDABLE in encoded:
         raise Unsupported(
             f"A step has changed {path} in the dependencies, whose objects cannot be recorded. Use JSON data, or "
-            "dataclasses and Pydantic models that are defined at the top level of a module"
+            "dataclasses and Pydantic models that are defined at the top level of a module. Create a service in the "
+            "function that builds the dependencies"
         )
     if (part := deps.find(path)) is None:  # a release has removed the object
         return
     if path in change["set"]:
         part.assign(_with_factory(decode(encoded), part.value))
-    elif isinstance(part.holder, dict):
-        part.holder.pop(part.name, None)
+    else:
+        part.delete()
 
 
 def _with_factory(value: object, old: object) -> object:

@@ -23,6 +23,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, NoReturn, TypeVar
 
+from littlehorse.agents._paths import enclosing_step
 from littlehorse.agents.agent_workflow import StepOptions
 from littlehorse.agents.approvals import Review
 from littlehorse.agents.journal import ConversationTooLarge, Entry, Journal, Record
@@ -190,7 +191,7 @@ class Steps:
         A thread cannot be stopped. If its result were not recorded, the next pass would repeat the call.
         """
         token = _is_in_thread.set(True)
-        task = asyncio.create_task(call)
+        task = asyncio.create_task(_as_thread_of_step(call))
         _is_in_thread.reset(token)
         try:
             return await asyncio.shield(task)
@@ -321,6 +322,16 @@ class Steps:
         if isinstance(error, Exception) and not isinstance(error, self.deferrals):
             while siblings := [finished for finished, other in self._running.items() if other.parent == step.parent]:
                 await asyncio.wait(siblings)
+
+
+async def _as_thread_of_step(call: Coroutine[Any, Any, Result]) -> Result:
+    if (outer := enclosing_step.get()) is None:
+        return await call
+    outer.is_in_thread = True
+    try:
+        return await call
+    finally:
+        outer.is_in_thread = False  # the function may have returned a coroutine
 
 
 def deadline_of(step: Step) -> float:

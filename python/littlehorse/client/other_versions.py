@@ -23,7 +23,7 @@ from littlehorse.client.values import by_annotation, read, to_request_value
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.definitions.calls import BINDING_INPUT, has_arguments, is_omitted, rules_by_name
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
-from littlehorse.definitions.spec_schemas import schemas_of, task_of_jobs
+from littlehorse.definitions.spec_schemas import inputs_schema_of, schemas_of, task_of_jobs
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import (
     GetLatestWfSpecRequest,
@@ -120,7 +120,11 @@ class Receiver(FieldAdapter):
     @classmethod
     def of_input_schema(cls, own: Schema, latest: WfSpec) -> Self:
         """Returns the receiver for inputs with the schema `own`, which comes from `own_inputs`."""
-        return cls(own, schemas_of(latest).get("inputs"), latest.id, DEPLOY_FIRST)
+        theirs = inputs_schema_of(latest)
+        if theirs and not schemas_of(latest):  # an agent describes only its dependencies
+            own = own | {"properties": {name: own["properties"].get(name, {}) for name in theirs["properties"]}}
+            own["required"] = []
+        return cls(own, theirs or None, latest.id, DEPLOY_FIRST)
 
     @classmethod
     def of_job(cls, call: Call, task: str, own: str, names: Sequence[str]) -> Self:

@@ -21,6 +21,12 @@ COMPUTING_TASK = "python-step"
 PYTHON_RULES = "_@python"
 """Name of an unused ThreadSpec, with which the threads of a WfSpec behave like the tasks of asyncio."""
 
+INPUT_SCHEMAS = "_@inputs"
+"""An unused ThreadSpec that has the schema of the inputs of an agent (11/E-6611)."""
+
+EXPECTED_RESULT = "_@expected-result"
+"""The variable in which a child run gets the JSON Schema that its parent expects of its result (11/E-6610)."""
+
 FAILURE_VARIABLE = "_@failure"
 """Prefix of the JSON_OBJ variables that give the thread of a handler its failure."""
 
@@ -117,7 +123,12 @@ _CANCEL = "@cancel:"
 
 def use_python_rules(request: PutWfSpecRequest) -> None:
     """Adds the ThreadSpec `PYTHON_RULES`."""
-    thread = request.thread_specs[PYTHON_RULES]
+    add_empty_thread(request, PYTHON_RULES)
+
+
+def add_empty_thread(request: PutWfSpecRequest, name: str) -> None:
+    """Adds a ThreadSpec without steps."""
+    thread = request.thread_specs[name]
     thread.Clear()
     thread.nodes["0-entrypoint-ENTRYPOINT"].entrypoint.SetInParent()
     thread.nodes["0-entrypoint-ENTRYPOINT"].outgoing_edges.add(sink_node_name="1-exit-EXIT")

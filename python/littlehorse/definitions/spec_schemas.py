@@ -28,7 +28,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from littlehorse.definitions.spec_extensions import PYTHON_RULES
+from littlehorse.definitions.spec_extensions import EXPECTED_RESULT, INPUT_SCHEMAS, PYTHON_RULES
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import WfSpec
@@ -39,13 +39,13 @@ _EXIT = "1-exit-EXIT"
 """The contract has no field for schemas, so they are the result of this node in the thread PYTHON_RULES."""
 
 
-def set_schemas(request: PutWfSpecRequest, schemas: dict[str, Any]) -> None:
-    """Stores the schemas in a request that uses Python rules."""
+def set_schemas(request: PutWfSpecRequest, schemas: dict[str, Any], thread: str = PYTHON_RULES) -> None:
+    """Stores the schemas in a request that has this empty thread."""
     stored, indexes = json.loads(json.dumps(schemas)), dict[str, int]()
     for named in _definitions_in(stored):
         named |= {name: indexes.setdefault(json.dumps(each), len(indexes)) for name, each in named.items()}
     text = json.dumps(stored | {"definitions": [json.loads(each) for each in indexes]}, separators=(",", ":"))
-    request.thread_specs[PYTHON_RULES].nodes[_EXIT].exit.return_content.literal_value.str = text
+    request.thread_specs[thread].nodes[_EXIT].exit.return_content.literal_value.str = text
 
 
 def task_of_jobs(wf_spec: WfSpec) -> TaskDefId | None:
@@ -60,7 +60,23 @@ def task_of_jobs(wf_spec: WfSpec) -> TaskDefId | None:
 
 def schemas_of(spec: WfSpec | PutWfSpecRequest) -> dict[str, Any]:
     """Returns the schemas of a version; none for the builder and for earlier releases."""
-    thread = spec.thread_specs.get(PYTHON_RULES)
+    return _schemas_in(spec, PYTHON_RULES)
+
+
+def inputs_schema_of(spec: WfSpec | PutWfSpecRequest) -> dict[str, Any]:
+    """Returns the schema of the inputs of a Python workflow, or of an agent, which describes only `deps`."""
+    inputs: dict[str, Any] = (schemas_of(spec) or _schemas_in(spec, INPUT_SCHEMAS)).get("inputs", {})
+    return inputs
+
+
+def takes_expected_result(spec: WfSpec) -> bool:
+    """Returns whether the runs of a version learn what their parents expect of their results."""
+    variables = (variable for thread in spec.thread_specs.values() for variable in thread.variable_defs)
+    return any(variable.var_def.name == EXPECTED_RESULT for variable in variables)
+
+
+def _schemas_in(spec: WfSpec | PutWfSpecRequest, thread_name: str) -> dict[str, Any]:
+    thread = spec.thread_specs.get(thread_name)
     node = None if thread is None else thread.nodes.get(_EXIT)
     schemas: dict[str, Any] = json.loads((node and node.exit.return_content.literal_value.str) or "{}")
     definitions = schemas.pop("definitions", [])

@@ -16,7 +16,7 @@ from langgraph.checkpoint.serde.types import ERROR, INTERRUPT, RESUME
 
 from littlehorse.agents._paths import digest_of
 from littlehorse.agents.journal import Record
-from littlehorse.langgraph.recorded_calls import GraphLoop
+from littlehorse.langgraph.recorded_calls import HOOKS, GraphLoop
 
 _PREFIX = "graph/"
 _RESUMING = "__pregel_resuming"
@@ -85,7 +85,9 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
             "interrupts": [each.id for channel, value in kept if channel == INTERRUPT for each in value],
         }
         has_finished = not (has_failed or record["interrupts"])
-        await self._loop._in_own_event_loop(self._store(record, has_finished))
+        # A hook may have changed a message in place, as a guardrail does, which only the next checkpoint shows.
+        is_hook = task_path.endswith(HOOKS) and all(channel != RESUME for channel, _ in writes)
+        await self._loop._in_own_event_loop(self._store(record, has_finished, is_deferred=has_finished and is_hook))
 
     def put(self, *arguments: Any, **options: Any) -> RunnableConfig:
         """See `aput`."""
@@ -99,14 +101,18 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         """Returns the graph and the subgraphs that keep their state from one call to the next."""
         return [name for name, known in self._checkpoints.items() if known and _keeps_state(name)]
 
-    async def _store(self, record: Record, has_finished_node: bool = False) -> None:
+    async def _store(self, record: Record, has_finished_node: bool = False, *, is_deferred: bool = False) -> None:
+        """A record that `is_deferred` is stored together with the next one."""
         key = _PREFIX + digest_of(record)
         if key in self._loop._steps.journal.records:  # a node has run again, with the same outcome
             return
         if has_finished_node:
             self._loop.note_context()
-        with self._loop._supervisor.running():
-            await self._loop._steps.write("", {"end": key, "record": record})
+        if is_deferred:
+            self._loop._steps.journal.note(key, record)
+        else:
+            with self._loop._supervisor.running():
+                await self._loop._steps.write("", {"end": key, "record": record})
         self._index(record)
 
     def _index(self, record: Record) -> None:

@@ -13,6 +13,7 @@ from langgraph.errors import is_invalid_resume
 from langgraph.pregel import Pregel
 from langgraph.types import Command
 
+from littlehorse.agents._paths import recorder_of_node
 from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Diverged, Unsupported
 from littlehorse.agents.step_context import context_of_node
@@ -74,6 +75,7 @@ class DurableGraph(DurableLoop):
     async def _run_graph(self, loop: GraphLoop, prompt: str) -> Any:
         current_loop.set(loop)
         context_of_node.set(loop.node_context)
+        recorder_of_node.set(loop.begin_foreign_run)
         loop.tools = self._tools
         await loop.restore_context()
         checkpointer = JournalCheckpointer(loop)

@@ -26,6 +26,7 @@ from langgraph.errors import GraphBubbleUp, GraphRecursionError, is_invalid_resu
 from pydantic import ValidationError
 from pydantic_core import to_jsonable_python
 
+from littlehorse.agents._inner_langchain import arguments_of, variant_of
 from littlehorse.agents._paths import digest_of, enclosing_step
 from littlehorse.agents.failures import Diverged, Unsupported
 from littlehorse.agents.loop import Loop, Result
@@ -40,7 +41,8 @@ current_interrupt = ContextVar("interrupt", default="")
 
 _SERDE = JsonPlusSerializer()
 _CONTEXT = "context"
-_HOOKS = (".before_agent", ".before_model", ".after_model", ".after_agent")
+HOOKS = (".before_agent", ".before_model", ".after_model", ".after_agent")
+"""The ends of the names of the nodes that execute a middleware's hooks."""
 
 
 class DecidedCall(NamedTuple):
@@ -57,6 +59,7 @@ class GraphLoop(Loop):
 
     _final_errors = (GraphRecursionError,)
     _answer_errors = (ValidationError, ToolException)
+    _records_langchain = True
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
@@ -77,6 +80,12 @@ class GraphLoop(Loop):
         step = Step(self._scope(), "node", self._options.tool)
         return self._node_contexts.setdefault(step.key, StepContext(self._steps, step))
 
+    def begin_foreign_run(self) -> GraphLoop:
+        """Returns the recorder for an agent of another library that a node runs."""
+        if not has_answers():  # as for a request of LangChain
+            self._supervisor.allow_other_requests(self._scope())
+        return self
+
     async def restore_context(self) -> None:
         """Repeats what the finished nodes have changed in the context, because they do not run again."""
         self._first_context = snapshot(self._deps_state)
@@ -86,7 +95,7 @@ class GraphLoop(Loop):
         """Stores all changes of the context so far with the next checkpoint."""
         change = change_since(self._first_context, self._deps_state) or {"set": {}, "deleted": []}
         noted = self._steps.journal.records.get(_CONTEXT, {}).get("deps", {"set": {}, "deleted": []})
-        if any(noted[part] != change[part] for part in change):
+        if any(noted[part] != change[part] for part in ("set", "deleted")):
             self._steps.journal.note(_CONTEXT, {"deps": {"version": self._changes.next_version(), **change}})
 
     def from_thread(self, call: Coroutine[Any, Any, Result]) -> Result:
@@ -105,7 +114,7 @@ class GraphLoop(Loop):
     def _may_discard_response(self) -> bool:
         """A guardrail of LangChain is a hook of a middleware, whose exception is a verdict on the response."""
         node = (var_child_runnable_config.get() or {}).get("metadata", {}).get("langgraph_node", "")
-        return not node.endswith(_HOOKS)
+        return not node.endswith(HOOKS)
 
     def _scope(self) -> str:
         config = var_child_runnable_config.get() or {}
@@ -165,11 +174,8 @@ async def _request(
         loop.decided_calls.clear()
         if not has_answers():  # otherwise, the person may have judged an earlier response
             loop._supervisor.allow_other_requests(loop._scope())
-    # Parallel requests of a node often differ only in their instructions, their model or their schema.
-    variant = [getattr(model, "model_name", None) or getattr(model, "model", None), send.keywords.get("tool_choice")]
-    variant.append(getattr(send.keywords.get("response_format"), "__name__", None))
+    variant = variant_of(model, send.keywords)
     texts = [[each.type, each.content] for row in messages for each in row]
-    variant = [each for each in variant if isinstance(each, str | dict)]
     dialogue = [each for each in texts if each[0] != "system"]
     outline = digest_of(to_jsonable_python([variant, dialogue], bytes_mode="base64")) if dialogue else ""
     return await loop._step(replace(loop._request([variant, texts], send), outline=outline))
@@ -178,9 +184,7 @@ async def _request(
 async def _tool_call(
     loop: GraphLoop, call: partial[object], tool: BaseTool, /, tool_input: object, *_: object, **options: object
 ) -> object:
-    arguments = {"input": tool_input}
-    if isinstance(tool_input, dict):  # LangGraph injects further arguments, such as the state
-        arguments = {name: tool_input[name] for name in tool.args if name in tool_input}
+    arguments = arguments_of(tool, tool_input)
     # A release may have dropped the approval while its form was open. A call that was refused or edited must not run.
     same_calls = (it for it in loop.decided_calls if (it.tool, it.arguments) == (tool.name, arguments))
     if {it.is_approved for it in same_calls} == {False}:

@@ -1,20 +1,25 @@
 """Carries what the tools have changed in the context from one run of a conversation to the next (11/E-6607).
 
 The conversation is an input, so its values name no classes. Each field is read as the type that the context declares.
+
+Every reader of the run sees the conversation, and a context that a function has built may have credentials. Of such a
+context, the conversation therefore carries only texts that its messages show anyway.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import is_dataclass
+from enum import Enum
 from typing import Any, NotRequired, TypedDict, get_type_hints
 
-from pydantic import PydanticUserError, TypeAdapter
+from pydantic import BaseModel, PydanticUserError, TypeAdapter
 
-from littlehorse.agents._built_deps import BuiltDeps, Part
+from littlehorse.agents._built_deps import BuiltDeps, Part, data_below
 from littlehorse.agents._paths import digest_of
 from littlehorse.agents.failures import Unsupported
-from littlehorse.agents.state_changes import change_since
+from littlehorse.agents.recorded_values import SECRETS, attributes_of
 
 
 class CarriedField(TypedDict):
@@ -37,28 +42,48 @@ class CarriedContext:
     def restore(self, fields: Mapping[str, CarriedField]) -> None:
         """Repeats the changes of earlier runs. Raises Unsupported if one of them is lost."""
         for path, field in fields.items():
-            is_replaced = "given" in field and field["given"] != digest_of(self._given.get(path))
+            is_replaced = "given" in field and field["given"] != digest_of(data_below(self._given, path))
             part = self._context.find(path)
             if part is None or is_replaced or not self._context.is_own(path):
                 continue
             if field.get("is_lost"):
                 raise Unsupported(
-                    f"The conversation lacks the field {path} of the context, whose value did not fit its annotation. "
-                    "Remove that field from the conversation's `state` to go on without it"
+                    f"The conversation lacks the field {path} of the context, whose value did not fit its annotation, "
+                    "or had a text that no message shows. Make a credential a SecretStr, and let a tool return any "
+                    "other text. Remove that field from the conversation's `state` to go on without it"
                 )
             if "json" in field:
                 part.assign(_adapter_of(part).validate_json(field["json"], by_name=True))
-            elif isinstance(part.holder, dict):
-                part.holder.pop(part.name, None)
+            else:
+                part.delete()
 
-    def changes(self) -> dict[str, CarriedField]:
-        """Returns how the context differs from the one that the run was given."""
-        change, parts = change_since(self._given, self._context), self._context.parts()
-        fields = {path: _field_of(parts[path]) for path in change.get("set", ())}
-        fields |= {path: CarriedField() for path in change.get("deleted", ())}
+    def changes(self, shown: str | None) -> dict[str, CarriedField]:
+        """Returns how the context differs from the given one. With `shown`, all its texts must occur there."""
+        changed, deleted = self._context.change_since(self._given)
+        fields = {path: CarriedField() for path in deleted}
+        for path in changed:
+            part = self._context.find(path)
+            if part is None or isinstance(part.value, SECRETS):  # the next run gets its credentials anew
+                continue
+            field = _field_of(part)
+            is_shown = shown is None or "json" not in field or all(text in shown for text in texts_in(part.value))
+            fields[path] = field if is_shown else CarriedField(is_lost=True)
         for path, field in fields.items() if self._shows_digests else ():
-            field["given"] = digest_of(self._given.get(path))
+            field["given"] = digest_of(data_below(self._given, path))
         return fields
+
+
+def texts_in(value: object) -> Iterator[str]:
+    """Yields the texts in a value that has a JSON form, including the keys of its dicts."""
+    if isinstance(value, Enum):
+        return
+    if isinstance(value, str | bytes):
+        yield value if isinstance(value, str) else value.decode(errors="replace")
+    elif isinstance(value, BaseModel) or is_dataclass(value):
+        yield from texts_in(list(attributes_of(value).values()))
+    elif isinstance(value, Collection):
+        for item in value.items() if isinstance(value, Mapping) else value:
+            yield from texts_in(item)
 
 
 def _field_of(part: Part) -> CarriedField:

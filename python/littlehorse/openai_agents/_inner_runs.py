@@ -1,7 +1,7 @@
-"""Makes steps of the requests and tool calls of an agent that a tool runs (11/E-6600).
+"""Makes steps of the requests and tool calls of an agent that a step or a node runs (11/E-6600).
 
 A tool does not show which agents it runs. The three methods of `Runner` are therefore wrapped for the whole process.
-Outside the tools of durable agents, they only call the original methods.
+Outside durable agents, they only call the original methods.
 """
 
 from __future__ import annotations
@@ -12,11 +12,10 @@ from typing import Any
 
 from agents import Agent, RunConfig, Runner, RunState
 from agents.result import RunResult
-from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._paths import enclosing_step
+from littlehorse.agents._paths import begin_inner_run, enclosing_step
 from littlehorse.openai_agents._originals import original_of
-from littlehorse.openai_agents.recorded_agents import RecordedAgents, current_agent_tool, run_of
+from littlehorse.openai_agents.recorded_agents import RecordedAgents, current_agent_tool, has_function_tools, run_of
 
 
 @cache
@@ -68,12 +67,13 @@ def _find_run(agent: Agent[Any], input: object) -> RecordedAgents | None:
     outer = enclosing_step.get()
     if (tool := current_agent_tool.get()) is not None and tool.enclosing is outer:
         return tool.caller.inner_run(f"{tool.call_id}/{agent.name}")
-    if outer is None or not outer.step.is_tool:
+    if isinstance(input, RunState):  # the caller has decided on approvals itself, and continues a run
+        run = next((run_of(each.agent) for each in input.get_interruptions()), None)
+        return run if run is not None and run.place is not None else None
+    place = begin_inner_run(agent.name, input)
+    if place is None or not (place.is_recorded or has_function_tools(agent)):
         return None
-    if isinstance(input, RunState):  # the tool has decided on approvals itself, and continues a run
-        return next((run_of(each.agent) for each in input.get_interruptions()), None)
-    start = to_jsonable_python([agent.name, input], bytes_mode="base64", fallback=lambda value: type(value).__name__)
-    return RecordedAgents(outer.recorder, outer.positions.next_identity(outer.recorder._content("run", "", start)))
+    return RecordedAgents(place.recorder, place.path, place=place)
 
 
 def _with_original_agent(result: object) -> object:

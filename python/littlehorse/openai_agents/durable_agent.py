@@ -10,6 +10,7 @@ from typing import Any, Unpack
 import agents
 from agents import Agent, AgentOutputSchemaBase, RunConfig, Runner, RunState, ToolApprovalItem
 from agents.result import RunResult, RunResultStreaming
+from pydantic_core import to_jsonable_python
 
 from littlehorse.agents._built_deps import BuiltDeps
 from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
@@ -17,7 +18,7 @@ from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.journal import Record
 from littlehorse.agents.loop import Loop
 from littlehorse.model import VariableValue
-from littlehorse.openai_agents._carried_context import CarriedContext
+from littlehorse.openai_agents._carried_context import CarriedContext, texts_in
 from littlehorse.openai_agents._guardrails import is_agent_verdict
 from littlehorse.openai_agents._inner_runs import wrap_runner
 from littlehorse.openai_agents._originals import original_of
@@ -47,7 +48,14 @@ class AgentLoop(Loop):
     def carried_context(self) -> CarriedContext:
         """Returns the part of the context that the conversation carries."""
         state = self._deps_state if isinstance(self._deps_state, BuiltDeps) else BuiltDeps(self.deps, None)
-        return CarriedContext(state, shows_digests=not self._has_masked_input())
+        return CarriedContext(state.with_whole_dicts(), shows_digests=not self._has_masked_input())
+
+    def shown_texts(self) -> str | None:
+        """Returns what the conversation shows, if a function has built the context; otherwise None."""
+        if not isinstance(self._deps_state, BuiltDeps):
+            return None
+        shown = to_jsonable_python([self.messages, self._carried], bytes_mode="base64", fallback=repr)
+        return "\n".join(texts_in(shown))
 
     def _choose_deps(self, given: object) -> object:
         """A run without `deps` has those of the conversation."""
@@ -122,7 +130,8 @@ class DurableAgent(DurableLoop):
             )
             result = await self._continue(loop, agent, state, config, None)
             loop.messages = result.to_input_list()
-        state_parts = {"agent": self._name_of(original_of(result.last_agent)), "context": context.changes()}
+        changes = context.changes(loop.shown_texts())
+        state_parts = {"agent": self._name_of(original_of(result.last_agent)), "context": changes}
         loop._carried = {key: part for key, part in (loop._carried | state_parts).items() if part or key == "deps"}
         return result.final_output
 

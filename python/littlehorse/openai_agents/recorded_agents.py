@@ -25,7 +25,7 @@ from agents.tool_context import ToolContext
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 from openai.types.responses import ResponseTextDeltaEvent
 
-from littlehorse.agents._paths import Call, EnclosingStep, enclosing_step
+from littlehorse.agents._paths import Call, EnclosingStep, InnerRunPath, enclosing_step
 from littlehorse.agents._recorder import StepRecorder
 from littlehorse.agents.approvals import Decision, InvalidAnswer, changed_names
 from littlehorse.agents.failures import Unsupported
@@ -90,7 +90,8 @@ def _next_agents(agent: Agent[Any], with_tools: bool) -> list[Agent[Any]]:
     return [each for each in (*targets, *called) if each is not None]
 
 
-def _has_function_tools(first: Agent[Any]) -> bool:
+def has_function_tools(first: Agent[Any]) -> bool:
+    """Returns whether an agent has a function tool, or can hand off to one that has."""
     found = [first]
     for agent in found:
         found += [other for other in _next_agents(agent, False) if not any(other is each for each in found)]
@@ -116,9 +117,16 @@ class _RecordedProvider(ModelProvider):
 
 
 class RecordedAgents:
-    """The copies for one run of the SDK in one pass. `path` is empty for the outermost run."""
+    """The copies for one run of the SDK in one pass. The outermost run has neither a `path` nor a `place`."""
 
-    def __init__(self, recorder: StepRecorder, path: str = "", caller: RecordedAgents | None = None) -> None:
+    def __init__(
+        self,
+        recorder: StepRecorder,
+        path: str = "",
+        caller: RecordedAgents | None = None,
+        place: InnerRunPath | None = None,
+    ) -> None:
+        self.place = place
         self.recorder = recorder
         self.path = path
         self.edited_calls: set[str] = set()
@@ -130,12 +138,13 @@ class RecordedAgents:
 
     def unique_id(self, call_id: str) -> str:
         """Identifies a call of the latest response. Some models use the same ids in each turn."""
-        return f"{self.path}{'/' if self.path else ''}{self._turn}/{call_id}"
+        id = f"{self.path}{'/' if self.path else ''}{self._turn}/{call_id}"
+        return id if self.place is None else self.place.call_id(id)
 
     def inner_run(self, path: str) -> RecordedAgents:
         """Returns the run of an agent from `as_tool`. The SDK calls that tool again after an approval."""
         if path not in self._inner_runs:
-            self._inner_runs[path] = RecordedAgents(self.recorder, path, self)
+            self._inner_runs[path] = RecordedAgents(self.recorder, path, self, self.place)
         return self._inner_runs[path]
 
     def is_past(self) -> bool:
@@ -192,7 +201,8 @@ class RecordedAgents:
         return [self.path, self._turn] if self.path else self._turn
 
     async def _step(self, call: Call, **options: Any) -> Any:
-        return await self.recorder._step(replace(call, encode=encode_exactly, decode=decode, **options))
+        own = replace(call, encode=encode_exactly, decode=decode, **options)
+        return await self.recorder._step(own if self.place is None else self.place.adapt(own))
 
     async def _request(self, send: Callable[[], object]) -> Any:
         # The SDK would hand the exception of an inner run to the model of the outer run.
@@ -203,6 +213,8 @@ class RecordedAgents:
     def _model(self, given: Model) -> Model:
         """Returns a copy of the same class, because the SDK chooses settings and features by the class."""
         model = original_of(given)
+        if self.place is not None and not self.place.is_recorded:
+            return model
 
         async def get_response(*arguments: Any, **options: Any) -> ModelResponse:
             response: ModelResponse = await self._request(partial(model.get_response, *arguments, **options))
@@ -279,7 +291,7 @@ class RecordedAgents:
 
             id = self.unique_id(getattr(context, "tool_call_id", ""))
             step = self.recorder._tool_call(tool.name, parse_arguments(arguments), call, id)
-            if agent is None or not _has_function_tools(agent) or self.recorder._was_begun(step.content):
+            if agent is None or not has_function_tools(agent) or self.recorder._was_begun(step.content):
                 options = {"has_effects": agent is None, "context": context.context}
                 return await self._step(step, is_retried_first=True, **options)
             token = current_agent_tool.set(AgentToolCall(self, id, enclosing_step.get()))

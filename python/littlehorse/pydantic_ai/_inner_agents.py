@@ -1,7 +1,7 @@
-"""Makes inner steps of the requests and tool calls of an agent that a tool runs (11/E-6600).
+"""Makes inner steps of the requests and tool calls of an agent that a step or a node runs (11/E-6600).
 
 A tool does not show which agents it runs. `Agent.iter`, through which all runs go, is therefore wrapped for the whole
-process. Outside the tools of durable agents, it only calls the original method.
+process. Outside durable agents, it only calls the original method.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from pydantic_ai.models import CompletedStreamedResponse, Model, ModelRequestPar
 from pydantic_ai.models.wrapper import WrapperModel
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._paths import enclosing_step
+from littlehorse.agents._paths import InnerRunPath, begin_inner_run
 from littlehorse.agents._recorder import StepRecorder
 from littlehorse.agents.agent_workflow import AgentOptions
 from littlehorse.agents.recorded_values import decode, encode_exactly
@@ -52,10 +52,8 @@ def wrap_agents() -> None:
 
     @wraps(original)
     def iterate(agent: Agent[Any, Any], user_prompt: object = None, **options: Any) -> Any:
-        if (outer := enclosing_step.get()) is not None and outer.step.is_tool:
-            start = to_jsonable_python([agent.name, user_prompt], bytes_mode="base64", fallback=_name_of_class)
-            path = outer.positions.next_identity(outer.recorder._content("run", "", start))
-            options["capabilities"] = [*(options.get("capabilities") or ()), InnerRun(outer.recorder, path)]
+        if (place := begin_inner_run(agent.name, user_prompt)) is not None:
+            options["capabilities"] = [*(options.get("capabilities") or ()), InnerRun(place)]
         return original(agent, user_prompt, **options)  # type: ignore[call-overload]
 
     Agent.iter = iterate  # type: ignore[method-assign, assignment]
@@ -66,11 +64,10 @@ def _name_of_class(value: object) -> str:
 
 
 class InnerRun(AbstractCapability[Any]):
-    """Records one run of an inner agent. `path` tells it from the other runs of the same tool call."""
+    """Records one run of an inner agent."""
 
-    def __init__(self, recorder: StepRecorder, path: str) -> None:
-        self.recorder = recorder
-        self.path = path
+    def __init__(self, place: InnerRunPath) -> None:
+        self.place = place
 
     def get_ordering(self) -> CapabilityOrdering:
         """Stays closest to the model and the tools, so that hooks run around the steps."""
@@ -78,17 +75,17 @@ class InnerRun(AbstractCapability[Any]):
 
     def get_wrapper_model(self, model: Model) -> Model:
         """Records the responses of whichever model serves a request."""
-        return InnerModel(model, self)
+        return InnerModel(model, self.place) if self.place.is_recorded else model
 
     def get_wrapper_toolset(self, toolset: AbstractToolset[Any]) -> AbstractToolset[Any]:
         """Records the calls of all tools."""
-        return InnerToolset(toolset, self)
+        return InnerToolset(toolset, self.place)
 
 
 class InnerModel(WrapperModel):
     """A model whose requests are inner steps. They are told apart by their order in the run."""
 
-    def __init__(self, wrapped: Model, run: InnerRun) -> None:
+    def __init__(self, wrapped: Model, run: InnerRunPath) -> None:
         super().__init__(wrapped)
         self._run = run
 
@@ -133,7 +130,7 @@ class InnerModel(WrapperModel):
             encode=partial(JSON_CODEC.dump, ModelResponse),
             decode=partial(JSON_CODEC.load, ModelResponse),
         )
-        response: ModelResponse = await recorder._step(call)
+        response: ModelResponse = await recorder._step(self._run.adapt(call))
         return response
 
 
@@ -141,7 +138,7 @@ class InnerModel(WrapperModel):
 class InnerToolset(WrapperToolset[Any]):
     """Tools whose calls are inner steps."""
 
-    run: InnerRun
+    run: InnerRunPath
 
     async def call_tool(
         self, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: ToolsetTool[Any]
@@ -154,7 +151,8 @@ class InnerToolset(WrapperToolset[Any]):
             return await (recorder._steps.finish_despite_interruption(call) if runs_in_thread(tool) else call)
 
         arguments = to_jsonable_python(tool_args, bytes_mode="base64", fallback=_name_of_class)
-        call = recorder._tool_call(name, arguments, invoke, f"{self.run.path}/{ctx.run_step}/{ctx.tool_call_id}")
+        id = self.run.call_id(f"{self.run.path}/{ctx.run_step}/{ctx.tool_call_id}")
+        call = self.run.adapt(recorder._tool_call(name, arguments, invoke, id))
         return await recorder._step(replace(call, context=ctx.deps, encode=encode_exactly, decode=decode))
 
 

@@ -10,6 +10,12 @@ use crate::pb::{self, failure_handler_def::FailureToCatch};
 /// Name of an unused ThreadSpec, with which the threads of a WfSpec behave like the tasks of asyncio (03/E-1004).
 pub const PYTHON_RULES: &str = "_@python";
 
+/// Name of an unused ThreadSpec that has the schema of the inputs of a WfSpec without Python rules (11/E-6611).
+pub const INPUT_SCHEMAS: &str = "_@inputs";
+
+/// Variable in which a child run gets the JSON Schema that its parent expects of its result (11/E-6610).
+pub const EXPECTED_RESULT: &str = "_@expected-result";
+
 /// Prefix of the variables that give the thread of a handler its failure (03/E-1001).
 pub const FAILURE_VARIABLE: &str = "_@failure";
 

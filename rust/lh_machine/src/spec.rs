@@ -65,6 +65,7 @@ pub struct CompiledWfSpec {
     pub unsupported_feature: Option<String>,
     /// Compiled when a value first needs them, because most stored versions get no more values.
     schemas: OnceLock<Option<Schemas>>,
+    agent_schemas: OnceLock<Option<Schemas>>,
 }
 
 /// Data derived from one ThreadSpec.
@@ -159,12 +160,19 @@ impl CompiledWfSpec {
             has_expiry,
             unsupported_feature,
             schemas: OnceLock::new(),
+            agent_schemas: OnceLock::new(),
         }
     }
 
     /// Returns the schemas of its values, which its registration has checked (03/E-1240).
     pub fn schemas(&self) -> Option<&Schemas> {
         self.schemas.get_or_init(|| Schemas::of(&self.wf_spec).unwrap_or_default()).as_ref()
+    }
+
+    /// Returns the schemas that describe its inputs: those of a Python workflow, or those of an agent (11/E-6611).
+    pub fn input_schemas(&self, version: crate::MachineVersion) -> Option<&Schemas> {
+        let of_agent = || self.agent_schemas.get_or_init(|| Schemas::of_agent(&self.wf_spec)).as_ref();
+        self.schemas().or_else(|| version.is_at_least(crate::version::AGENT_SCHEMAS).then(of_agent)?)
     }
 
     /// Returns the names of the events that its nodes and interrupts take.

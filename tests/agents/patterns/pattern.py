@@ -49,13 +49,15 @@ class Built(NamedTuple):
 
 @dataclass(frozen=True)
 class Pattern:
-    """The pattern of one of a library's examples."""
+    """The pattern of one of a library's examples, in our own words and with an effect, or a variation of one."""
 
     build: Callable[[Ledger], Built]
     plans: Mapping[str, Plan]
     """By the first word of an agent's instructions, or by that word, a colon and a prompt."""
     effects: Sequence[str]
     """What the library alone does, so that a pattern cannot silently become trivial."""
+    example: str = ""
+    """The official example with this pattern, as a path in its library's repository. Empty for a variation of ours."""
     prompts: Sequence[str] = ("Please help",)
     deps: Mapping[str, object] = field(default_factory=dict)
     delegating_tools: Sequence[str] = ()

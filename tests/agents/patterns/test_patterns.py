@@ -31,6 +31,7 @@ QUICK = (
     "langgraph-interrupts_in_parallel_tools none",
     "langgraph-supervisor 429",
     "langgraph-plain_middleware crashes",
+    "langgraph-guardrail_that_replaces_the_answer crashes",
     "langgraph-chat_with_memory none",
     "pydantic_ai-delegation crashes",
 )
@@ -102,6 +103,10 @@ async def converse_during_a_redeployment(
             await later.enter_async_context(serving(partial(create, timeout_seconds=400)))
             asyncio.get_running_loop().call_later(0.1, actors.may_answer.set)  # the first worker is draining by then
         return await conversation
+
+
+def test_twenty_patterns_name_an_official_example() -> None:
+    assert len({pattern.example for pattern in PATTERNS.values()} - {""}) >= 20
 
 
 @pytest.mark.parametrize("case", variants([f"{name} {it}" for name in PATTERNS for it in DISTURBANCES], quick=QUICK))

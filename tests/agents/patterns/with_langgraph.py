@@ -1,4 +1,7 @@
-"""The patterns of the guides of LangGraph and LangChain. The libraries are imported only when they are used."""
+"""The patterns of the guides of LangGraph and LangChain. The libraries are imported only when they are used.
+
+The examples are in the repository langchain-ai/docs, below src/oss.
+"""
 
 import operator
 from collections.abc import Callable, Sequence
@@ -81,6 +84,7 @@ def built(graph: Any, input: Any = None, context: object = None, is_async: bool 
     {"cashier": [[call("pay", euros=9000), call("pay", euros=5), call("pay", euros=6)]]},
     ["paid 5", "paid 6"],
     is_repeated_alone=True,
+    example="langgraph/interrupts.mdx: Interrupts in tools",
 )
 def interrupts_in_parallel_tools(ledger: Ledger) -> Built:
     """Each call asks its own question."""
@@ -93,7 +97,11 @@ def interrupts_in_parallel_tools(ledger: Ledger) -> Built:
     return built(tool_loop("cashier", pay), is_async=True)
 
 
-@pattern({"cashier": [[call("pay", euros=9000), call("pay", euros=5)], [call("pay", euros=7)]]}, ["paid 5", "paid 7"])
+@pattern(
+    {"cashier": [[call("pay", euros=9000), call("pay", euros=5)], [call("pay", euros=7)]]},
+    ["paid 5", "paid 7"],
+    example="langchain/guardrails.mdx: Human-in-the-loop",
+)
 def review_of_parallel_calls(ledger: Ledger) -> Built:
     """The middleware for approvals asks about two calls at once."""
     from langchain.agents.middleware import HumanInTheLoopMiddleware
@@ -105,6 +113,7 @@ def review_of_parallel_calls(ledger: Ledger) -> Built:
     {"supervisor": [[call("ask", request="Pay")]], "clerk": [[call("pay", euros=1), call("pay", euros=2)]]},
     ["paid 1", "paid 2"],
     delegating_tools=["ask"],
+    example="langchain/multi-agent/subagents-personal-assistant.mdx",
 )
 def supervisor(ledger: Ledger) -> Built:
     """A tool without `async` runs a second agent."""
@@ -127,6 +136,7 @@ def supervisor(ledger: Ledger) -> Built:
     delegating_tools=["ask"],
     has_parallel_requests=True,
     is_repeated_alone=True,
+    example="langgraph/use-subgraphs.mdx: With interrupts",
 )
 def review_inside_parallel_subagents(ledger: Ledger) -> Built:
     """Two calls in one node run the same agent, which asks for approvals."""
@@ -141,7 +151,11 @@ def review_inside_parallel_subagents(ledger: Ledger) -> Built:
     return built(tool_loop("supervisor", ask), is_async=True)
 
 
-@pattern({"clerk": [[call("pay", euros=5)]]}, ["paid 5"])
+@pattern(
+    {"clerk": [[call("pay", euros=5)]]},
+    ["paid 5"],
+    example="langchain/middleware/custom.mdx: Wrap-style hooks",
+)
 def plain_middleware(ledger: Ledger) -> Built:
     """Middleware without `async` changes the request, with the time in it, and the result of a tool."""
     from langchain.agents.middleware import wrap_model_call, wrap_tool_call
@@ -210,6 +224,7 @@ def chat_with_memory(ledger: Ledger) -> Built:
     {"triage: Broken": [[call("escalate")]], "repair: Still broken": [[call("pay", euros=5)]]},
     ["escalated", "paid 5"],
     prompts=["Broken", "Still broken"],
+    example="langchain/multi-agent/handoffs.mdx: Single agent with middleware",
 )
 def handoff_by_state(ledger: Ledger) -> Built:
     """A tool sets a field that chooses the instructions of later turns."""
@@ -241,7 +256,12 @@ class Report(TypedDict):
     sections: Annotated[list[str], operator.add]
 
 
-@pattern({"planner": ["tea,jam"]}, ["published 2"], has_parallel_requests=True)
+@pattern(
+    {"planner": ["tea,jam"]},
+    ["published 2"],
+    has_parallel_requests=True,
+    example="langgraph/workflows-agents.mdx: the orchestrator with workers",
+)
 def orchestrator_and_workers(ledger: Ledger) -> Built:
     """A plan fans out to workers, and a person releases the result."""
     from langgraph.graph import StateGraph
@@ -262,7 +282,12 @@ def orchestrator_and_workers(ledger: Ledger) -> Built:
     return built(builder.compile(), lambda prompt, _: {"topic": prompt})
 
 
-@pattern({}, ["expert has 1 messages", "expert has 3 messages"], prompts=["tea", "jam"])
+@pattern(
+    {},
+    ["expert has 1 messages", "expert has 3 messages"],
+    prompts=["tea", "jam"],
+    example="langgraph/use-subgraphs.mdx: Subgraph persistence",
+)
 def subgraph_with_its_own_memory(ledger: Ledger) -> Built:
     """A subgraph with `checkpointer=True` remembers the earlier turns."""
     from langgraph.graph import MessagesState, StateGraph
@@ -306,7 +331,13 @@ def context_that_tools_change(ledger: Ledger) -> Built:
     return built(graph, context=Basket(), deps_type=Basket)
 
 
-@pattern({}, ["published ['tea']", "published ['tea', 'jam']"], prompts=["tea", "jam"], has_parallel_requests=True)
+@pattern(
+    {},
+    ["published ['tea']", "published ['tea', 'jam']"],
+    prompts=["tea", "jam"],
+    has_parallel_requests=True,
+    example="langgraph/functional-api.mdx: Pause for human review",
+)
 def functional_api(ledger: Ledger) -> Built:
     """A function calls tasks around a review, and keeps a list. Its first request runs beside a checkpoint."""
     from langgraph.func import entrypoint, task
@@ -328,3 +359,45 @@ def functional_api(ledger: Ledger) -> Built:
         return entrypoint.final(value={"text": text}, save=topics)
 
     return built(essay, lambda prompt, _: prompt)
+
+
+@pattern(
+    {"clerk": [[call("pay", euros=5)]], "judge": ["UNSAFE"]},
+    ["paid 5"],
+    example="langchain/guardrails.mdx: After agent guardrails",
+)
+def guardrail_that_replaces_the_answer(ledger: Ledger) -> Built:
+    """A hook changes the last message in place, and returns no update."""
+    from langchain.agents.middleware import after_agent
+
+    @after_agent
+    def safety(state: Any, _: object) -> None:
+        last = state["messages"][-1]
+        if model().invoke([("system", "judge"), ("user", last.text)]).text == "UNSAFE":
+            last.content = "No comment"
+
+    return built(agent("clerk", payment(ledger), middleware=[safety]))
+
+
+@pattern(
+    {"sales: Broken": [[call("transfer")]], "repair: Still broken": [[call("pay", euros=5)]]},
+    ["transferred", "paid 5"],
+    example="langchain/multi-agent/handoffs.mdx: Multiple agent subgraphs",
+    prompts=["Broken", "Still broken"],
+)
+def handoff_to_another_subgraph(ledger: Ledger) -> Built:
+    """A tool leaves its agent with a command for the parent graph, whose state chooses the agent of later turns."""
+    from langgraph.graph import MessagesState, StateGraph
+    from langgraph.types import Command
+
+    class Desks(MessagesState):
+        desk: str
+
+    def transfer() -> Any:
+        """Hands off."""
+        ledger.note("transferred")
+        return Command(goto="repair", update={"desk": "repair"}, graph=Command.PARENT)
+
+    builder = StateGraph(Desks).add_node("sales", agent("sales", transfer))
+    builder.add_node("repair", agent("repair", payment(ledger)))
+    return built(builder.set_conditional_entry_point(lambda state: state.get("desk", "sales")).compile())

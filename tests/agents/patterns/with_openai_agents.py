@@ -1,4 +1,7 @@
-"""The patterns of the examples and the manual of the OpenAI Agents SDK, which is imported only when it is used."""
+"""The patterns of the examples and the manual of the OpenAI Agents SDK, which is imported only when it is used.
+
+The examples are in the repository openai/openai-agents-python.
+"""
 
 from __future__ import annotations
 
@@ -81,6 +84,7 @@ def built(first: Agent[Any], context: object = None, **options: Any) -> Built:
     ["held", "reserved ['4A'] on LH7 for Ada", "reserved ['4A', '4B'] on LH7 for Ada"],
     prompts=["Another seat", "4A", "And 4B"],
     deps={"passenger": "Ada"},
+    example="examples/customer_service/main.py",
 )
 def customer_service(ledger: Ledger) -> Built:
     """Later turns go to the agent of the handoff, with the context as the handoff and the tools have left it."""
@@ -100,7 +104,11 @@ def customer_service(ledger: Ledger) -> Built:
     return built(triage, Trip("Ada"), deps_type=Trip)
 
 
-@pattern({"router": [[call("spanish", input="tea")], [call("french", input="tea")]]}, ["extracted"])
+@pattern(
+    {"router": [[call("spanish", input="tea")], [call("french", input="tea")]]},
+    ["extracted"],
+    example="examples/agent_patterns/agents_as_tools.py",
+)
 def agents_as_tools(ledger: Ledger) -> Built:
     """An orchestrator calls translators, one of which has an extractor with an effect."""
 
@@ -119,6 +127,7 @@ def agents_as_tools(ledger: Ledger) -> Built:
     },
     ["paid 5", "paid 6", "paid 1"],
     has_parallel_requests=True,
+    example="examples/agent_patterns/agents_as_tools_conditional.py",
 )
 def approvals_inside_agents_as_tools(ledger: Ledger) -> Built:
     """Two parallel calls of one inner agent wait for approvals."""
@@ -130,6 +139,7 @@ def approvals_inside_agents_as_tools(ledger: Ledger) -> Built:
     {"manager": [[call("ask_clerk", request="Pay both")]], "clerk": [[call("pay", euros=1), call("pay", euros=2)]]},
     ["paid 1", "paid 2"],
     delegating_tools=["ask_clerk"],
+    example="docs/tools.md: run_my_agent",
 )
 def runner_inside_a_tool(ledger: Ledger) -> Built:
     """A function tool runs a second agent, and looks at its last agent."""
@@ -144,7 +154,13 @@ def runner_inside_a_tool(ledger: Ledger) -> Built:
     return built(agent("manager", ask_clerk))
 
 
-@pattern({"editor": [[call("translate", text="tea")]]}, [], delegating_tools=["translate"], has_parallel_requests=True)
+@pattern(
+    {"editor": [[call("translate", text="tea")]]},
+    [],
+    delegating_tools=["translate"],
+    has_parallel_requests=True,
+    example="examples/agent_patterns/parallelization.py",
+)
 def parallel_candidates_and_a_judge(ledger: Ledger) -> Built:
     """A tool runs agents at the same time, and reads the stream of a judge."""
     from agents import Runner
@@ -174,7 +190,11 @@ def blocking_runner_inside_a_tool(ledger: Ledger) -> Built:
     return built(agent("manager", ask_clerk))
 
 
-@pattern({"cashier": [[call("pay", euros=9000), call("pay", euros=5)], [call("pay", euros=7)]]}, ["paid 5", "paid 7"])
+@pattern(
+    {"cashier": [[call("pay", euros=9000), call("pay", euros=5)], [call("pay", euros=7)]]},
+    ["paid 5", "paid 7"],
+    example="examples/agent_patterns/human_in_the_loop.py",
+)
 def parallel_approvals(ledger: Ledger) -> Built:
     """One of two calls is refused, and a third follows."""
     return built(agent("cashier", payment(ledger, needs_approval=True)))
@@ -185,6 +205,7 @@ def parallel_approvals(ledger: Ledger) -> Built:
     ["paid 1"],
     prompts=["Refund my course", "Solve my homework"],
     fails_with="InputGuardrailTripwireTriggered",
+    example="examples/agent_patterns/input_guardrails.py",
 )
 def input_guardrail_with_an_agent(ledger: Ledger) -> Built:
     """A second agent judges each prompt, and stops the second turn."""
@@ -198,7 +219,12 @@ def input_guardrail_with_an_agent(ledger: Ledger) -> Built:
     return built(agent("tutor", payment(ledger), input_guardrails=[is_homework]))
 
 
-@pattern({"clerk": [[call("pay", euros=650)]]}, ["paid 650", "checked"], fails_with="OutputGuardrailTripwireTriggered")
+@pattern(
+    {"clerk": [[call("pay", euros=650)]]},
+    ["paid 650", "checked"],
+    fails_with="OutputGuardrailTripwireTriggered",
+    example="examples/agent_patterns/output_guardrails.py",
+)
 def output_guardrail(ledger: Ledger) -> Built:
     """The answer has a number that must not be shown."""
     from agents import GuardrailFunctionOutput, output_guardrail
@@ -213,6 +239,7 @@ def output_guardrail(ledger: Ledger) -> Built:
 @pattern(
     {"clerk": [[call("pay", euros=5)], [call("pay", euros=6)], [call("notify")]]},
     ["allowed", "paid 5", "redacted", "rejected", "notified"],
+    example="examples/basic/tool_guardrails.py",
 )
 def tool_guardrails(ledger: Ledger) -> Built:
     """One guardrail allows only the first payment, and another hides its result. An approval follows."""

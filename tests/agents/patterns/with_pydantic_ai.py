@@ -1,4 +1,7 @@
-"""The patterns of the examples and the manual of Pydantic AI. The library is imported only when it is used."""
+"""The patterns of the examples and the manual of Pydantic AI. The library is imported only when it is used.
+
+The examples are in the repository pydantic/pydantic-ai.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -57,6 +60,7 @@ def built(first: Any, own_deps: object = None, **options: Any) -> Built:
     {"manager": [[call("delegate", request="Pay")]], "clerk": [[call("pay", euros=1), call("pay", euros=2)]]},
     ["paid 1", "paid 2"],
     delegating_tools=["delegate"],
+    example="examples/pydantic_ai_examples/flight_booking.py",
 )
 def delegation(ledger: Ledger) -> Built:
     """A tool runs a second agent, whose usage counts for the first."""
@@ -89,13 +93,22 @@ def parallel_research(ledger: Ledger) -> Built:
     return built(agent("lead", research))
 
 
-@pattern({"cashier": [[call("pay", euros=9000), call("pay", euros=5)], [call("pay", euros=7)]]}, ["paid 5", "paid 7"])
+@pattern(
+    {"cashier": [[call("pay", euros=9000), call("pay", euros=5)], [call("pay", euros=7)]]},
+    ["paid 5", "paid 7"],
+    example="docs/deferred-tools.md: tool_requires_approval.py",
+)
 def parallel_approvals(ledger: Ledger) -> Built:
     """One of two calls is refused, and a third follows."""
     return built(agent("cashier", payment(ledger, requires_approval=True)))
 
 
-@pattern({"chat: Pay": [[call("pay", euros=5)]]}, ["paid 5"], prompts=["Hello", "Pay", "Thanks"])
+@pattern(
+    {"chat: Pay": [[call("pay", euros=5)]]},
+    ["paid 5"],
+    prompts=["Hello", "Pay", "Thanks"],
+    example="docs/message-history.md: Using Messages as Input for Further Agent Runs",
+)
 def chat(ledger: Ledger) -> Built:
     """Each turn has the messages of the earlier ones."""
     return built(agent("chat", payment(ledger)))
@@ -110,6 +123,7 @@ class Query(BaseModel):
 @pattern(
     {"analyst": [[call("final_result", sql="DROP")], [call("final_result", sql="SELECT")]]},
     ["explained DROP", "explained SELECT"],
+    example="examples/pydantic_ai_examples/sql_gen.py",
 )
 def output_validator(ledger: Ledger) -> Built:
     """A validator with an effect sends the first query back."""
@@ -134,7 +148,11 @@ class Bank:
     fees: list[int] = field(default_factory=list)
 
 
-@pattern({"teller": [[call("quote")], [call("charge")]]}, ["charged [3]"])
+@pattern(
+    {"teller": [[call("quote")], [call("charge")]]},
+    ["charged [3]"],
+    example="examples/pydantic_ai_examples/data_analyst.py",
+)
 def dependencies_with_a_connection(ledger: Ledger) -> Built:
     """A function builds the dependencies. What a tool has put there outlasts an approval."""
     from pydantic_ai import RunContext, Tool

@@ -10,6 +10,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from littlehorse.cli.display.output import FieldList, Table
 from littlehorse.cli.display.python_types import Schema, annotation_text, inputs_table
 from littlehorse.cli.input.values import time_text, value_text
+from littlehorse.definitions.spec_extensions import INPUT_SCHEMAS
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     CorrelatedEvent,
@@ -319,7 +320,8 @@ def wf_spec(spec: WfSpec, program: Program | None = None) -> list[Table | FieldL
     ]
     declared = Table(["VARIABLE", "THREAD", "TYPE", "REQUIRED", "SEARCHABLE", "ACCESS"])
     nodes = Table(["THREAD", word("STEP", "NODE"), "KIND", "THEN"])
-    for name, thread in sorted(spec.thread_specs.items()):
+    for name in sorted(spec.thread_specs.keys() - {INPUT_SCHEMAS}):
+        thread = spec.thread_specs[name]
         title = thread_title(program, name)
         for declaration in named_variables(spec, name):
             declared.rows.append(

@@ -119,8 +119,11 @@ class _ReaderBuilder:
             return _formatted(schema["format"])
         return _bounded(_SCALARS[kind], schema) if kind in _SCALARS else lambda data: data
 
+    def _field(self, schema: Schema) -> Reader:
+        return self.reader(schema)
+
     def _record(self, schema: Schema) -> Reader:
-        readers = {name: self.reader(each) for name, each in schema["properties"].items()}
+        readers = {name: self._field(each) for name, each in schema["properties"].items()}
         defaults = {name: each["default"] for name, each in schema["properties"].items() if "default" in each}
         required, drops_unknown = frozenset(schema.get("required", ())), self._drops_unknown
 
@@ -175,7 +178,7 @@ class _ReaderBuilder:
             if type(data) is not list:
                 raise ValueMismatch("must be an array")
             items = [_part(first[at] if at < len(first) else other, item, at) for at, item in enumerate(data)]
-            if is_set and len({json.dumps(item) for item in items}) < len(items):
+            if is_set and len({json.dumps(item, default=id) for item in items}) < len(items):
                 raise ValueMismatch("must not have an item twice")
             return items
 
@@ -210,6 +213,40 @@ class _ReaderBuilder:
             raise ValueMismatch(", or ".join(dict.fromkeys(mismatches)))
 
         return read
+
+
+class _Uncertain:
+    """A field whose stored form only the server knows. It equals any value, or with a `number` any of that size."""
+
+    def __init__(self, number: float | None = None) -> None:
+        self._number = number
+
+    def __eq__(self, other: object) -> bool:
+        return self._number is None or not isinstance(other, str) or float(other) == self._number
+
+    __hash__ = None  # type: ignore[assignment]
+
+
+class _ComparingReaderBuilder(_ReaderBuilder):
+    def _field(self, schema: Schema) -> Reader:
+        read = self.reader(schema)
+        members = (each for each in schema.get("anyOf", [schema]) if each.get("type") != "null")
+        is_decimal = all(each.get("format") == "decimal" for each in members)
+
+        def read_if_possible(data: Any) -> Any:
+            if isinstance(data, str) and set(data) == {"*"}:  # masked
+                return _Uncertain()
+            try:
+                return read(data)
+            except ValueMismatch:
+                return _Uncertain(float(data) if is_decimal and type(data) in (int, float) else None)
+
+        return read_if_possible
+
+
+def _comparing_reader_of(schema: Schema) -> Reader:
+    """Returns a reader whose results differ only if the server would certainly store different values."""
+    return _ComparingReaderBuilder(schema.get("$defs", {}), drops_unknown=True).reader(schema)
 
 
 def _name_in(reference: Schema) -> str:

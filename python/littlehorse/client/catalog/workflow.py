@@ -35,8 +35,8 @@ from littlehorse.client.catalog.schemas import (
 )
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.definitions.calls import BINDING_INPUT
-from littlehorse.definitions.spec_extensions import EXPIRES, PYTHON_RULES
-from littlehorse.definitions.spec_schemas import has_present_rules, schemas_of
+from littlehorse.definitions.spec_extensions import EXPIRES, INPUT_SCHEMAS, PYTHON_RULES
+from littlehorse.definitions.spec_schemas import has_present_rules, inputs_schema_of, schemas_of
 from littlehorse.durable.deploying.job_workflow import DELAY, OPTIONS
 from littlehorse.model import (
     ThreadVarDef,
@@ -47,6 +47,7 @@ from littlehorse.model import (
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import NOT_FINITE_DECIMALS, WRAPPED, Schema, record_schema
 from littlehorse.values.converter.unions import WRAPPER
+from littlehorse.values.notes._senders import SenderKind, with_sender
 from littlehorse.values.readers.schema_values import json_types, screened, unwrapped, without_wrapper
 
 _TIME_WITHOUT_ZONE = re.compile(r'("[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{8,18})"')
@@ -249,7 +250,20 @@ class Workflow:
             content = screened(content, [self.schema["properties"][name]], self.schema)
         value = self.declared_value(name, content)
         self.check_signature(name, value)
-        return value
+        return self.with_sender(name, value, SenderKind.JSON)
+
+    @cached_property
+    def _agent_inputs(self) -> Schema:
+        return inputs_schema_of(self.wf_spec) if INPUT_SCHEMAS in self.wf_spec.thread_specs else {}
+
+    def agent_schema(self, name: str) -> Schema:
+        """Returns the schema by which the server checks an input of an agent; an empty one if it has none."""
+        own = self._agent_inputs.get("properties", {}).get(name)
+        return own | {"$defs": self._agent_inputs["$defs"]} if own else {}
+
+    def with_sender(self, name: str, value: VariableValue, kind: SenderKind) -> VariableValue:
+        """Names the sender of an input that only the server checks, as it does for an agent (11/E-6611)."""
+        return with_sender(value, kind) if self.agent_schema(name) else value
 
     def check_signature(self, name: str, value: VariableValue) -> None:
         """Raises ValueMismatch if an input does not fit the signature. Unlike in the HTTP API, a time needs no zone."""

@@ -33,6 +33,7 @@ from littlehorse.runs.search.declared import DeclaredValue, declared_values, pri
 from littlehorse.runs.search.kinds import ORDERED, Kind
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import ALIASES, Schema, or_null
+from littlehorse.values.notes._senders import SenderKind
 from littlehorse.values.readers.json_text import WrittenFloat, write_json
 from littlehorse.values.readers.schema_values import allows_null, screened
 from littlehorse.values.readers.schema_values import is_wrapper as is_wrapper
@@ -116,7 +117,10 @@ class WorkflowInterface:
         # The server checks the inputs of a workflow that `is_checked`. For any other, a reader checks them here.
         if not self._workflow.is_checked:
             read = self._read_leniently if drops_unknown else self._read
-            return self._workflow.completed({name: self.value_of(name, it) for name, it in read(data).items()})
+            kind = SenderKind.FOREIGN if drops_unknown else SenderKind.JSON
+            converted = {name: self.value_of(name, content) for name, content in read(data).items()}
+            named = {name: self._workflow.with_sender(name, value, kind) for name, value in converted.items()}
+            return self._workflow.completed(named)
         if type(data) is not dict:
             raise ValueMismatch("must be an object")
         values, schemas = {}, self.input_schema["properties"]
@@ -162,6 +166,8 @@ class WorkflowInterface:
 
     def differs(self, name: str, sent: VariableValue, stored: VariableValue) -> bool:
         """Returns whether the `stored` value of an input certainly did not result from the `sent` value."""
+        if of_agent := self._workflow.agent_schema(name):
+            return differs_by_schema(sent, stored, of_agent)
         if not self._workflow.is_checked:
             return differs(sent, stored)
         schema = self.input_schema["properties"][name] | {"$defs": self.input_schema["$defs"]}

@@ -9,7 +9,7 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any
 
-from littlehorse.client.catalog.readers import reader_of
+from littlehorse.client.catalog.readers import _comparing_reader_of
 from littlehorse.client.catalog.schemas import jsonable
 from littlehorse.client.values import read
 from littlehorse.model import VariableValue
@@ -47,7 +47,7 @@ def differs(sent: VariableValue, stored: VariableValue) -> bool:
 
 def differs_by_schema(sent: VariableValue, stored: VariableValue, schema: Schema) -> bool:
     """Like `differs`, for a value whose names, notation and defaults the server has normalised by a schema."""
-    normalise = reader_of(schema, drops_unknown=True)
+    normalise = _comparing_reader_of(schema)
     contents = [unwrapped(_content(each)) if schema.get(WRAPPED) else _content(each) for each in (sent, stored)]
     try:
         ours, theirs = map(normalise, contents)

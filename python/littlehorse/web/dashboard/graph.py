@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from littlehorse.definitions.spec_extensions import INPUT_SCHEMAS
 from littlehorse.model import FailureHandlerDef, Node, ThreadVarDef, TypeDefinition, VariableDef, VariableType, WfSpec
 from littlehorse.runs._step_order import nodes_in_order, steps_of
 from littlehorse.runs.fallback.names import (
@@ -24,7 +25,8 @@ from littlehorse.web.dashboard.source_graph import python_nodes, source_of
 
 def workflow(wf_spec: WfSpec, program: Program | None = None) -> dict[str, Any]:
     """Returns the threads, the entrypoint first, with the creation time, the parent and the source of the version."""
-    names = sorted(wf_spec.thread_specs, key=lambda name: (name != wf_spec.entrypoint_thread_name, name))
+    shown = wf_spec.thread_specs.keys() - {INPUT_SCHEMAS}
+    names = sorted(shown, key=lambda name: (name != wf_spec.entrypoint_thread_name, name))
     return {
         "name": wf_spec.id.name,
         "version": version(wf_spec.id),

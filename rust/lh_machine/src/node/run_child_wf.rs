@@ -4,7 +4,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::NodeProgress;
 use crate::{
-    MachineVersion, Rejection, check, internal, key,
+    MachineVersion, Rejection, check,
+    extensions::EXPECTED_RESULT,
+    internal, key,
     limits::run_start,
     pb::{self, node_run::NodeType, run_child_wf_node::WfSpec, variable_value::Value},
     run::{
@@ -20,7 +22,7 @@ use crate::{
     state::Context,
     trace,
     value::{self, VarSubError},
-    version::{CHILD_ID_LIMIT, DEEPER_TREES, DERIVED_INPUT_MASKS, KEYED_CHILD_JOINS},
+    version::{AGENT_SCHEMAS, CHILD_ID_LIMIT, DEEPER_TREES, DERIVED_INPUT_MASKS, KEYED_CHILD_JOINS},
 };
 
 /// Maximum number of runs that the nodes of one command can start. It ends WfSpecs that start each other without end
@@ -72,9 +74,27 @@ fn checked_inputs(
         values => entrances::inputs(&spec, values, context.definitions, &run.tenant, version),
     };
     let values = values
+        .map(|values| with_expected_result(values, &spec, run.spec_of(thread), version))
         .and_then(|values| start::initial_values(&spec, entrypoint, values, &context.definitions.of(&run.tenant)))
         .map_err(|rejected| invalid(VarSubError::new(rejected.message)))?;
     Ok(CheckedInputs { spec, values, masked: inputs.masked, shown })
+}
+
+/// Tells an agent what its parent expects of its result. Its WfSpec cannot describe that result, because each of its
+/// runs executes the newest code (11/E-6610).
+fn with_expected_result(
+    mut values: BTreeMap<String, pb::VariableValue>,
+    child: &CompiledWfSpec,
+    parent: &CompiledWfSpec,
+    version: MachineVersion,
+) -> BTreeMap<String, pb::VariableValue> {
+    if child.variable_types.contains_key(EXPECTED_RESULT)
+        && version.is_at_least(AGENT_SCHEMAS)
+        && let Some(text) = crate::schema::child_result_text(&parent.wf_spec, &child.id.name)
+    {
+        values.insert(EXPECTED_RESULT.to_owned(), value::of(Value::Str(text)));
+    }
+    values
 }
 
 fn record_start(
@@ -103,6 +123,9 @@ pub(crate) fn command(
     context: &Context<'_>,
 ) -> Result<internal::RunWf, pb::Failure> {
     let mut inputs = checked_inputs(run, node_ref.thread, node, context)?;
+    if context.machine_version.is_at_least(AGENT_SCHEMAS) {
+        inputs.values.remove(EXPECTED_RESULT); // no run awaits this one
+    }
     record_start(run, node_ref, &id, inputs.spec.id.clone(), &mut inputs);
     let request = pb::RunWfRequest {
         wf_spec_name: inputs.spec.id.name.clone(),

@@ -194,12 +194,21 @@ pub(super) fn checkpoint(
     }
     if let Some(value) = checkpoint.value.as_mut().filter(|value| crate::value::type_notes::have_secret(value))
         && !with_run(state, tenant, wf_run_id, fetched, |view| {
-            Ok(view.nodes.values().any(|node| retries(node, task_run)))
+            let is_journal = value.type_notes.starts_with(JOURNAL_NOTES);
+            Ok(view.nodes.values().any(|node| retries(node, task_run) || is_journal && has_running_task(node)))
         })?
     {
         mask::mask_structs(value);
     }
     Ok(checkpoint.encode_to_vec())
+}
+
+/// Start of the notes in which the journal of an agent has its secrets. Each later task of the run needs them
+/// (11/E-6601).
+const JOURNAL_NOTES: &[u8] = br#"s{"journal":"#;
+
+fn has_running_task(node: &internal::NodeRecord) -> bool {
+    node.task_run.iter().any(|task_run| task_run.status() == pb::TaskStatus::TaskRunning)
 }
 
 /// Returns whether a node is executing a retry of a task, which needs the secrets in its checkpoints (09/E-3102).

@@ -115,12 +115,12 @@ pub fn inputs(
     tenant: &str,
     version: MachineVersion,
 ) -> Result<Values, Rejection> {
-    let schemas = spec.schemas().or_else(|| definitions.task_schemas(tenant, task_of_jobs(spec)?));
+    let schemas = spec.input_schemas(version).or_else(|| definitions.task_schemas(tenant, task_of_jobs(spec)?));
     let Some(schema) = schemas.and_then(|it| it.inputs.as_ref()) else { return Ok(without_senders(values, version)) };
     let defs = definitions.of(tenant);
     let is_declared = |name: &str| {
         let versions = definitions.versions_of(tenant, &spec.id.name);
-        versions.filter_map(|spec| spec.schemas()?.inputs.as_ref()).any(|inputs| inputs.declares(name))
+        versions.filter_map(|spec| spec.input_schemas(version)?.inputs.as_ref()).any(|inputs| inputs.declares(name))
     };
     for field in schema.fields() {
         let Some(declared) = spec.variable_types.get(&field.name) else { continue };
@@ -128,7 +128,7 @@ pub fn inputs(
         let Some(value) = values.remove(&field.name).or_else(|| aliases.find_map(|it| values.remove(it))) else {
             continue;
         };
-        let mut value = match stands_for_default(&value, field.is_required) {
+        let mut value = match stands_for_default(&value, field.is_required) || is_without_deps(spec, &value) {
             true => value,
             false => admit((schema, &field.rule), value, Some((declared, &defs)), &is_declared, version)
                 .map_err(|mismatch| refusal(mismatch.inside(&field.name), !declared.masked))?,
@@ -140,6 +140,12 @@ pub fn inputs(
         values.insert(field.name.clone(), widened(value, &field.rule, version));
     }
     with_defaults(spec, without_senders(values, version), definitions, tenant, version)
+}
+
+/// Returns whether an input of an agent is its default, which a rerun sends again. Its conversation may have the rest.
+fn is_without_deps(spec: &CompiledWfSpec, value: &VariableValue) -> bool {
+    matches!(&value.value, Some(Value::JsonObj(text)) if text == "{}")
+        && spec.thread(crate::extensions::INPUT_SCHEMAS).is_some()
 }
 
 fn without_senders(mut values: Values, version: MachineVersion) -> Values {
@@ -158,7 +164,7 @@ pub fn unknown_inputs(
     version: MachineVersion,
 ) -> Vec<String> {
     let of_input = |name: &str, value: &VariableValue| {
-        let schemas = spec.schemas().or_else(|| definitions.task_schemas(tenant, task_of_jobs(spec)?))?;
+        let schemas = spec.input_schemas(version).or_else(|| definitions.task_schemas(tenant, task_of_jobs(spec)?))?;
         let rule = schemas.inputs.as_ref()?.rule_of(name)?;
         let paths = Sender::of(value, version)?.unknown_fields(rule, value, &|_| true).ok()?;
         Some(paths.iter().map(|path| format!("{name}{path}")).collect::<Vec<_>>())
@@ -308,7 +314,7 @@ pub fn variable(
     if let Some(schemas) = spec.schemas() {
         schemas.masked_fields.apply(name, &mut value, version);
     }
-    let rule = spec.schemas().and_then(|schemas| {
+    let rule = spec.input_schemas(version).and_then(|schemas| {
         schemas
             .inputs
             .as_ref()

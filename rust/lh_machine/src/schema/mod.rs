@@ -163,12 +163,27 @@ impl Schemas {
     pub fn of(wf_spec: &pb::WfSpec) -> Result<Option<Self>, String> {
         text_in(wf_spec).filter(|_| extensions::is_resumable(wf_spec)).map(Self::parse).transpose()
     }
+
+    /// Compiles the schema of an agent's inputs. One that does not compile is ignored, because earlier releases accept
+    /// any content of that ThreadSpec.
+    pub fn of_agent(wf_spec: &pb::WfSpec) -> Option<Self> {
+        Self::parse(text_in_thread(wf_spec, extensions::INPUT_SCHEMAS)?).ok()
+    }
 }
 
 /// Returns the JSON Schema of a form with its definitions, so that it needs the WfSpec no more.
 pub(crate) fn form_text(wf_spec: &pb::WfSpec, form: &str) -> Option<String> {
     let all: Json = serde_json::from_str(text_in(wf_spec)?).ok()?;
-    let mut schema = all["forms"].get(form)?.clone();
+    with_definitions(all["forms"].get(form)?.clone(), &all)
+}
+
+/// Returns the JSON Schema that a WfSpec expects of the result of a child workflow, with its definitions.
+pub(crate) fn child_result_text(wf_spec: &pb::WfSpec, child: &str) -> Option<String> {
+    let all: Json = serde_json::from_str(text_in(wf_spec)?).ok()?;
+    with_definitions(all["children"][child].get("result")?.clone(), &all)
+}
+
+fn with_definitions(mut schema: Json, all: &Json) -> Option<String> {
     let named = schema.get_mut("$defs").and_then(Json::as_object_mut);
     for definition in named.into_iter().flat_map(|named| named.values_mut()) {
         let index = usize::try_from(definition.as_u64()?).ok()?;
@@ -179,8 +194,12 @@ pub(crate) fn form_text(wf_spec: &pb::WfSpec, form: &str) -> Option<String> {
 
 /// Returns the text of the schemas in a WfSpec.
 pub(crate) fn text_in(wf_spec: &pb::WfSpec) -> Option<&str> {
+    text_in_thread(wf_spec, extensions::PYTHON_RULES)
+}
+
+fn text_in_thread<'a>(wf_spec: &'a pb::WfSpec, thread: &str) -> Option<&'a str> {
     use pb::{exit_node::Result::ReturnContent, variable_assignment::Source, variable_value::Value};
-    wf_spec.thread_specs.get(extensions::PYTHON_RULES)?.nodes.values().find_map(|node| {
+    wf_spec.thread_specs.get(thread)?.nodes.values().find_map(|node| {
         let pb::node::Node::Exit(pb::ExitNode { result: Some(ReturnContent(content)) }) = node.node.as_ref()? else {
             return None;
         };

@@ -26,3 +26,7 @@ pub const GIVEN_KEYS: BehaviorChange = BehaviorChange::since(22);
 /// A float may be one of the texts `NaN`, `Infinity` and `-Infinity`, as results show it. Before version 22, only a
 /// number was accepted (03/E-6309).
 pub const SPECIAL_FLOATS: BehaviorChange = BehaviorChange::since(22);
+
+/// The WfSpec of an agent describes its inputs, and learns what its parent expects of its result. Before version 22,
+/// both names had no effect (11/E-6611, E-6610).
+pub const AGENT_SCHEMAS: BehaviorChange = BehaviorChange::since(22);

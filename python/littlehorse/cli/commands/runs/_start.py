@@ -30,6 +30,8 @@ from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, whole_number
 from littlehorse.connection._start_fields import with_key
 from littlehorse.definitions.calls import BINDING_INPUT, omitted_inputs
+from littlehorse.definitions.spec_extensions import INPUT_SCHEMAS
+from littlehorse.definitions.spec_schemas import inputs_schema_of
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -53,6 +55,7 @@ from littlehorse.text.definition_names import event_name
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import trimmed
+from littlehorse.values.notes._senders import typed_by_person
 from littlehorse.values.readers.composites import StructDefs
 from littlehorse.values.readers.durations import parse_duration
 
@@ -298,7 +301,9 @@ def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: 
             inputs[trimmed(name)] = parameters.read_text(trimmed(name), value)
         else:
             inputs.update([parse_assignment(text, wf_spec, connection.struct_def)])
-    return inputs
+    # Only the server checks the dependencies of an agent (11/E-6611).
+    of_agent = inputs_schema_of(wf_spec)["properties"] if INPUT_SCHEMAS in wf_spec.thread_specs else {}
+    return {name: typed_by_person(value) if name in of_agent else value for name, value in inputs.items()}
 
 
 def parse_assignment(text: str, wf_spec: WfSpec, struct_defs: StructDefs | None = None) -> tuple[str, VariableValue]:

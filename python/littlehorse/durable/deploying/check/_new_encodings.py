@@ -14,12 +14,8 @@ _EXCLUDING_NAN = frozenset(("minimum", "maximum", "exclusiveMinimum", "exclusive
 def changed_encodings(name: str, deployed: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
     """Yields a note for the files of a workflow or a task. The arguments are its stored schemas."""
     known_files = dict(_bytes_fields(deployed))
-    files = sorted({field for field, is_file in _bytes_fields(new) if is_file and known_files.get(field) is False})
-    if files:
-        yield (
-            f"In {name}, the bytes of {', '.join(files)} become base64 outside Python. If other programs send or read "
-            'them as text, set val_json_bytes="utf8" in the configuration of the model'
-        )
+    files = {field for field, is_file in _bytes_fields(new) if is_file and known_files.get(field) is False}
+    yield from _new_files(name, files)
 
 
 def changed_rules(name: str, new: Mapping[str, Any]) -> Iterator[str]:
@@ -65,6 +61,20 @@ def _single_values(name: str, schema: Schema) -> Iterator[_SingleValue]:
 def _may_be_nan(schema: Schema) -> bool:
     is_number = schema.get("type") == "number" or schema.get("format") == "decimal"
     return is_number and _EXCLUDING_NAN.isdisjoint(schema | schema.get(BOUNDS, {}))
+
+
+def changed_deps(name: str, deployed: Schema, new: Schema) -> Iterator[str]:
+    """Yields a note for the files in the inputs of an agent whose deployed version has no schema (11/E-6611)."""
+    if not deployed:
+        yield from _new_files(name, {field for field, is_file in _bytes_fields(new) if is_file})
+
+
+def _new_files(name: str, fields: set[str]) -> Iterator[str]:
+    if fields:
+        yield (
+            f"In {name}, the bytes of {', '.join(sorted(fields))} become base64 outside Python. If other programs send "
+            'or read them as text, set val_json_bytes="utf8" in the configuration of the model'
+        )
 
 
 def _bytes_fields(schemas: object) -> Iterator[tuple[str, bool]]:

@@ -37,6 +37,7 @@ _OF_TASK = (
     "Keep the old form, give a renamed field its old name as an alias, or give the changed task a new name and keep "
     "the old function"
 )
+_OF_AGENT = "Give a renamed field its old name as an alias, or give the changed agent a new name and keep the old one"
 _OF_CONTENT = "Keep the old form, or use a new name for the changed one"
 
 
@@ -326,18 +327,24 @@ def renewed_child_problems(
                 yield Problem(f"its child {name} may continue as new", text, _OF_CONTENT)
 
 
-def agent_problems(name: str, expected: Schemas, new: Schemas) -> Iterator[Problem]:
+def agent_problems(name: str, expected: Schemas, new: Schemas, is_translated: bool) -> Iterator[Problem]:
     """Yields the fields in the output of an agent that a run would replace with their defaults (11/E-6610).
 
-    Every run of an agent executes the newest code. Its WfSpec has no schemas, so nothing renames its output.
+    Every run of an agent executes the newest code. Its output `is_translated` unless 0.4.0 has started such a run.
     """
-    advice = (
-        "The output of an agent is not translated. Keep the field under its old name, or give the changed agent a new "
-        "name and keep the old agent"
-    )
+    advice = "Deploy once the runs of this agent from before the upgrade have ended"
     for difference in result_differences(new, expected):
-        if difference.kind in (Kind.RENAMED, Kind.DEFAULTED):
+        if difference.kind is Kind.RENAMED and not is_translated:
             yield Problem(f"agent {name}", _of_result(difference), advice)
+        elif difference.kind is Kind.DEFAULTED and "external" not in expected:
+            yield Problem(f"agent {name}", _of_result(difference), _OF_AGENT)
+
+
+def deps_problems(name: str, written: Schema, new: Schema) -> Iterator[Problem]:
+    """Yields the fields of an agent's dependencies that may have been renamed without an alias (11/E-6611)."""
+    found = differences(written, new)
+    for difference in _of_kind(Kind.DROPPED, found) if may_be_misread(found) else ():
+        yield Problem(f"agent {name}", difference.sentence("", "the run", "the new code"), _OF_AGENT)
 
 
 def schedule_problems(id: str, given: Collection[str], old: Schema, new: Schema) -> Iterator[Problem]:

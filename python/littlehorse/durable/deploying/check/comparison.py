@@ -26,10 +26,16 @@ from littlehorse.connection.reads import find
 from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.definitions.compatibility import breaks_callers
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES, is_resumable, needs_worker
-from littlehorse.definitions.spec_schemas import external_children, has_present_rules, schemas_of
+from littlehorse.definitions.spec_schemas import (
+    external_children,
+    has_present_rules,
+    inputs_schema_of,
+    schemas_of,
+    takes_expected_result,
+)
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.check import boundaries
-from littlehorse.durable.deploying.check._new_encodings import changed_encodings, changed_rules
+from littlehorse.durable.deploying.check._new_encodings import changed_deps, changed_encodings, changed_rules
 from littlehorse.durable.deploying.check._retention import extended_runs
 from littlehorse.durable.deploying.check.arguments import may_pass
 from littlehorse.durable.deploying.check.boundaries import Defaulted, Schemas
@@ -137,6 +143,7 @@ class DeploymentCheck:
         """For each workflow that other programs call, whether its new schemas need a major version."""
         self._child_results = ChildResults(self._call, self._workflows)
         self._renewing: list[Version] = []  # the versions in use that may continue as new; `run` sets it
+        self._untranslated: set[str] = set()  # the workflows with runs that do not know their parents' schemas
         self._foreign_tasks: dict[str, Schemas] = {}  # the cache of `_tasks_of_other_programs`
         functions = [definition.function for definition in (*deployment.tasks.values(), *deployment.workflows)]
         functions += [callee.function for callee in deployment.callees if not deployment.includes(callee)]
@@ -167,6 +174,9 @@ class DeploymentCheck:
                 self._findings.notes += changed_encodings(name, schemas_of(latest), self._workflows[name])
                 if self._gets_present_rules(latest):
                     self._findings.notes += changed_rules(name, self._workflows[name])
+                if not self._workflows[name]:
+                    new_inputs = inputs_schema_of(self._requests[name])
+                    self._findings.notes += changed_deps(name, inputs_schema_of(latest), new_inputs)
                 if name not in self._inheriting_retention:
                     self._findings.notes += extended_runs(self._call, latest, self._requests[name])
                 if is_strict and needs_worker(self._requests[name]):
@@ -174,6 +184,8 @@ class DeploymentCheck:
         for name in self._outdated:
             del self._workflows[name]
         self._renewing = list(filter(boundaries.renews, in_use.versions))
+        with_runs = (version for version in in_use.versions if version.open_runs or version.failed_runs)
+        self._untranslated = {version.workflow for version in with_runs if not takes_expected_result(version.spec)}
         self._check_shared_events(in_use.versions)
         uncaught = self._exception_problems(in_use.versions)
         for version in in_use.versions:
@@ -406,14 +418,18 @@ class DeploymentCheck:
                     yield Problem(f"{kind} {name}", text, "Keep a default until its callers have the new signature")
 
     def _agent_problems(self, version: Version) -> Iterator[Problem]:
-        """Yields what a version would lose of the outputs of this program's agents, which are without schemas."""
+        """Yields what a version would lose of the values of this program's agents, which are no Python workflows."""
         children = version.schemas.get("children", {})
-        for workflow in self._deployment.workflows:
-            expected = children.get(workflow.name)
-            is_agent = self._workflows.get(workflow.name) == {}
-            if is_agent and expected and "external" not in expected:
-                new = function_schemas(workflow.signature, has_defaults=False)
-                yield from boundaries.agent_problems(workflow.name, expected, new)
+        for agent in (each for each in self._deployment.workflows if self._workflows.get(each.name) == {}):
+            if expected := children.get(agent.name):
+                new = function_schemas(agent.signature, has_defaults=False)
+                is_translated = agent.name not in self._untranslated
+                yield from boundaries.agent_problems(agent.name, expected, new, is_translated)
+                if "external" not in expected:
+                    yield from boundaries.deps_problems(agent.name, expected["inputs"], new["inputs"])
+            if version.workflow == agent.name and (version.open_runs or version.failed_runs or version.schedules):
+                old, new = (inputs_schema_of(spec) for spec in (version.spec, self._requests[agent.name]))
+                yield from boundaries.deps_problems(agent.name, old, new)
 
     def _is_own(self, version: Version) -> bool:
         """Returns whether the workers of this program execute a version.
