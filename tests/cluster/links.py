@@ -56,6 +56,8 @@ class Links:
         self._links: dict[tuple[int, int], Link] = defaultdict(Link)
         self._connections: dict[frozenset[int], set[Connection]] = defaultdict(set)
         self._listeners: list[asyncio.Server] = []
+        self.hops: dict[int, int] = {}
+        """The length of the longest chain of messages that has reached each server. A test puts its start here."""
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="links")
         self._thread.start()
@@ -113,8 +115,8 @@ class Links:
             other_reader, other_writer = await asyncio.open_connection(host, port)
             connection = Connection((other_writer, writer))
             with _closing(other_writer), self._registered(frozenset((sender, receiver)), connection):
-                forward = self._pump(reader, other_writer, self._links[sender, receiver], connection, head + body)
-                backward = self._pump(other_reader, writer, self._links[receiver, sender], connection)
+                forward = self._pump(reader, other_writer, (sender, receiver), connection, head + body)
+                backward = self._pump(other_reader, writer, (receiver, sender), connection)
                 pumps = [asyncio.create_task(forward), asyncio.create_task(backward)]
                 try:
                     await asyncio.wait(pumps, return_when=asyncio.FIRST_COMPLETED)
@@ -135,11 +137,12 @@ class Links:
         self,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
-        link: Link,
+        pair: tuple[int, int],
         connection: Connection,
         chunk: bytes = b"",
     ) -> None:
         """Forwards one direction until it ends. The end of the stream is delayed like data."""
+        link = self._links[pair]
         chunk = chunk or await reader.read(CHUNK_BYTES)
         while True:
             if connection.hangs or link.delay_seconds or not link.is_open.is_set():
@@ -151,9 +154,15 @@ class Links:
                 await asyncio.sleep(HANG_SECONDS if connection.hangs else 0)
                 return
             if not connection.hangs:
+                self._count_hop(*pair)
                 writer.write(chunk)
                 await writer.drain()
             chunk = await reader.read(CHUNK_BYTES)
+
+    def _count_hop(self, sender: int, receiver: int) -> None:
+        hops = self.hops
+        if sender in hops:
+            hops[receiver] = max(hops.get(receiver, 0), hops[sender] + 1)
 
     def cut(self, *pairs: tuple[int, int]) -> None:
         """Blocks all data from the first to the second server of each pair."""

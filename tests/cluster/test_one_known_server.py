@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import queue
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import grpc
@@ -26,6 +27,7 @@ from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.server.engine import keys
 from littlehorse.server.rpc.identity import DEFAULT_TENANT
 from littlehorse.workflow import WorkflowThread
+from tests.cluster.links import Links
 from tests.cluster.servers import ALONE, Cluster, cluster
 from tests.faults.soak import specs
 from tests.faults.soak.calls import CHANNEL_OPTIONS
@@ -46,8 +48,9 @@ def steps(thread: WorkflowThread) -> None:
 class Worker:
     """Polls and reports at one server only."""
 
-    def __init__(self, stub: LittleHorseStub, added_fields: bytes = b"") -> None:
+    def __init__(self, stub: LittleHorseStub, added_fields: bytes = b"", execute: Callable[[], object] = bool) -> None:
         self._stub, self._added_fields = stub, added_fields
+        self._execute = execute
         self._polls: queue.Queue[PollTaskRequest | None] = queue.Queue()
         self._thread = threading.Thread(target=self._work, name="worker")
         self.delivered: list[tuple[str, str, int]] = []
@@ -72,6 +75,7 @@ class Worker:
         for response in self._stub.PollTask(polls()):
             task = response.result
             self.delivered.append((task.task_run_id.wf_run_id.id, task.task_run_id.task_guid, task.attempt_number))
+            self._execute()
             report = ReportTaskRun(
                 task_run_id=task.task_run_id, attempt_number=task.attempt_number, status=TaskStatus.TASK_SUCCESS
             )
@@ -142,29 +146,43 @@ def test_declined_tasks_reach_a_worker_at_another_server(tmp_path: Path) -> None
 
 @pytest.mark.slow
 @pytest.mark.timeout(240)
-def test_a_step_through_a_follower_takes_one_log_entry(tmp_path: Path) -> None:
-    """04/E-6101: a waiting poll travels with the report, so one entry has the report and the next claim."""
+def test_a_step_through_a_follower_takes_three_round_trips_and_one_sync(tmp_path: Path) -> None:
+    """04/E-6101: a waiting poll travels with the report, so one entry has the report and the next claim.
+
+    The first round trip is that of the worker. Heartbeats and acknowledgements that no step waits for can only
+    lengthen a chain of messages, so the shortest chain from a report to the next task is the one that a step needs.
+    """
     length = 40
+    chains: list[int] = []
 
     def chain(thread: WorkflowThread) -> None:
         for _ in range(length):
             thread.execute(TASK_DEF)
 
-    with cluster(tmp_path) as servers:
+    def count_hops() -> None:
+        chains.append(links.hops.get(number, 0))
+        links.hops = {number: 0}
+
+    with contextlib.closing(Links(seed=0)) as links, cluster(tmp_path, links=links) as servers:
         servers.start_first()
         servers.grow()
-        follower = servers.servers[servers.leader() - 1]
-        with grpc.insecure_channel(follower.address, options=[*CHANNEL_OPTIONS, *ALONE]) as channel:
+        follower = servers.leader() - 1
+        number = servers.number(follower)
+        with grpc.insecure_channel(servers.servers[follower].address, options=[*CHANNEL_OPTIONS, *ALONE]) as channel:
             stub = LittleHorseStub(channel)
             stub.PutTaskDef(PutTaskDefRequest(name=TASK_DEF))
             stub.PutWfSpec(specs.wf_spec("steps", chain))
-            with Worker(stub) as first, Worker(stub) as second, Worker(stub) as third:
+            with contextlib.ExitStack() as workers:
+                for _ in range(3):
+                    workers.enter_context(Worker(stub, execute=count_hops))
                 before = int(servers.shards()["0"]["applied"])
                 _start(stub, "chain")
+                eventually(lambda: len(chains) >= length, "all tasks arrive")
                 eventually(lambda: stub.GetWfRun(WfRunId(id="chain")).status == LHStatus.COMPLETED, "the run ends")
                 entries = int(servers.shards()["0"]["applied"]) - before
-            assert len(first.delivered + second.delivered + third.delivered) == length
-            assert length < entries < 1.5 * length
+    assert len(chains) == length
+    assert length < entries < 1.5 * length, "each entry takes one sync"
+    assert 0 < min(chains[1:]) <= 4, "to the leader, to the other replicas, and back"
 
 
 def _spread(servers: Cluster) -> None:
