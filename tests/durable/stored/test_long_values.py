@@ -12,6 +12,7 @@ from littlehorse.client import Client
 from littlehorse.connection.admin.workflow_activation_pb2 import PackedResult, StateChange
 from littlehorse.durable import receive, task, workflow
 from littlehorse.durable.activation import run_state
+from littlehorse.durable.activation.variables import Variables
 from littlehorse.durable.serving import early, states
 from littlehorse.durable.serving._packed_results import pack
 from littlehorse.durable.serving.cache import RunCache
@@ -170,6 +171,21 @@ def test_four_times_the_steps_send_at_most_six_times_the_bytes(client: Client, r
         totals.append(sum(reports))
         reports.clear()
     assert totals[1] <= 6 * totals[0]
+
+
+def test_a_growing_text_is_not_serialized_in_each_step(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1138."""
+    sizes: list[int] = []
+    serialized = Variables.serialized
+
+    def record(variables: Variables, variable: Any, value: Any) -> bytes:
+        shown = serialized(variables, variable, value)
+        sizes.append(len(shown))
+        return shown
+
+    monkeypatch.setattr(Variables, "serialized", record)
+    assert client.start(collect, "text", 40).result(timeout=DEADLINE_SECONDS)
+    assert sum(size > 30_000 for size in sizes) < 5, "only at the end"
 
 
 class Alternating(RunCache):

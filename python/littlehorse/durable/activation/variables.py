@@ -187,7 +187,8 @@ class Variables:
         It does if it is longer, and has the same bytes where the middle of that value was. A mistake only changes when
         the value is shown.
         """
-        shown = self.serialized(variable, value)
+        is_long_text = type(value) is str and len(value) > SMALL_BYTES_MAX  # serializing would copy it in each step
+        shown: str | bytes = value if is_long_text else self.serialized(variable, value)
         if len(shown) <= SMALL_BYTES_MAX:
             return False
         samples = self._state.notes.setdefault("samples", {})
@@ -272,8 +273,9 @@ def _annotation_of(value: Any) -> Any:
     return annotation if is_checked(annotation) and annotation not in (bool, int, str) else Any
 
 
-def _checksum(shown: bytes, offset: int) -> int:
-    return zlib.crc32(shown[offset : offset + _SAMPLE_BYTES])
+def _checksum(shown: str | bytes, offset: int) -> int:
+    sample = shown[offset : offset + _SAMPLE_BYTES]
+    return zlib.crc32(sample.encode(errors="surrogatepass") if isinstance(sample, str) else sample)
 
 
 def _described(value: Any, reason: str) -> bytes:
