@@ -41,8 +41,10 @@ def _seconds(ticks: list[str]) -> float:
     return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
 
 
-def wait_until_idle(process_id: int, timeout_s: float = 10.0, interval_s: float = 0.5) -> bool:
-    """Waits until a process has used hardly any CPU time for an interval.
+def wait_until_idle(
+    process_id: int, timeout_s: float = 10.0, interval_s: float = 0.5, share: float = IDLE_SHARE
+) -> bool:
+    """Waits until a process has used less than a share of one core for an interval.
 
     Otherwise the next case would pay for work that a server still does for an earlier one, such as compactions.
 
@@ -54,7 +56,7 @@ def wait_until_idle(process_id: int, timeout_s: float = 10.0, interval_s: float 
     while before is not None and time.monotonic() < deadline:
         time.sleep(interval_s)
         after = cpu_seconds(process_id)
-        if after is None or after - before < IDLE_SHARE * interval_s:
+        if after is None or after - before < share * interval_s:
             return True
         before = after
     return before is None

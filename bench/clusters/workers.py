@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from bench.cases.cluster import wait_until
+from bench.contract import TIMEOUT_S
 from bench.driver import ROOT
 from bench.server import BenchError
 
@@ -22,11 +23,19 @@ def address_settings(addresses: Sequence[str]) -> dict[str, str]:
 
 @contextlib.contextmanager
 def running_workers(
-    lh: Path, source: str, settings: Mapping[str, str], folder: Path, count: int = 1, flags: Sequence[str] = ()
+    lh: Path,
+    source: str,
+    settings: Mapping[str, str],
+    folder: Path,
+    count: int = 1,
+    flags: Sequence[str] = (),
+    *,
+    worker_lh: Sequence[str] = (),
+    ready_timeout_s: float = TIMEOUT_S,
 ) -> Iterator[list[int]]:
     """Runs `lh work` for a module during the block, with only these `LHC_` variables, and yields the processes' ids.
 
-    Its log is in `folder`.
+    Its log is in `folder`. The words in `worker_lh` replace `lh` for the workers, but not for the deployment.
     """
     environment = {name: value for name, value in os.environ.items() if not name.startswith("LHC_")}
     environment.update(settings)
@@ -37,11 +46,15 @@ def running_workers(
     process_ids = []
     with log.open("w") as output, contextlib.ExitStack() as running:
         for _ in range(count):
-            command = [lh, "work", source, *flags]
+            command = [*(worker_lh or [str(lh)]), "work", source, *flags]
             worker = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=output, stderr=output, process_group=0)
             running.callback(_stop, worker)
             process_ids.append(worker.pid)
-        wait_until(lambda: log.read_text().count("Working on") >= count, f"the workers have started; see {log}")
+        wait_until(
+            lambda: log.read_text().count("Working on") >= count,
+            f"the workers have started; see {log}",
+            ready_timeout_s,
+        )
         yield process_ids
 
 

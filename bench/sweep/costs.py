@@ -14,13 +14,15 @@ from bench.server import BenchError, Server
 
 
 class Costs(NamedTuple):
-    """What some work has cost."""
+    """What some work has cost. A cost that was not measured is 0."""
 
-    bytes: float
+    bytes: float = 0
     """What the server has written to its log and its connections."""
-    syncs: float
-    cpu_us: float
+    syncs: float = 0
+    cpu_us: float = 0
     """Processor time of the client, the worker and the server."""
+    instructions: float = 0
+    """Those of the worker, the server and `lh deploy`."""
 
     def per(self, units: float) -> "Costs":
         """Returns the costs of one unit."""

@@ -17,6 +17,7 @@ _SERIES = {
     "bytes": ("bytes written", "#0969da"),
     "syncs": ("syncs", "#bc4c00"),
     "cpu_us": ("processor time", "#1a7f37"),
+    "instructions": ("instructions", "#8250df"),
 }
 
 

@@ -3,7 +3,8 @@
 import itertools
 import subprocess
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import partial
@@ -14,7 +15,7 @@ from bench.server import BenchError
 from bench.sweep import programs
 from littlehorse.client import Client, Range, Run
 
-RESULT_SECONDS = 600
+RESULT_SECONDS = 1_800
 DOCUMENT_RUNS = 16
 DOCUMENT_KILOBYTES_AT_ONCE = 4096
 """More would overload a slow worker, whose activations then miss their reports and send their values again."""
@@ -55,12 +56,16 @@ class Trial:
     """The server of one row, which keeps what the smaller sizes have stored."""
 
     client: Client
-    lh: Path
+    lh: Sequence[str]
+    measured_lh: Sequence[str]
+    """The words that start `lh` as a part of the measured work."""
     folder: Path
     environment: Mapping[str, str]
     stored: Counter[str] = field(default_factory=Counter)
     """Number of the runs that stay in the background, by workflow."""
     numbers: "itertools.count[int]" = field(default_factory=itertools.count)
+    uncounted: Callable[[], AbstractContextManager[object]] = nullcontext
+    """Surrounds a long preparation, which callgrind would slow down."""
 
     def start(self, workflow: Any, inputs: list[dict[str, Any]]) -> list[Run[Any]]:
         """Starts a run with each of these inputs."""
@@ -69,7 +74,9 @@ class Trial:
 
     def fill(self, workflow: Any, count: int, inputs: Callable[[int], dict[str, Any]]) -> None:
         """Starts runs until there are `count` in the background."""
-        self.start(workflow, list(map(inputs, range(self.stored[workflow.name], count))))
+        if missing := range(self.stored[workflow.name], count):
+            with self.uncounted():
+                self.start(workflow, list(map(inputs, missing)))
         self.stored[workflow.name] = count
 
 
@@ -188,17 +195,18 @@ def _reload(trial: Trial, size: int) -> Work:
     (modules / "__init__.py").touch()
     source.write_text("".join(f"from sweep_orders.m{number} import order_{number}\n" for number in range(size)))
 
-    def deploy(changed: range, word: str) -> None:
+    def deploy(lh: Sequence[str], changed: range, word: str) -> None:
         for number in changed:
             text = _WORKFLOW_SOURCE.replace("NUMBER", str(number)).replace("WORD", word)
             (modules / f"m{number}.py").write_text(text)
-        command = [str(trial.lh), "deploy", source.name]
+        command = [*lh, "deploy", source.name]
         done = subprocess.run(command, cwd=trial.folder, env=trial.environment, capture_output=True, text=True)
         if done.returncode:
             raise BenchError(f"lh deploy failed: {done.stdout}{done.stderr}")
 
-    deploy(range(size), "and")
-    return lambda: deploy(range(1), f"word {next(trial.numbers)}")
+    with trial.uncounted():
+        deploy(trial.lh, range(size), "and")
+    return lambda: deploy(trial.measured_lh, range(1), f"word {next(trial.numbers)}")
 
 
 def _probe_runs(_: int) -> float:
