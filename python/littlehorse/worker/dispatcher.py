@@ -101,6 +101,8 @@ class Dispatcher:
         self._has_reported = asyncio.Event()
         self._spawned: set[asyncio.Task[None]] = set()
         self._is_handing_back = self._is_closed = False
+        # A session carries the polls and reports, and a channel for each function would only slow the start.
+        self._channel_name = task.task_name if session is None else "tasks"
         self._client = self._client_of(self._server)
         self._reconnections = config._reconnections
         self._call_admin = partial(call_admin, config, servers)
@@ -127,7 +129,7 @@ class Dispatcher:
         return self._watch.shortest_timeout
 
     def _client_of(self, server: str) -> LittleHorseAsyncStub:
-        return self._config.stub(server, name=self._task.task_name, async_channel=True)
+        return self._config.stub(server, name=self._channel_name, async_channel=True)
 
     def _clients(self) -> list[LittleHorseAsyncStub]:
         if self._reconnections != self._config._reconnections:
