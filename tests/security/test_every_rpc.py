@@ -46,7 +46,7 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     "CompleteTaskInputs": ("ACL_TASK", "RUN"),
     **dict.fromkeys(("PauseTask", "ResumeTask"), ("ACL_TASK", "WRITE_METADATA")),
     **dict.fromkeys(("ClaimDefinitions", "ClaimReleases", "TransferDefinition"), ("ACL_TASK", "WRITE_METADATA")),
-    **dict.fromkeys(("ListOwners", "ListWorkflowCalls"), ("ACL_WORKFLOW", "READ")),
+    **dict.fromkeys(("ListOwners", "ListWorkflowCalls", "ReadDefinitions"), ("ACL_WORKFLOW", "READ")),
     **dict.fromkeys(("PurgeTask", "RetryTaskNow", "RetryWfRunNow"), ("ACL_WORKFLOW", "RUN")),
     "CloseApplication": ("ACL_ALL_RESOURCES", "ALL_ACTIONS"),
     "ListFailingTasks": ("ACL_WORKFLOW", "READ"),

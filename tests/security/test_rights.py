@@ -12,6 +12,7 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.definition_owners_pb2 import ReadDefinitionsRequest
 from littlehorse.connection.admin.run_start_pb2 import RunAndAwaitWfRequest
 from littlehorse.model import (
     COMPLETED,
@@ -84,6 +85,26 @@ def test_permissions_for_certain_names(callers: Callers) -> None:
     assert not may("PollTask", PollTaskRequest(task_def_id=TaskDefId(name="other"), client_id="w"))
     callers.put(ADMIN, "runner", acls(("ACL_WORKFLOW", "RUN"), prefix="pay-"))
     assert callers.code("runner", "StopWfRun", request=StopWfRunRequest(wf_run_id=WfRunId(id="x"))) == REFUSED
+
+
+@pytest.mark.parametrize(
+    ("rpc", "needed"),
+    [
+        ("GetTaskDef", ("ACL_TASK", "READ")),
+        ("GetTaskDefSchema", ("ACL_TASK", "READ")),
+        ("ListWfSpecCode", ("ACL_WORKFLOW", "WRITE_METADATA")),
+    ],
+)
+def test_reading_many_definitions_needs_the_right_for_all_names(
+    callers: Callers, rpc: str, needed: tuple[str, str]
+) -> None:
+    """02/E-6120."""
+    request = ReadDefinitionsRequest(rpc=rpc, names=["pay-out", "other"])
+    for added, answers in ((ServerACLs(), 0), (acls(needed, prefix="pay-"), 0), (acls(needed), 2)):
+        rights = acls(("ACL_WORKFLOW", "READ"))
+        rights.MergeFrom(added)
+        callers.put(ADMIN, "reader-of-many", rights)
+        assert len(callers.call("reader-of-many", "ReadDefinitions", request).answers) == answers
 
 
 def test_a_start_waits_only_with_the_right_to_read(callers: Callers) -> None:

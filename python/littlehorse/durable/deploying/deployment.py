@@ -36,6 +36,7 @@ from littlehorse.durable.definitions import (
     WorkflowDefinition,
 )
 from littlehorse.durable.deploying import CALL_SECONDS
+from littlehorse.durable.deploying._stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.callees import is_foreign
 from littlehorse.durable.deploying.check._worker_supplied_data import record_worker_supplied_data
 from littlehorse.durable.deploying.check.exceptions import raised_by
@@ -48,7 +49,7 @@ from littlehorse.durable.deploying.plan import Plan
 from littlehorse.durable.deploying.registration import DeploymentError, Registration
 from littlehorse.durable.deploying.schedules import DeclaredSchedules
 from littlehorse.durable.deploying.stored_code import is_far_from_workers
-from littlehorse.durable.deploying.task_schemas import put_with_schemas
+from littlehorse.durable.deploying.task_schemas import is_unchanged, put_with_schemas
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.serving.trust import Trust
@@ -333,8 +334,10 @@ class Deployment:
         self._describe_exceptions()
         plan = Plan(self, config)
         if not plan.releases.is_superseded:
+            stored = StoredDefinitions(calls_on(config.channel(), CALL_SECONDS))
+            stored.read_ahead("GetLatestWfSpec", self._workflows)
             for workflow in self._workflows.values():
-                workflow.check(config)
+                workflow.check(stored)
                 self._record_raised(workflow)
                 self._record_needed(workflow)
             plan.claim()
@@ -353,19 +356,43 @@ class Deployment:
         # This is read before the registration, because signing may create a key that only this machine has.
         had_key = bool(Trust.of(config, "").report().key_ids) if self._workflows else True
         call = calls_on(config.channel(), CALL_SECONDS)
-        for task in self.tasks.values():
-            if not task.is_external and ("task", task.name) not in plan.releases.higher:
-                put_with_schemas(task, config, CALL_SECONDS, self.release, task.name in replaced)
-                update_jobs(task, config)
+        self._register_tasks(config, plan, replaced)
+        stored = StoredDefinitions(call)
+        stored.read_ahead("GetLatestWfSpec", self._workflows)
+        stored.read_ahead("GetTaskDef", self._steps)
         for workflow in self._workflows.values():
             if ("workflow", workflow.name) not in plan.releases.higher:
-                workflow.form_versions = register_events_and_forms(call, workflow.compiled)
-                workflow.event_types = choose_event_types(call, workflow.compiled, workflow.warn)
+                workflow.form_versions = register_events_and_forms(stored, workflow.compiled)
+                workflow.event_types = choose_event_types(stored, workflow.compiled, workflow.warn)
                 plan.bind(workflow)
-                workflow.register(config)
+                workflow.register(config, stored)
+        registered = StoredDefinitions(call)
+        registered.read_ahead("ListWfSpecCode", self._workflows)
+        lacks_shared_key = not had_key and is_far_from_workers(config)
         for workflow in reversed(self._workflows.values()):
-            if workflow.warn_if_untrusted(config, not had_key and is_far_from_workers(config)):
+            if workflow.warn_if_untrusted(config, registered, lacks_shared_key):
                 break
+
+    def _register_tasks(self, config: LHConfig, plan: Plan, replaced: Collection[str]) -> None:
+        """Registers the tasks that have changed, and the first one.
+
+        Even a write without a change waits until all shards have the earlier writes, which an interrupted deployment
+        may have left behind (02/G-4).
+        """
+        own = (name for name, task in self.tasks.items() if not task.is_external)
+        names = [name for name in own if ("task", name) not in plan.releases.higher]
+        release = self.release
+        stored = StoredDefinitions(calls_on(config.channel(), CALL_SECONDS))
+        stored.read_ahead("GetTaskDef", names[1:])
+        stored.read_ahead("GetTaskDefSchema", names[1:])
+        stored.read_ahead("GetLatestWfSpec", (f"task-{name}" for name in names[1:]))
+        for name in names:
+            task = self.tasks[name]
+            is_changed = not is_unchanged(task, release, stored)
+            if is_changed:
+                put_with_schemas(task, config, CALL_SECONDS, release, name in replaced)
+            if is_changed or not stored.is_missing("GetLatestWfSpec", f"task-{name}"):
+                update_jobs(task, config)
 
 
 def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: bool = False) -> None:

@@ -198,8 +198,9 @@ class Plan:
         """Binds a workflow to the functions of other applications, including those that were just registered."""
         # Children are registered before their parents. So a child that is not registered yet is this workflow itself or
         # an ancestor, and cannot be bound.
-        later = self._deployment.registrations[self._deployment.registrations.index(workflow) :]
-        ancestors = [child for child in workflow.compiled.children if child.name in {other.name for other in later}]
+        registrations = self._deployment.registrations
+        later = {other.name for other in registrations[registrations.index(workflow) :]}
+        ancestors = [child for child in workflow.compiled.children if child.name in later]
         workflow.binding = Callees(
             self._call, workflow.definition, workflow.compiled, workflow.caught, ancestors
         ).bind()

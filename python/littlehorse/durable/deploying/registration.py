@@ -13,8 +13,7 @@ from functools import cached_property, partial
 import grpc
 
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
 from littlehorse.definitions._event_types import EVENT_TYPES, EventTypes
 from littlehorse.definitions.retention import set_failed_retention
 from littlehorse.definitions.spec_extensions import activation_header, class_name, is_resumable, needs_worker
@@ -29,11 +28,12 @@ from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.deploying import CALL_SECONDS
+from littlehorse.durable.deploying._stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.callees import Binding
 from littlehorse.durable.deploying.check.exceptions import Caught, Raised
 from littlehorse.durable.deploying.check.names import words_of_bundle
 from littlehorse.durable.deploying.stored_code import ExpectedWorkers, has_code, put_with_code, put_without_code
-from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS
+from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS, has_task_def
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 from littlehorse.runs.fallback.refusals import refusal_reason
@@ -169,7 +169,7 @@ class Registration(Workflow):
         words = words_of_bundle(self.compiled.code.bundle) if classes else set()
         self.caught = {class_name(cls): sorted(attributes_of(cls) & words) for cls in sorted(classes, key=class_name)}
 
-    def check(self, config: LHConfig) -> None:
+    def check(self, call: Call) -> None:
         """Raises CompileError for a forgotten `await`, and for code that a later version's worker could not load.
 
         It also warns if the workflow needs a Python worker, and its stored version did not.
@@ -177,10 +177,10 @@ class Registration(Workflow):
         code = self.compiled.code
         if code is None:
             return
-        self._check_awaits(code.bundle, config)
+        self._check_awaits(code.bundle, call)
         stored = None
         with ignoring(PERMISSION_DENIED):
-            stored = self._stored(config)
+            stored = self._stored(call)
         # Loading takes half as long as compiling, and the deployment of the stored version has loaded the same code.
         if stored is None or not is_resumable(stored) or activation_header(stored) != code.bundle.header:
             _ = self._named_classes
@@ -191,7 +191,7 @@ class Registration(Workflow):
                 f"{shown_path(place.file)}:{place.line} by itself. Its new runs wait until `lh work` serves it"
             )
 
-    def _check_awaits(self, bundle: Bundle, config: LHConfig) -> None:
+    def _check_awaits(self, bundle: Bundle, call: Call) -> None:
         """Raises CompileError for a forgotten `await`.
 
         If the same code is already deployed, it only warns, so that the workers of that code can still start.
@@ -199,27 +199,30 @@ class Registration(Workflow):
         if not self.compiled.forgotten_awaits:
             return
         first, *others = self.compiled.forgotten_awaits
-        stored = self._stored(config)
+        stored = self._stored(call)
         if stored is None or not has_code(stored, bundle):
             raise CompileError(first.reason, Location(first.file, first.line), others=others)
         for error in self.compiled.forgotten_awaits:
             self.warn(f"Workflow {self.name}: {error}")
 
-    def register(self, config: LHConfig) -> None:
+    def register(self, config: LHConfig, stored_before: StoredDefinitions) -> None:
         """Registers the version with its code.
 
         If a server is too old for the version, or the principal lacks the rights for its TaskDef, a stored version of
         an earlier release stays in force with a warning. Without such a version, the error is raised.
         """
+        code = self.compiled.code
+        latest = stored_before.known("GetLatestWfSpec", self.name)
+        has_same_code = code is not None and latest is not None and has_code(latest, code.bundle)
         try:
             for name, function in self.compiled.steps.items():
-                create_task_def(function, name, config, CALL_SECONDS)
+                if not (has_same_code and has_task_def(function, name, stored_before)):
+                    create_task_def(function, name, config, CALL_SECONDS)
         except grpc.RpcError as error:
             advice = f"this principal and the workers need rights for the TaskDef {task_of_workflow(self.name)}"
-            if error.code() is grpc.StatusCode.PERMISSION_DENIED and self._keeps_earlier_release(config, advice):
+            if error.code() is grpc.StatusCode.PERMISSION_DENIED and self._keeps_earlier_release(stored_before, advice):
                 return None
             raise
-        code = self.compiled.code
         if code is None:
             put = partial(
                 put_without_code, config=config, timeout=CALL_SECONDS, application=self.definition.application
@@ -233,7 +236,7 @@ class Registration(Workflow):
         for text in (*shown_values(code.bundle, self.compiled.tasks, self.compiled.children), *self.compiled.warnings):
             self.warn(f"Workflow {self.name}: {text}")
         assert code.provenance is not None
-        self._compiler = self._deployed_compiler(code.bundle, config) or code.provenance["compiler"]
+        self._compiler = self._deployed_compiler(code.bundle, stored_before) or code.provenance["compiler"]
         bundle = code.bundle.with_provenance({**code.provenance, "compiler": self._compiler})
         try:
             put = partial(put_with_code, bundle=bundle, config=config, timeout=CALL_SECONDS)
@@ -246,22 +249,22 @@ class Registration(Workflow):
             if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
                 raise
             advice = "a server runs an earlier release. Deploy again after all servers are upgraded"
-            if not self._keeps_earlier_release(config, advice):
+            if not self._keeps_earlier_release(stored_before, advice):
                 raise DeploymentError(f"Workflow {self.name} cannot run yet, because {advice}") from error
 
-    def _deployed_compiler(self, bundle: Bundle, config: LHConfig) -> int | None:
+    def _deployed_compiler(self, bundle: Bundle, call: Call) -> int | None:
         """Returns the compiler of the latest version if that has the same code, which keeps its rules (03/E-6450).
 
         The number is taken from the WfSpec, because a deployment replaces the stored bundle and may not read it.
         """
         stored = None
         with ignoring(PERMISSION_DENIED):
-            stored = self._stored(config)
+            stored = self._stored(call)
         if stored is None or not has_code(stored, bundle):
             return None
         return int(schemas_of(stored).get(COMPILER_KEY, _UNRECORDED_COMPILER))
 
-    def warn_if_untrusted(self, config: LHConfig, lacks_shared_key: bool) -> bool:
+    def warn_if_untrusted(self, config: LHConfig, call: Call, lacks_shared_key: bool) -> bool:
         """Warns if workers with changed code would not continue the runs of the latest version (03/E-2454).
 
         A worker executes code other than its own only if it trusts that code, usually by its signature.
@@ -271,7 +274,7 @@ class Registration(Workflow):
         if self.compiled.code is None or not needs_worker(self.compiled.request):
             return False
         with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
-            workers = ExpectedWorkers(config, self.name, CALL_SECONDS)
+            workers = ExpectedWorkers(config, self.name, CALL_SECONDS, call=call)
             for latest in workers.versions[-1:]:
                 if names := latest.code.workers.difference:
                     self.warn(
@@ -289,14 +292,13 @@ class Registration(Workflow):
                     return True
         return False
 
-    def _stored(self, config: LHConfig) -> WfSpec | None:
-        call = calls_on(config.channel(), CALL_SECONDS)
+    def _stored(self, call: Call) -> WfSpec | None:
         stored: WfSpec | None = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=self.name))
         return stored
 
-    def _keeps_earlier_release(self, config: LHConfig, reason: str) -> bool:
+    def _keeps_earlier_release(self, call: Call, reason: str) -> bool:
         """Returns whether the latest stored version is that of an earlier release, and warns that it stays in force."""
-        stored = self._stored(config)
+        stored = self._stored(call)
         if stored is None or is_resumable(stored):
             return False
         number = f"{stored.id.major_version}.{stored.id.revision}"

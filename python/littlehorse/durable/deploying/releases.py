@@ -142,8 +142,9 @@ def _releases_of(deployment: Deployment) -> Iterator[Release]:
     """
     source = deployment.source
     subjects = [("application", name, name, release_of_environment()) for name in sorted(deployment.applications)]
+    release_of_tasks = deployment.release
     for task in (task for task in deployment.tasks.values() if not task.is_external):
-        subjects.append(("task", task.name, task.application, deployment.release))
+        subjects.append(("task", task.name, task.application, release_of_tasks))
     for workflow in deployment.registrations:
         subjects.append(("workflow", workflow.name, workflow.definition.application, workflow.release))
     for request in source.requests if deployment.resets_release else ():  # the builder compares its own releases

@@ -17,7 +17,7 @@ from __future__ import annotations
 import os
 
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import rpc_on
+from littlehorse.connection.admin.client import calls_on, rpc_on
 from littlehorse.connection.admin.key_proofs import key_proofs
 from littlehorse.connection.admin.workflow_code_pb2 import (
     CodeSignature,
@@ -28,6 +28,7 @@ from littlehorse.connection.admin.workflow_code_pb2 import (
 )
 from littlehorse.connection.client_settings import CODE_KEY
 from littlehorse.connection.loopback import is_loopback
+from littlehorse.connection.reads import Call
 from littlehorse.definitions.spec_extensions import activation_header, is_resumable
 from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.durable.serving.trust import Trust
@@ -87,9 +88,12 @@ class ExpectedWorkers:
     process. Raises grpc.RpcError.
     """
 
-    def __init__(self, config: LHConfig, workflow: str, timeout: float, have_own_settings: bool = False) -> None:
+    def __init__(
+        self, config: LHConfig, workflow: str, timeout: float, have_own_settings: bool = False, call: Call | None = None
+    ) -> None:
+        call = call or calls_on(config.channel(), timeout)
         self._trust = Trust.of(config, workflow)
-        listed = rpc_on(config.channel(), "ListWfSpecCode")(ListWfSpecCodeRequest(name=workflow), timeout=timeout)
+        listed = call("ListWfSpecCode", ListWfSpecCodeRequest(name=workflow))
         self.versions: list[ListedVersion] = list(listed.versions)
         """The resumable versions, the oldest first."""
         reports = self._reports(self.versions)

@@ -3,26 +3,25 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
-import grpc
-
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import rpc_on
+from littlehorse.connection.admin.client import calls_on, rpc_on
 from littlehorse.connection.admin.key_proofs import key_proofs
 from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
-from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
+from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, ignoring
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.definitions import AnyTask
+from littlehorse.durable.deploying._stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.check.exceptions import current_names, raised_by
 from littlehorse.durable.deploying.job_workflow import stored_options
-from littlehorse.model import TaskDefId
+from littlehorse.model import TaskDef, TaskDefId
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.schemas.comparison import Kind, differences
+from littlehorse.worker.task_definition import put_task_def_request, request_with_defaults
 from littlehorse.worker.task_registration import TaskDefDiffers, put_task_def
 
-_UNKNOWN = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED)
 FOR_ALL_WORKERS = "+"
 """A suffix for the id of a task's schemas that makes the id differ from that of every worker.
 
@@ -44,6 +43,36 @@ def put_with_schemas(
     `put_task_def`.
     """
     stored = stored_schemas(task.name, config, timeout)
+    known = _deployment_facts(task, release)
+    try:
+        _put(task, _with_earlier(task.task_def_schemas(), stored) | known, config, timeout, replaces=False)
+    except TaskDefDiffers:
+        if not may_replace:
+            raise
+        _put(task, task.task_def_schemas() | known, config, timeout, replaces=True)
+
+
+def is_unchanged(task: AnyTask, release: int | None, stored: StoredDefinitions) -> bool:
+    """Returns whether the server is known to have exactly what `put_with_schemas` would send."""
+    schema = stored.known("GetTaskDefSchema", task.name)
+    if schema is None or not has_task_def(task.implementation, task.name, stored):
+        return False
+    schemas = _with_earlier(task.task_def_schemas(), json.loads(schema.json or "{}"))
+    return bool(schema.json == json.dumps(schemas | _deployment_facts(task, release)))
+
+
+def has_task_def(function: Callable[..., Any], name: str, stored: StoredDefinitions) -> bool:
+    """Returns whether the server is known to have exactly the TaskDef of a function, with its defaults."""
+    task_def = stored.known("GetTaskDef", name)
+    if task_def is None or task_def.HasField("description"):
+        return False
+    request = put_task_def_request(function, name)
+    request = request_with_defaults(function, name, TaskDef()) or request
+    return bool(request.input_vars == task_def.input_vars and request.return_type == task_def.return_type)
+
+
+def _deployment_facts(task: AnyTask, release: int | None) -> dict[str, object]:
+    """Returns the keys that a deployment adds to the schemas of a task."""
     known: dict[str, object] = {"function": function_path(task)}
     if release is not None:
         known["release"] = release
@@ -53,12 +82,7 @@ def put_with_schemas(
         if aliases := current_names(raised):
             known["exception_aliases"] = {task.name: aliases}
     known |= stored_options(task.job_options, with_defaults=bool(task.application))
-    try:
-        _put(task, _with_earlier(task.task_def_schemas(), stored) | known, config, timeout, replaces=False)
-    except TaskDefDiffers:
-        if not may_replace:
-            raise
-        _put(task, task.task_def_schemas() | known, config, timeout, replaces=True)
+    return known
 
 
 def _put(task: AnyTask, schemas: Mapping[str, Any], config: LHConfig, timeout: float, replaces: bool) -> None:
@@ -106,10 +130,11 @@ def _has_further_fields(old: Schema, new: Schema) -> bool:
 
 def stored_schemas(name: str, config: LHConfig, timeout: float) -> dict[str, Any]:
     """Returns the schemas of a TaskDef; none if they are unknown."""
-    try:
-        stored = rpc_on(config.channel(), "GetTaskDefSchema")(TaskDefId(name=name), timeout=timeout)
-    except grpc.RpcError as error:
-        if error.code() not in _UNKNOWN:
-            raise
-        return {}
-    return dict(json.loads(stored.json or "{}"))
+    return read_schemas(calls_on(config.channel(), timeout), name)
+
+
+def read_schemas(call: Call, name: str) -> dict[str, Any]:
+    """Does the same with a `Call`."""
+    with ignoring(*ABSENT_CODES):
+        return dict(json.loads(call("GetTaskDefSchema", TaskDefId(name=name)).json or "{}"))
+    return {}

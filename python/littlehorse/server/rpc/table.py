@@ -43,6 +43,7 @@ from littlehorse.server.rpc import (
     saved_view,
 )
 from littlehorse.server.rpc.definitions import (
+    _bulk_reads,
     applications,
     external_event_def,
     migration_plan,
@@ -211,6 +212,7 @@ ADMIN_TABLE = {
     "PutWfSpecWithCode": RpcEntry(code.PutWfSpecWithCodeRequest, wf_spec_code.put),
     "PutWorkerTrust": RpcEntry(code.PutWorkerTrustRequest, wf_spec_code.put_worker_trust),
     "ReadChanges": RpcEntry(admin.ReadChangesRequest, changes.read, is_strict=True),
+    "ReadDefinitions": RpcEntry(owners.ReadDefinitionsRequest, _bulk_reads.read),
     "RemoveServer": RpcEntry(admin.RemoveServerRequest, cluster.remove_server),
     "ResumeTask": RpcEntry(task_queue.ResumeTaskRequest, limit.resume_task),
     "RetryTaskNow": RpcEntry(task_queue.RetryTaskNowRequest, retries.retry_task, is_strict=True),

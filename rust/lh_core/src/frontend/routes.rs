@@ -321,7 +321,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running RPCs access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 91] = [
+pub const ADMIN_ROUTES: [Route; 92] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -392,6 +392,8 @@ pub const ADMIN_ROUTES: [Route; 91] = [
     row("PutWfSpecWithCode", ADMIN_WRITE, Cold, grant(AclWorkflow, WriteMetadata)),
     row("PutWorkerTrust", DATA_WRITE, Cold, grant(AclTask, Run)),
     row("ReadChanges", READ, Cold, grant(AclAllResources, Read)),
+    // The handler also requires the right for the RPC that the request names.
+    row("ReadDefinitions", READ, Cold, grant(AclWorkflow, Read)),
     row("ReadRows", READ, Hot(ReadRows), grant(AclTask, Run)),
     row("RemoveServer", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     // Progress is not stored, so it is no write.
@@ -443,6 +445,7 @@ const TYPED_ONLY: &[&str] = &[
     "PutWfSpecSource",
     "PutWfSpecWithCode",
     "PutWorkerTrust",
+    "ReadDefinitions",
     "ResumeTask",
     "RetryTaskNow",
     "RetryWfRunNow",

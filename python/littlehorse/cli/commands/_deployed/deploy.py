@@ -17,6 +17,7 @@ In this module, `decorated` is the `Deployment` of the decorated functions, and 
 from __future__ import annotations
 
 import argparse
+import gc
 import inspect
 import logging
 import os
@@ -38,6 +39,7 @@ from littlehorse.cli.input.required import required_inputs
 from littlehorse.cli.lookup import find
 from littlehorse.cli.parser import add_override
 from littlehorse.cli.user_code import output_to_stderr, with_user_location
+from littlehorse.connection.reads import Call
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     PutWfSpecRequest,
@@ -54,6 +56,8 @@ if TYPE_CHECKING:
 
 # Usual names of a function that creates a workflow.
 WORKFLOW_FUNCTIONS = ("get_workflow", "workflow")
+_OBJECTS_PER_COLLECTION = 50_000
+"""Number of new objects after which a deployment collects garbage. They take about 10 MB."""
 _HEADINGS = ("KIND", "NAME", "VERSION")
 _PRUNE_NEEDS_APPLICATION = '--prune needs a whole Python source that has a name, as in application("shop").'
 
@@ -219,7 +223,7 @@ def deploy_module(
         columns = _masked_columns()
     decorated.resets_release = resets_release
     # Scripts may parse the contract's words for the workflows of the builder.
-    with spelled(is_current=is_current() or not workflows):
+    with spelled(is_current=is_current() or not workflows), _rare_collections():
         result = _register(connection, source, module, workflows, decorated, is_forced=is_forced, prunes=prunes)
     next_step = "Next: lh tasks start TASK" if has_workers else f"Next: lh work {source}"
     return replace(result, note="\n".join([*columns, result.note or next_step]))
@@ -251,6 +255,7 @@ def _register(
     from littlehorse import create_task_def
     from littlehorse.cli.access.command_config import CommandConfig
     from littlehorse.cli.commands._deployed.redefinition import Redefinition
+    from littlehorse.durable.deploying._stored_definitions import StoredDefinitions
     from littlehorse.durable.deploying.stored_code import put_without_code
     from littlehorse.workflow.registration import register_workflow
 
@@ -260,14 +265,14 @@ def _register(
     table = Table(_HEADINGS)
     # All workflows are compiled before the first is registered: if one raises, nothing has been registered.
     requests = _compile_builder(source, module, workflows, decorated)
-    next_steps: list[str] = []
+    specs: list[WfSpec] = []
 
-    def report(name: str) -> str:
-        """Adds a registered workflow to the output; returns the command that starts it."""
-        spec: WfSpec = connection.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
+    def report(name: str, call: Call = connection.call) -> WfSpec:
+        """Adds a registered workflow to the output, and returns it."""
+        spec: WfSpec = call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
         registered.results.append(spec.id)
         table.rows.append(_row(spec))
-        return _next_step(connection, spec)
+        return spec
 
     findings = _findings(connection, decorated, module, False, prunes)
     _refuse_or_warn(findings, is_forced, is_dev)
@@ -281,7 +286,9 @@ def _register(
         [word("task", "task-def"), name, ""] for name, task in sorted(decorated.tasks.items()) if not task.is_external
     ]
     limits = decorated.limits.by_name.items() if plan.is_current else ()
-    next_steps += reversed([report(workflow.name) for workflow in decorated.workflows])  # parents first
+    stored = StoredDefinitions(connection.call)
+    stored.read_ahead("GetLatestWfSpec", (workflow.name for workflow in decorated.workflows))
+    specs += reversed([report(workflow.name, stored) for workflow in decorated.workflows])  # parents first
     table.rows += [["limit", name, ""] for name, limit in limits if not limit.is_variable]
     table.rows += [["schedule", key, ""] for key in decorated.schedules.keys if plan.is_current]
     for workflow, request in requests:
@@ -298,14 +305,14 @@ def _register(
                 )
         put = partial(put_without_code, config=config, timeout=None, application=decorated.source.application)
         redefinition.register_workflow(request.name, partial(register_workflow, workflow, config, None, put))
-        next_steps.append(report(request.name))
+        specs.append(report(request.name))
     plan.store_limit_variables()
     table.rows += [["limit", name, ""] for name, limit in limits if limit.is_variable]
     if prunes:
         plan.prune()
     for change in plan.changes:
         print(change, file=sys.stderr)
-    return CommandResult(registered, [table], next_steps[0] if next_steps else "")
+    return CommandResult(registered, [table], _next_step(connection, specs[0]) if specs else "")
 
 
 def _compile_builder(
@@ -409,13 +416,24 @@ def decorated_among(values: Iterable[Any], module: ModuleType, source: str, is_d
     everything = [*vars(module).values(), *listed.values()]
     applications = None if is_dev else applications_of(module, everything, bool(_builder_values(module)))
     definitions = [it for it in values if isinstance(it, TaskDefinition | WorkflowDefinition) or task_methods(it)]
-    with _refusals(source, module):
+    with _refusals(source, module), _rare_collections():
         deployment = Deployment(definitions, applications, is_local=is_dev)
     add_decorated_tasks(deployment, values, listed)
     require_unique_names(module, deployment, listed)
     with _refusals(source, module):
         _ = deployment.schedules  # reading the property validates the schedules
     return deployment
+
+
+@contextmanager
+def _rare_collections() -> Iterator[None]:
+    """Lets the garbage collector run rarely, because it would search the lasting results of the compiler in vain."""
+    thresholds = gc.get_threshold()
+    gc.set_threshold(thresholds[0] and _OBJECTS_PER_COLLECTION)  # 0 means that the program has turned it off
+    try:
+        yield
+    finally:
+        gc.set_threshold(*thresholds)
 
 
 @contextmanager

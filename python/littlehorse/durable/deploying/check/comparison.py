@@ -34,6 +34,7 @@ from littlehorse.definitions.spec_schemas import (
     takes_expected_result,
 )
 from littlehorse.durable.deploying import CALL_SECONDS
+from littlehorse.durable.deploying._stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.check import boundaries
 from littlehorse.durable.deploying.check._new_encodings import changed_deps, changed_encodings, changed_rules
 from littlehorse.durable.deploying.check._retention import extended_runs
@@ -118,7 +119,7 @@ class DeploymentCheck:
     def __init__(
         self, deployment: Deployment, config: LHConfig, plan: Plan, findings: Findings, served: Collection[str]
     ) -> None:
-        self._call = calls_on(config.channel(), CALL_SECONDS)
+        self._call = StoredDefinitions(calls_on(config.channel(), CALL_SECONDS))
         self._deployment = deployment
         self._plan = plan
         self._findings = findings
@@ -149,7 +150,7 @@ class DeploymentCheck:
         functions += [callee.function for callee in deployment.callees if not deployment.includes(callee)]
         self._names = ProgramNames(deployment.bundles.values(), functions, deployment.package)
         self._stored = TaskDefCheck(
-            config, findings, {*self._requests, *plan.pruned_names("workflow")}, self._outdated_tasks
+            self._call, findings, {*self._requests, *plan.pruned_names("workflow")}, self._outdated_tasks
         )
         self._code = CodeCheck(config, self._findings, deployment.own_codes, self._names)
         self._removals = RemovalCheck(deployment, config, plan, self._code)
@@ -159,6 +160,9 @@ class DeploymentCheck:
 
         Raises grpc.RpcError if the versions in use cannot be read.
         """
+        self._call.read_ahead("GetLatestWfSpec", self._requests)
+        self._call.read_ahead("GetTaskDef", self._tasks)
+        self._call.read_ahead("GetTaskDefSchema", self._tasks)
         in_use, sees_all_runs = self._versions_in_use()
         if sees_all_runs and self._plan.owners.renames_results and self._choose_versions(in_use.versions):
             in_use, sees_all_runs = self._versions_in_use()  # that choice decides which children stay in use

@@ -6,14 +6,11 @@ from collections.abc import Collection, Iterator, Sequence
 
 import grpc
 
-from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.reads import all_results, find
+from littlehorse.connection.reads import Call, all_results, find
 from littlehorse.durable.definitions import AnyTask
-from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.check.boundaries import Schemas
 from littlehorse.durable.deploying.check.findings import Findings
-from littlehorse.durable.deploying.task_schemas import function_path, stored_schemas
+from littlehorse.durable.deploying.task_schemas import function_path, read_schemas
 from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, TaskDef, TaskDefId
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.runs.versions import Version
@@ -27,11 +24,8 @@ class TaskDefCheck:
     force.
     """
 
-    def __init__(
-        self, config: LHConfig, findings: Findings, workflows: Collection[str], outdated: Collection[str]
-    ) -> None:
-        self._config = config
-        self._call = calls_on(config.channel(), CALL_SECONDS)
+    def __init__(self, call: Call, findings: Findings, workflows: Collection[str], outdated: Collection[str]) -> None:
+        self._call = call
         self._findings = findings
         self._workflows = set(workflows)
         self._outdated = outdated
@@ -46,7 +40,7 @@ class TaskDefCheck:
             if task_def is None:
                 return
             self.task_defs[task.name] = task_def
-            self.schemas[task.name] = stored_schemas(task.name, self._config, CALL_SECONDS)
+            self.schemas[task.name] = read_schemas(self._call, task.name)
             if task.name in self._outdated:
                 return
             if changes := fixed_differences(task_def, task.implementation):

@@ -43,6 +43,7 @@ const DEPLOYER_RPCS: &[&str] = &[
     "PutExternalEventDef",
     "PutUserTaskDef",
     "PutWorkflowEventDef",
+    "ReadDefinitions",
     "SearchWfSpec",
 ];
 
