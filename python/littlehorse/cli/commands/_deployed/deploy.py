@@ -265,7 +265,6 @@ def _register(
     table = Table(_HEADINGS)
     # All workflows are compiled before the first is registered: if one raises, nothing has been registered.
     requests = _compile_builder(source, module, workflows, decorated)
-    specs: list[WfSpec] = []
 
     def report(name: str, call: Call = connection.call) -> WfSpec:
         """Adds a registered workflow to the output, and returns it."""
@@ -288,7 +287,7 @@ def _register(
     limits = decorated.limits.by_name.items() if plan.is_current else ()
     stored = StoredDefinitions(connection.call)
     stored.read_ahead("GetLatestWfSpec", (workflow.name for workflow in decorated.workflows))
-    specs += reversed([report(workflow.name, stored) for workflow in decorated.workflows])  # parents first
+    specs = [report(workflow.name, stored) for workflow in decorated.workflows][::-1]  # parents first
     table.rows += [["limit", name, ""] for name, limit in limits if not limit.is_variable]
     table.rows += [["schedule", key, ""] for key in decorated.schedules.keys if plan.is_current]
     for workflow, request in requests:
