@@ -63,7 +63,7 @@ class CarriedContext:
         fields = {path: CarriedField() for path in deleted}
         for path in changed:
             part = self._context.find(path)
-            if part is None or isinstance(part.value, SECRETS):  # the next run gets its credentials anew
+            if part is None or isinstance(part.value, SECRETS):  # the function gives the next run its credentials
                 continue
             field = _field_of(part)
             is_shown = shown is None or "json" not in field or all(text in shown for text in texts_in(part.value))
