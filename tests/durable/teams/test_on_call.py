@@ -276,6 +276,16 @@ def test_a_failed_child_is_rescued_by_its_own_team(scene: Scene) -> None:
     scene.await_status(parent.id, COMPLETED)
 
 
+def test_a_skip_does_not_hide_that_the_child_of_another_team_has_further_steps(scene: Scene) -> None:
+    """08/E-6201."""
+    id = scene.failed_run("shipped-unread").id
+    rest = f"any later steps of the unreadable run {run_name(scene.child_of(id))}"
+    shown = scene.lh(f"runs rescue {id} --skip-own --dry-run -o json")
+    assert json.loads(shown)["skipped_steps"][-1] == rest
+    with scene.dashboard() as client:
+        assert VIEWS["run"](client, Query({"id": [id]}))["rescue"]["ownSkip"].endswith(f"{rest}.")
+
+
 def test_a_cancelled_order_is_not_shipped(scene: Scene) -> None:
     """08/E-5423: the child ends with the call of its parent, although Ann can neither read nor cancel it directly."""
     child = scene.child_of(scene.failed_run("shipped-unwanted").id)

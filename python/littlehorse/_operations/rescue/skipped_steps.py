@@ -23,7 +23,7 @@ class SkippedSteps:
     """What a skip leaves out."""
 
     titles: tuple[str, ...]
-    """The failed step, followed by those that would have come after it, as far as the caller may read them."""
+    """The failed step, followed by those that would have come after it. One entry stands for an unreadable run."""
     abandoned: str
     """The child run or the thread that stays failed, in words; empty if the failed step itself is skipped."""
 
@@ -65,7 +65,11 @@ def _remaining_steps(call: Call, id: WfRunId, continued_thread: int | None) -> I
     """Yields the titles of the steps that follow the failed steps of a run, except in the thread that continues."""
     run: WfRun | None = find(call, "GetWfRun", id, *ABSENT_CODES)
     spec: WfSpec | None = None if run is None else find(call, "GetWfSpec", run.wf_spec_id, *ABSENT_CODES)
-    if run is None or spec is None or (continued_thread is not None and is_resumable(spec)):
+    if run is None or spec is None:
+        if continued_thread is None:
+            yield f"any later steps of the unreadable run {run_name(id)}"
+        return
+    if continued_thread is not None and is_resumable(spec):
         return  # all branches of a Python workflow continue together
     thread_specs = {thread.number: thread.thread_spec_name for thread in run.thread_runs}
     for failed in reversed(outcome_of(run).path):
