@@ -303,6 +303,15 @@ def test_a_skip_counts_as_a_supplied_result(staff: Staff) -> None:
     assert "pay" in str(step)
 
 
+def test_a_refused_skip_does_not_advise_a_new_run(staff: Staff) -> None:
+    """A new run would repeat the finished steps, such as a payment."""
+    run = signed_payout(staff, "closed")
+    with pytest.raises(RunFailed):
+        run.result(timeout=DEADLINE_SECONDS)
+    with pytest.raises(Conflict, match="Retry the step instead, or override the signatures"):
+        staff.client("ops").run_by_id(run.id).rescue(skip=True)
+
+
 def test_a_skip_after_the_unanswered_form_of_a_child_needs_force(staff: Staff) -> None:
     """06/E-5710."""
     run = staff.client("rita").start(after_lapse, 900)

@@ -144,7 +144,12 @@ fn authorize(
     stamp: &Stamp,
 ) -> Result<Vec<ForcedChange>, Rejection> {
     if !forcing.is_forced {
-        let advice = "Start a new run, so that people are asked again, or override the signatures.";
+        // A new run would not help with a failed step, and would repeat the finished ones, such as a payment.
+        let advice = if changes.iter().any(|change| change.kind() == Kind::SuppliedResult) {
+            "Retry the step instead, or override the signatures."
+        } else {
+            "Start a new run, so that people are asked again, or override the signatures."
+        };
         return Err(refusal(run, RejectionCode::FailedPrecondition, advice));
     }
     if forcing.overrider.is_empty() {
