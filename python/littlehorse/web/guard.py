@@ -27,9 +27,17 @@ logger = logging.getLogger(__name__)
 
 API_PATH = "/v1"
 BODY_BYTES_MAX = 1 << 20
-# The answer to a user task may have files in base64 (06/E-5740).
+# The answer to a user task, and the dashboard's forms for starts and events, may have files in base64 (06/E-5740).
 ANSWER_BYTES_MAX = 3 << 20
-_ANSWER_PATHS = ("/api/form/CompleteUserTaskRun", "/api/form/SaveUserTaskRunProgress")
+_PATHS_WITH_FILES = (
+    "/api/form/CompleteUserTaskRun",
+    "/api/form/SaveUserTaskRunProgress",
+    "/api/form/RunWf",
+    "/api/form/ScheduleWf",
+    "/api/form/ChangeSchedule",
+    "/api/form/PutExternalEvent",
+    "/api/form/PutCorrelatedEvent",
+)
 _API_ANSWER_PATH = re.compile(rf"{API_PATH}/user-tasks/[^/]+/[^/]+/(?:save|complete)")
 # The time that a client has to send each MiB of a body. A connection of about 400 kbit/s is fast enough.
 BODY_SECONDS = 20.0
@@ -135,7 +143,7 @@ class Guard:
 
     async def _body_bytes_max(self, scope: Scope, headers: Headers) -> int:
         """Returns the maximum size of the body. Raises RequestError for a large answer from an unknown caller."""
-        if scope["path"] in _ANSWER_PATHS:
+        if scope["path"] in _PATHS_WITH_FILES:
             return ANSWER_BYTES_MAX
         may_be_large = "transfer-encoding" in headers or int(headers.get("content-length", 0)) > BODY_BYTES_MAX
         if not (may_be_large and _API_ANSWER_PATH.fullmatch(scope["path"])):

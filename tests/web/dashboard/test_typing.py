@@ -110,7 +110,8 @@ def test_start_form_takes_every_letter(open_page: Callable[..., Any], shop: Clie
             detail.click()
     for add in page.locator("main form").get_by_role("button", name="Add").all():
         add.click()  # an item of the array, and a key and a value of the map
-    assert type_everywhere(page) == len(INPUT_TYPES) + 4 + 4
+    files = page.locator("main input[type='file']").count()  # bytes are uploaded, not typed
+    assert (files, type_everywhere(page) + files) == (1, len(INPUT_TYPES) + 4 + 4)
 
 
 @pytest.mark.slow

@@ -106,13 +106,15 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
 def _rescue(client: ServerClient, body: bytes, user: str) -> Any:
     """Retries the step at which the failure of a run began, or skips the step of the thread that the request names.
 
-    Beside the fields of the contract's request, the body may have `force`, `migrate` and `skipsOrigin`, or `dismiss`.
+    Beside the fields of the contract's request, the body may have `force`, `migrate`, `skipsOrigin` and
+    `overrideSignatures`, or `dismiss`.
     With `preview`, the response has the `lines` that say what the latest version would do, and its `refusal`.
     """
     fields = MessageToDict(_parse(body, Struct()))
     force = fields.pop("force", False) is True
     migrate = fields.pop("migrate", False) is True
     skips_origin = fields.pop("skipsOrigin", False) is True
+    override_signatures = fields.pop("overrideSignatures", False) is True
     dismiss = fields.pop("dismiss", False) is True
     preview = fields.pop("preview", False) is True
     request = _parse(json.dumps(fields).encode(), RescueThreadRunRequest())
@@ -121,7 +123,7 @@ def _rescue(client: ServerClient, body: bytes, user: str) -> Any:
         return _preview(client, request)
     if dismiss:
         return execution.dismiss_handlers(client.call, request.wf_run_id)
-    options = planning.Options(force=force, migrate=migrate)
+    options = planning.Options(force=force, migrate=migrate, override_signatures=override_signatures)
     if skips_origin:
         options = replace(options, skip="origin")
     elif request.skip_current_node:

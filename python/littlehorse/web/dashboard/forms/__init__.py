@@ -10,8 +10,8 @@ that the page shortened or formatted is never written back.
 | `display.py` | these fields and their values for the page |
 | `reading.py` | values from the texts of the page, or the problem of each field |
 | `switching.py` | the same input as JSON, or in fields |
-| `files.py` | the files in the form of a user task |
-| `markdown.py` | its notes |
+| `files.py` | the files in a form |
+| `markdown.py` | the notes of a user task |
 | `signatures.py` | the signatures before it, and the values that have changed |
 """
 
@@ -85,7 +85,7 @@ def view_start_form(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the fields for the inputs of the workflow `name` in `version`, with the values of the run `like`."""
     form, earlier = _start_form(client, query), _earlier_inputs(client, query.text("like"))
     return {
-        "fields": describe_fields(form, earlier.values),
+        "fields": describe_fields(form, earlier.values, has_files=True),
         "uncopied": [name for name in form.fields if name in earlier.unknown],
     }
 
@@ -93,7 +93,7 @@ def view_start_form(client: ServerClient, query: Query) -> dict[str, Any]:
 def view_event_form(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the field for the content of the event `name`, in the type that the run `run` expects."""
     form = event_form(client, query.required_text("name"), _run_id(query.text("run")))
-    return {"field": describe_fields(form, {})[0]}
+    return {"field": describe_fields(form, {}, has_files=True)[0]}
 
 
 def switch_view(client: ServerClient, query: Query, given: FormInput) -> dict[str, str | None]:

@@ -1,4 +1,4 @@
-"""Treats the `bytes` fields of a user task as files (06/E-5740, E-5741). In JSON, their content is base64."""
+"""Treats the `bytes` fields of a form as files (06/E-5740, E-5741). In JSON, their content is base64."""
 
 from __future__ import annotations
 

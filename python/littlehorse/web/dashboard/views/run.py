@@ -88,6 +88,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         ],
         "traceback": to_json_value(failure_traceback(client.call, story), DETAIL_TEXT_MAX),
         "events": to_json_value(story.unclaimed_events, LIST_TEXT_MAX),
+        "hasContinued": any(thread.start_time != run.start_time for thread in run.thread_runs[:1]),
         "answeredForms": sum(task.status == DONE for task in data.user_tasks),
         "children": _children(client, run),
         **run_history(client, run.id, story.status),

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from littlehorse._operations.correct.effects import describe_tasks, unreached
-from littlehorse.client.catalog.signature_export import answer_texts
+from littlehorse.client.catalog.signature_export import Selection, answer_texts, read_page
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
 from littlehorse.connection.admin.scheduled_time import origin_text
-from littlehorse.connection.reads import all_results
+from littlehorse.connection.reads import ABSENT_CODES, all_results, ignoring
 from littlehorse.model import ListUserTaskRunRequest, NodeRunId, UserTaskRun, VariableValue, WfRunId, WfSpecId
 from littlehorse.runs._declared.schemas import variable_schema
 from littlehorse.runs.failed_handlers import state_of
@@ -119,10 +119,17 @@ def view_signatures(client: ServerClient, query: Query) -> dict[str, object]:
     forced = [{"text": change_text(change), "time": change.time_ms} for change in found.changes]
     return {
         "signatures": [_signature(signature) for signature in found.signatures],
-        "hasMore": found.has_more,
+        "hasMore": found.has_more or _exports_more(client, id, len(found.signatures)),
         "warning": found.warning(),
         "changes": [*forced, *({"text": text, "time": None} for text in found.difference_texts())],
     }
+
+
+def _exports_more(client: ServerClient, id: WfRunId, shown: int) -> bool:
+    """Returns whether the export has more signatures. It includes those of child runs and of earlier generations."""
+    with ignoring(*ABSENT_CODES):
+        return len(read_page(client.call, Selection(run=id), limit=shown + 1).signatures) > shown
+    return False
 
 
 def _signature(signature: Signature) -> dict[str, object]:

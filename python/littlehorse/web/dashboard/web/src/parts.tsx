@@ -225,6 +225,10 @@ export function Action({ children, act, ask, isMain, done }: {
   );
 }
 
+export function Choice({ children, isOn, set }: { children: string; isOn: boolean; set: (isOn: boolean) => void }) {
+  return <label><input type="checkbox" checked={isOn} onChange={(event) => set(event.currentTarget.checked)} /> {children}</label>;
+}
+
 /** A list that renders only its visible rows. Each row is `height` pixels high. */
 export function LongList<T>({ items, height, label, draw, at }: {
   items: T[]; height: number; label: string; draw: (item: T, index: number) => ComponentChildren; at: number;

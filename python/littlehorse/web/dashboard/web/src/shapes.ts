@@ -131,7 +131,7 @@ export interface Run {
   corrections: { name: string; thread: number; before: Value; value: Value; time: number; principal: string; tasks: string[] }[];
   positions: { thread: number; position: number; state: string; lines: SourceLine[] }[]; traceback: string;
   trace?: { id: string; url: string | null } | null;
-  stepsLeftOut: number; threadsLeftOut: number; answeredForms: number; forcedChanges: number;
+  stepsLeftOut: number; threadsLeftOut: number; hasContinued: boolean; answeredForms: number; forcedChanges: number;
 }
 
 export interface Attempt {

@@ -7,8 +7,8 @@ import { PRESENT } from "./containers";
 import { Icon } from "../icons";
 import { apiAddress, type QueryFields } from "../server";
 
-/** The run and the task whose saved files the fields offer for download. */
-export const FileOwner = createContext<QueryFields>({});
+/** The run and the task whose saved files the fields offer for download. Other forms than those of tasks offer none. */
+export const FileOwner = createContext<QueryFields | null>(null);
 
 /** Describes a file of which the page has only the base64. */
 export function describeUpload(base64: string, name = "New file"): string {
@@ -51,6 +51,7 @@ export function FileField({ field, path, draft, isLocked, naming }: Placed & { n
   const [refusal, refuse] = useState("");
   const upload = isLocked ? undefined : draft.texts[path];
   const saved = upload === undefined && field.value?.text ? field.value : undefined;
+  const absent = field.default?.text ? `Default: ${field.default.text}` : "No file";
   const hasFile = Boolean(upload || saved);
   const most = `${field.bytesMax! >> 20} MiB`;
   const choose = async () => {
@@ -78,8 +79,8 @@ export function FileField({ field, path, draft, isLocked, naming }: Placed & { n
     <div class="field file">
       <label for={isLocked ? undefined : id}><Title field={field} /></label>
       <p class="actions">
-        {saved?.bytes && <a class="button" href={apiAddress("download/form-file", { ...owner, field: path })} download><Icon name="download" />Download <bdi>{field.title}</bdi></a>}
-        <bdi class={hasFile ? "file-name" : "file-name soft"}>{upload ? describeUpload(upload, naming?.name ?? name) : !saved ? "No file" : naming?.name ? `${naming.name}: ${saved.text}` : saved.text}</bdi>
+        {owner && saved?.bytes && <a class="button" href={apiAddress("download/form-file", { ...owner, field: path })} download><Icon name="download" />Download <bdi>{field.title}</bdi></a>}
+        <bdi class={hasFile ? "file-name" : "file-name soft"}>{upload ? describeUpload(upload, naming?.name ?? name) : !saved ? absent : naming?.name ? `${naming.name}: ${saved.text}` : saved.text}</bdi>
       </p>
       {!isLocked && (
         <p class="actions">

@@ -6,13 +6,13 @@ import { maskedNames, ValueChanges } from "../correction";
 import { isPoint } from "../diagram/shapes";
 import { useDraft } from "../drafts";
 import { flatLines } from "../folding";
-import { Action, Ago, Blank, LongList, RunName, Section, Trouble, Waiting } from "../parts";
+import { Action, Ago, Blank, Choice, LongList, RunName, Section, Trouble, Waiting } from "../parts";
 import { RunRows, sentence } from "../rows";
 import { useView, write } from "../server";
 import { useListView } from "../steady";
 import type { Repair, Row, RunResult, Workflow } from "../shapes";
 import { count, decimalMark, zoneName } from "../text";
-import { Choice, Preview, TaskSelection } from "./rescue";
+import { Preview, TaskSelection } from "./rescue";
 
 interface Words { act: string; done: string; trial: string; results: Record<RunResult["result"], [word: string, tone: string]> }
 const WORDS: Record<string, Words> = {

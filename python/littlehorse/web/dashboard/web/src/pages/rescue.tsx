@@ -9,6 +9,7 @@ import { isCancelled } from "../rows";
 import { runId, write } from "../server";
 import type { Repair, Run } from "../shapes";
 import { count } from "../text";
+import { useOverride } from "./signatures";
 
 interface Replay { lines: string[]; refusal: string; needsForce: boolean }
 
@@ -38,10 +39,12 @@ function FixPreview({ run, title, done }: { run: Run; title: string; done?: () =
 /** Retries the failed step, with the run's own version or the latest one, or skips it. */
 export function RescueActions({ run }: { run: Run }) {
   const { rescue, stands: [failure] } = run;
+  const override = useOverride();
   if (!rescue || isCancelled(failure)) return null;
   const failed = run.threads.find(({ number, status }) => status === run.status && number === (failure?.rescued ?? 0));
   if (!failed) return null;
   const send = (choices: object) => () => write("RescueThreadRun", { wfRunId: runId(run.id), threadRunNumber: failed.number, ...choices });
+  const skip = (choices: object) => () => override.watch(send({ ...choices, overrideSignatures: override.isForced })()).then(override.reset);
   const done = () => change({ step: undefined });
   const force = rescue.canForce;
   const question = force ? { ask: "What it has done since its failure will not be undone." } : {};
@@ -52,8 +55,9 @@ export function RescueActions({ run }: { run: Run }) {
       {rescue.canPreview && <FixPreview key={run.id} run={run} title="Rescue the run with the latest version" done={done} />}
       {isOffered && rescue.isOutdated && !rescue.canPreview && <Action isMain={!force} act={send({ force, migrate: true })} done={done} {...question}>{`${title} with the latest version`}</Action>}
       {isOffered && <Action isMain={!force && !rescue.isOutdated} act={send({ force })} done={done} {...question}>{title}</Action>}
-      {rescue.canSkip && <Action act={send({ skipsOrigin: true })} ask={`Continue ${run.id}? ${rescue.skipped}`}>Skip the step</Action>}
-      {rescue.ownSkip && <Action act={send({ skipCurrentNode: true })} ask={`Continue ${run.id}? ${rescue.ownSkip}`}>{`Skip all of ${failure?.subject ?? "the child run"}`}</Action>}
+      {rescue.canSkip && <Action act={skip({ skipsOrigin: true })} ask={`Continue ${run.id}? ${rescue.skipped}`}>Skip the step</Action>}
+      {rescue.ownSkip && <Action act={skip({ skipCurrentNode: true })} ask={`Continue ${run.id}? ${rescue.ownSkip}`}>{`Skip all of ${failure?.subject ?? "the child run"}`}</Action>}
+      {override.choice}
     </>
   );
 }
@@ -87,10 +91,6 @@ export function FailedHandlers({ run }: { run: Run }) {
       )}
     </section>
   );
-}
-
-export function Choice({ children, isOn, set }: { children: string; isOn: boolean; set: (isOn: boolean) => void }) {
-  return <label><input type="checkbox" checked={isOn} onChange={(event) => set(event.currentTarget.checked)} /> {children}</label>;
 }
 
 const TASK_FIELDS = [

@@ -12,9 +12,9 @@ import { Correction, Corrections, Reruns } from "../correction";
 import { useDraft } from "../drafts";
 import { Fields } from "../fields";
 import { EventContent } from "../forms/event";
-import { Action, Ago, Blank, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
+import { Action, Ago, Blank, Choice, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
 import { Progress } from "../progress";
-import { Choice, FailedHandlers, RescueActions } from "./rescue";
+import { FailedHandlers, RescueActions } from "./rescue";
 import { RetryNow } from "./retries";
 import { Signatures } from "./signatures";
 import { isCancelled, sentence, shownStatus } from "../rows";
@@ -150,7 +150,7 @@ function Actions({ run }: { run: Run }) {
     <div class="actions">
       {rerun && <a class="button" href={to("run", { id: rerun })}>Open the rerun</a>}
       {run.stands[0]?.child && <a class="button" href={to("run", { id: run.stands[0].child })}>Open the failed run</a>}
-      <RescueActions run={run} />
+      <RescueActions key={`rescue ${run.id}`} run={run} />
       {causes.some(({ kind }) => kind === "retry") && <RetryNow key={`retry ${run.id}`} rpc="RetryWfRunNow" request={{ wfRunId }} />}
       {below && <a class="button" href={to("run", { id: below.run })}>Open the waiting run</a>}
       {awaited.slice(0, 1).map((stands) => <SendEvent key={stands.subject} run={run} stands={stands} isAwaited />)}

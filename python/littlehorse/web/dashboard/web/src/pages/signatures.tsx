@@ -4,10 +4,9 @@ import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import type { ShownValue } from "../inbox/shapes";
 import { ShownValues } from "../inbox/signatures";
-import { Moment, Section, Trouble, Values } from "../parts";
+import { Choice, Moment, Section, Trouble, Values } from "../parts";
 import { apiAddress, type ApiError, useView } from "../server";
 import type { Named, Run } from "../shapes";
-import { Choice } from "./rescue";
 
 interface Signature {
   task: string; signer: string; group: string; time: number; values: ShownValue[]; answer: Named[]; isRefused: boolean; isChanged: boolean;
@@ -19,9 +18,10 @@ interface RunSignatures { signatures: Signature[]; hasMore: boolean; warning: st
 export function Signatures({ run }: { run: Run }) {
   // The view costs a call for each form, so it is polled slowly. A new answer or change gives it another address.
   const events = run.answeredForms + run.forcedChanges;
-  const { data, error } = useView<RunSignatures>(events ? "signatures" : "", { id: run.id, events: String(events) }, 30);
+  const mayHaveAny = events > 0 || run.hasContinued || run.children.length > 0;
+  const { data, error } = useView<RunSignatures>(mayHaveAny ? "signatures" : "", { id: run.id, events: String(events) }, 30);
   if (!data) return <Trouble error={error} />;
-  if (!data.signatures.length && !data.changes.length) return null;
+  if (!data.signatures.length && !data.changes.length && !data.hasMore) return null;
   const download = (form: string) => <a href={apiAddress(`download/signatures.${form}`, { id: run.id })} download>{form.toUpperCase()}</a>;
   return (
     <Section title="Signatures" aside={<span class="soft">Export as {download("csv")} or {download("json")}</span>}>
@@ -31,7 +31,7 @@ export function Signatures({ run }: { run: Run }) {
           <ul>{data.changes.map(({ text, time }, index) => <li key={index}><bdi>{text}</bdi>{time !== null && <>, <Moment at={time} /></>}</li>)}</ul>
         </div>
       )}
-      {data.hasMore && <p class="soft">These are the latest signatures. The export has all of them.</p>}
+      {data.hasMore && <p class="soft">The export has further signatures, which are older or belong to child runs.</p>}
       <ul class="run-signatures">{data.signatures.map((signature) => <SignatureCard key={signature.task} of={signature} run={run.id} />)}</ul>
     </Section>
   );
