@@ -40,6 +40,7 @@ from littlehorse.values.converter.type_hints import has_type, value_writer
 from littlehorse.values.notes._files import contains_bytes
 from littlehorse.values.notes.annotations import accepts_anything, has_aliases, is_passable
 from littlehorse.values.notes.format import Kind, notes_of, with_notes
+from littlehorse.values.passing._external_times import send_with_zones
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.passage import is_checked
 from littlehorse.values.passing.sending import send_to_other_program
@@ -423,7 +424,8 @@ def _to_value(value: Any, annotation: Any, input: VariableDef, is_external: bool
         return to_request_value(value, input.name, declared)
     write = value_writer(annotation, declared)
     if is_passable(annotation) and (is_external or has_aliases(annotation) or not is_checked(annotation)):
-        write = partial(send_to_other_program, annotation=annotation, declared=declared)
+        send = send_with_zones if is_external else send_to_other_program
+        write = partial(send, annotation=annotation, declared=declared)
     try:
         return written_with_numbers(write, value, annotation)
     except (SerdeException, ValueError, TypeError) as error:

@@ -37,11 +37,19 @@ class ArgumentPlan:
     write: Writer
 
 
+@dataclass(frozen=True)
+class ExternalEncoding:
+    """How a version writes the arguments of external tasks. Versions of 0.4.0 do neither."""
+
+    encodes_files: bool
+    keeps_zones: bool
+
+
 class CallPlan:
     """The calls of a task or a child workflow at one call site in the source."""
 
     def __init__(
-        self, definition: Definition, node: str, is_external: bool, rules: CallRules, encodes_files: bool
+        self, definition: Definition, node: str, is_external: bool, rules: CallRules, encoding: ExternalEncoding
     ) -> None:
         self._definition = definition
         self.node = node
@@ -49,7 +57,7 @@ class CallPlan:
         self.rules = rules
         self.parameters = definition.parameters
         self.arguments = tuple(
-            _argument_plan(definition, parameter, is_external, encodes_files) for parameter in self.parameters
+            _argument_plan(definition, parameter, is_external, encoding) for parameter in self.parameters
         )
         self.is_positional = all(kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD for _, kind, *_ in self.parameters)
         """Whether a call can give all arguments by position."""
@@ -76,14 +84,19 @@ class CallPlan:
 
 
 def _argument_plan(
-    definition: Definition, parameter: tuple[Any, ...], is_external: bool, encodes_files: bool
+    definition: Definition, parameter: tuple[Any, ...], is_external: bool, encoding: ExternalEncoding
 ) -> ArgumentPlan:
     name, _, input_name, annotation, *_ = parameter
     description = f"the parameter {name} of {definition.__name__}"
     converter = converter_for(annotation)
     # The usual writer refuses a value that would not arrive unchanged. That cannot be known for an external task,
     # whose program may read the value in any way.
-    write = converter.plain_writer(None, encodes_files) if is_external else converter.argument_writer(description)
+    if not is_external:
+        write = converter.argument_writer(description)
+    elif encoding.keeps_zones:
+        write = converter.zoned_writer(encoding.encodes_files)
+    else:
+        write = converter.plain_writer(None, encoding.encodes_files)
     return ArgumentPlan(name, input_name, description, write)
 
 
@@ -119,7 +132,7 @@ class VersionPlan:
     def __init__(self, facts: Mapping[str, Any], signature: Definition, types: Mapping[str, Any]) -> None:
         self._signature = signature
         self._external_tasks = frozenset(facts["external"])
-        self._encodes_files = "encodes_files" in facts
+        self._encoding = ExternalEncoding("encodes_files" in facts, "keeps_zones" in facts)
         self._rules = {key: CallRules.from_stored(stored) for key, stored in facts.get("calls", {}).items()}
         self.own_rules = self._rules.get(call_key(CHILD, signature.name), PLAIN_CALLS)
         """The rules for the call of the workflow function."""
@@ -176,7 +189,7 @@ class VersionPlan:
         if plan is None or plan.parameters is not definition.parameters:
             is_external = kind == TASK and definition.name in self._external_tasks
             rules = self._rules.get(call_key(definition.kind, definition.name), PLAIN_CALLS)
-            plan = self._calls[key] = CallPlan(definition, self.node_of(*key), is_external, rules, self._encodes_files)
+            plan = self._calls[key] = CallPlan(definition, self.node_of(*key), is_external, rules, self._encoding)
         return plan
 
     def result_reader(self, definition: Definition) -> Reader:

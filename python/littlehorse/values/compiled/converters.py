@@ -26,6 +26,7 @@ from littlehorse.values.notes.annotations import codecs_in, declared_type, full_
 from littlehorse.values.notes.format import Kind, notes_of, with_notes
 from littlehorse.values.notes.records import computes_fields
 from littlehorse.values.notes.restoring import Rules
+from littlehorse.values.passing._external_times import send_with_zones
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.passage import RejectedResult, is_checked
 from littlehorse.values.passing.sending import (
@@ -34,6 +35,7 @@ from littlehorse.values.passing.sending import (
     RESULT_RULES,
     Boundary,
     Sender,
+    has_timestamps,
     read_noted,
     send_to_other_program,
 )
@@ -131,6 +133,12 @@ class Converter:
         if self._is_declared_as(declared) and (is_checked(self.annotation) or not self._is_typed):
             return self._writer(WriteMode.UNCHECKED, write)
         return lambda value: write(value).SerializeToString()
+
+    def zoned_writer(self, encodes_files: bool) -> Writer:
+        """Like `plain_writer` for an argument of an external task, but times keep their zones (03/E-6310)."""
+        if not (self._is_typed and has_timestamps(declared := declared_type(self.annotation))):
+            return self.plain_writer(None, encodes_files)
+        return lambda value: send_with_zones(value, self.annotation, declared, encodes_files).SerializeToString()
 
     def _needs_general_writer(self) -> bool:
         """Returns whether values need aliases, computed fields or encodings, which the unchecked writer lacks."""

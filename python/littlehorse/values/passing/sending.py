@@ -259,11 +259,15 @@ def workflow_default(value: object, annotation: object, declared: TypeDefinition
 
     These notes are optional, because earlier releases stored such a default without them.
     """
-    stored = default_value(value, annotation, declared)
-    if notes_of(stored) or not has_timestamps(declared):
-        return stored
+    return with_zones(default_value(value, annotation, declared), value, annotation, declared)
+
+
+def with_zones(written: VariableValue, value: object, annotation: object, declared: TypeDefinition) -> VariableValue:
+    """Adds the optional notes with which times keep their zones, or their lack of one."""
+    if notes_of(written) or not has_timestamps(declared):
+        return written
     notes = notes_of(Sender(annotation, "it", Boundary.PARAMETER).send(value))
-    return with_notes(stored, notes and Kind.OPTIONAL.value + notes[1:])
+    return with_notes(written, notes and Kind.OPTIONAL.value + notes[1:])
 
 
 def has_timestamps(declared: TypeDefinition) -> bool:
