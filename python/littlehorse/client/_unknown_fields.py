@@ -24,7 +24,12 @@ def log_unknown_content(event: str, stored: VariableValue) -> None:
     """Logs the ignored fields that the content in the response to an event lists."""
     if not isinstance(stored, VariableValue):  # the response of a mocked stub
         return
-    for field in unknown_fields_of(stored):
+    log_ignored_fields(event, unknown_fields_of(stored))
+
+
+def log_ignored_fields(event: str, fields: list[str]) -> None:
+    """Logs the fields of an event that its receiver ignores."""
+    for field in fields:
         _log_once(f"The receiver of the event {event}", field)
 
 

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import BuiltinFunctionType
-from typing import Literal
+from typing import Any, Literal
 
 from littlehorse.client.errors import ClientError, TimedOut, Unreachable
 from littlehorse.connection._polling import POLL_SECONDS_MAX as POLL_SECONDS_MAX
@@ -152,3 +152,12 @@ def poll_delay(waiting_since: float) -> float:
 def deadline(timeout: float | None) -> float:
     """Returns the time of the monotonic clock after `timeout` seconds; infinity for None."""
     return float("inf") if timeout is None else time.monotonic() + timeout
+
+
+def annotation_and_timeout(annotation: Any, timeout: float | None) -> tuple[Any, float | None]:
+    """Takes a number in place of an annotation for the timeout, as in `future.result(30)` and `run.wait(30)`."""
+    if not isinstance(annotation, int | float):
+        return annotation, timeout
+    if timeout is not None:
+        raise TypeError(f"The annotation must be a type, not {annotation!r}")
+    return Any, annotation

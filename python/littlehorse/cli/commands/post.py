@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from typing import Any
 
 import grpc
@@ -13,7 +14,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.values import parse_annotated, parse_wf_run_id
+from littlehorse.cli.input.values import note_ignored, parse_annotated, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import whole_number
 from littlehorse.client.keys import id_of_event
@@ -51,13 +52,16 @@ from littlehorse.values.notes._senders import typed_by_person
 
 _TIME_SCHEMA = {"type": "string", "format": "date-time"}
 """With a schema, a time is sent with its offset, which a TIMESTAMP alone would lose."""
+_EVENT_ID_HELP = "id of this one event: repeating the command then has no effect"
 
 
 def add_post_event_arguments(event: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh events send`."""
     event.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
     _add_content(event)
-    event.add_argument(
+    ids = event.add_mutually_exclusive_group()
+    ids.add_argument("--event-id", metavar="ID", help=_EVENT_ID_HELP)
+    ids.add_argument(
         "--guid", help="id of the event: the server refuses a second event with the same id and other content"
     )
     event.add_argument("--correlation-key", metavar="KEY", help="send it only to the wait that has this key")
@@ -71,9 +75,7 @@ def add_post_correlated_event_arguments(correlated: argparse.ArgumentParser) -> 
     """Declares the arguments of `lh correlated-events send`."""
     correlated.add_argument("key", metavar="KEY", help="the key that the runs are waiting for, e.g. a payment's number")
     _add_content(correlated)
-    correlated.add_argument(
-        "--event-id", metavar="ID", help="id of this one event: repeating the command then has no effect"
-    )
+    correlated.add_argument("--event-id", metavar="ID", help=_EVENT_ID_HELP)
 
 
 def _add_content(parser: argparse.ArgumentParser) -> None:
@@ -98,15 +100,26 @@ def post_event(connection: Connection, arguments: argparse.Namespace) -> Command
     request = PutExternalEventRequest(
         wf_run_id=parse_wf_run_id(arguments.wf_run),
         external_event_def_id=ExternalEventDefId(name=arguments.event),
-        guid=arguments.guid,
+        guid=arguments.guid or _event_id(arguments),
         content=typed_by_person(event_content(connection, arguments)),
         thread_run_number=arguments.thread,
         node_run_position=arguments.node,
     )
     put = plan_for_run(request, is_by_key=arguments.is_by_key, correlation_key=arguments.correlation_key)
-    reply: ExternalEvent = connection.call(put.rpc, put.request, metadata=put.metadata)
+    try:
+        reply: ExternalEvent = connection.call(put.rpc, put.request, metadata=put.metadata)
+    except grpc.RpcError as error:  # only a duplicate id has this status (05/E-13)
+        if arguments.event_id is None or error.code() is not grpc.StatusCode.ALREADY_EXISTS:
+            raise
+        return CommandResult(Empty(), [], "An event with this id was sent before. Nothing has changed.")
     note = "" if arguments.output == "json" else if_permitted(lambda: _event_state(connection, reply), otherwise="")
     return CommandResult(reply, show.external_event(reply), note)
+
+
+def _event_id(arguments: argparse.Namespace) -> str | None:
+    if arguments.event_id == "":
+        raise CliError("--event-id is empty: give an id, or leave out --event-id.", exit_code=2)
+    return id_of_event(arguments.event_id)
 
 
 def _event_state(connection: Connection, event: ExternalEvent) -> str:
@@ -127,14 +140,13 @@ def _event_state(connection: Connection, event: ExternalEvent) -> str:
 
 def post_correlated_event(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Sends an event to the runs that wait for its key."""
-    if arguments.event_id == "":
-        raise CliError("--event-id is empty: give an id, or leave out --event-id.", exit_code=2)
+    event_id = _event_id(arguments)
     request = PutCorrelatedEventRequest(
         key=arguments.key,
         external_event_def_id=ExternalEventDefId(name=arguments.event),
         content=typed_by_person(event_content(connection, arguments)),
     )
-    put = plan_for_key(request, id_of_event(arguments.event_id))
+    put = plan_for_key(request, event_id)
     try:
         reply: CorrelatedEvent = connection.call(put.rpc, put.request, metadata=put.metadata)
     except grpc.RpcError as error:
@@ -142,7 +154,20 @@ def post_correlated_event(connection: Connection, arguments: argparse.Namespace)
             raise
         return CommandResult(Empty(), [], f"{SENT_BEFORE} Nothing has changed.")
     note = "" if reply.external_events else "No run is waiting for this key. The event is kept until one is."
+    _note_ignored_fields(connection, reply)
     return CommandResult(reply, show.correlated_event(reply), note)
+
+
+def _note_ignored_fields(connection: Connection, event: CorrelatedEvent) -> None:
+    from littlehorse.runs._declared.ignored_fields import ignored_fields, runs_to_inspect  # slow to import
+
+    name, schemas = event.id.external_event_def_id.name, []
+    try:
+        for run in runs_to_inspect(event):
+            schemas.append(event_schema_in(fetch_version(connection.call, run), name) or {})
+    except grpc.RpcError as error:  # a failure would make the caller send the event again
+        print(f"Whether the runs know all fields of the event is unknown: {error.details()}", file=sys.stderr)
+    note_ignored(f"The receiver of the event {name}", ignored_fields(event, schemas))
 
 
 def event_content(connection: Connection, arguments: argparse.Namespace) -> VariableValue:

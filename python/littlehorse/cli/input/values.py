@@ -104,6 +104,12 @@ def noting_naive_times(name: str, value: VariableValue, schema: Schema) -> Varia
     return value
 
 
+def note_ignored(receiver: str, fields: list[str]) -> None:
+    """Tells the user about the fields that the server has kept although their receiver ignores them (03/E-6304)."""
+    for field in fields:
+        print(f"{receiver} has no field {field!r}, and ignores its value.", file=sys.stderr)
+
+
 @contextmanager
 def refusing(name: str, subject: str) -> Iterator[None]:
     """Raises a ValueError as a CliError that begins with `subject`. A mismatch is worded as by the server."""

@@ -55,6 +55,7 @@ from littlehorse.client.waiting import (
     POLL_SECONDS_MAX,
     Status,
     Wait,
+    annotation_and_timeout,
     deadline,
     poll_delay,
 )
@@ -195,6 +196,7 @@ class AsyncRun(Generic[R]):
             variable: Name of a variable to return instead of the output.
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
         """
+        annotation, timeout = annotation_and_timeout(annotation, timeout)
         run = await self._wait_for_end(timeout)
         if run.status != COMPLETED:
             try:
@@ -349,6 +351,7 @@ class AsyncRun(Generic[R]):
                 values.
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
         """
+        annotation, timeout = annotation_and_timeout(annotation, timeout)
         definition = WorkflowEventDefId(name=event_name(name))
         request = AwaitWorkflowEventRequest(wf_run_id=self.wf_run_id, event_def_ids=[definition])
         first = WorkflowEventId(wf_run_id=self.wf_run_id, workflow_event_def_id=definition, number=0)

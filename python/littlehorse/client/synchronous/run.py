@@ -58,6 +58,7 @@ from littlehorse.client.waiting import (
     POLL_SECONDS_MAX,
     Status,
     Wait,
+    annotation_and_timeout,
     deadline,
     poll_delay,
 )
@@ -196,6 +197,7 @@ class Run(Generic[R]):
             variable: Name of a variable to return instead of the output.
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
         """
+        annotation, timeout = annotation_and_timeout(annotation, timeout)
         run = self._wait_for_end(timeout)
         if run.status != COMPLETED:
             try:
@@ -350,6 +352,7 @@ class Run(Generic[R]):
                 values.
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
         """
+        annotation, timeout = annotation_and_timeout(annotation, timeout)
         definition = WorkflowEventDefId(name=event_name(name))
         request = AwaitWorkflowEventRequest(wf_run_id=self.wf_run_id, event_def_ids=[definition])
         first = WorkflowEventId(wf_run_id=self.wf_run_id, workflow_event_def_id=definition, number=0)

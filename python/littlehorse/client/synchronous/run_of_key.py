@@ -22,7 +22,7 @@ from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
 from littlehorse.client.synchronous.run import R, Run
 from littlehorse.client.synchronous.sending import history_of, post_to_run
-from littlehorse.client.waiting import ENDS, Status, Wait, deadline
+from littlehorse.client.waiting import ENDS, Status, Wait, annotation_and_timeout, deadline
 from littlehorse.connection.server_choice import had_no_effect
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.model import RunWfRequest, WfRun, WfRunId
@@ -90,9 +90,11 @@ class RunOfKey(Run[R]):
         return (self._latest(timeout)).wait(timeout)
 
     def result(self, annotation: Any = Any, *, variable: str | None = None, timeout: float | None = None) -> Any:
+        annotation, timeout = annotation_and_timeout(annotation, timeout)
         return (self._latest(timeout)).result(annotation, variable=variable, timeout=timeout)
 
     def event(self, name: str, annotation: Any = Any, *, timeout: float | None = None) -> Any:
+        annotation, timeout = annotation_and_timeout(annotation, timeout)
         return (self._latest(timeout)).event(name, annotation, timeout=timeout)
 
     def _recipient(self) -> Recipient:

@@ -9,12 +9,13 @@ Made of `asynchronous/sending.py` by `python -m tests.client.make_twin`: change 
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
 from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
 from littlehorse.client._outgoing_events import MISSING_RUN, OutgoingEvent, Recipient, warn_of_ambiguous_key
-from littlehorse.client._unknown_fields import log_unknown_content
+from littlehorse.client._unknown_fields import log_ignored_fields, log_unknown_content
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.events import SentEvent, repeated_event
@@ -24,9 +25,11 @@ from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import ENDS, Wait, deadline, poll_delay
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED
+from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.logs import Log
 from littlehorse.model import (
     ERROR,
+    CorrelatedEvent,
     CorrelatedEventId,
     ExternalEvent,
     ExternalEventDefId,
@@ -41,11 +44,13 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
+from littlehorse.runs._declared.ignored_fields import ignored_fields, runs_to_inspect
 from littlehorse.runs._declared.schemas import event_waits
 from littlehorse.runs.fallback._closed_handlers import is_closed, may_close_handlers
 from littlehorse.runs.story.run_data import without_rescue
 from littlehorse.text.definition_names import event_name
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.schemas._own_classes import sent_by_python
 
 _INSPECTED_THREADS_MAX = 32
@@ -272,8 +277,36 @@ def send_to_key(
         stored = _send(connection, plan_for_key(request, id_of_event(event_id)))
     except Conflict as conflict:  # PutCorrelatedEvent returns this status for a duplicate only (05/E-46, E-87)
         return SentEvent.after_conflict(conflict, connection.read(rpcs.GetCorrelatedEvent, id))
-    log_unknown_content(definition.name, stored.content)
+    if record or not isinstance(stored, CorrelatedEvent):  # a record was checked above, and a stub may be a mock
+        log_unknown_content(definition.name, stored.content)
+    else:
+        read_schemas = partial(_event_schemas, connection)
+        log_ignored_fields(definition.name, fields_ignored_by_runs(connection, stored, read_schemas))
     return SentEvent.to_key(stored, is_new=True)
+
+
+def fields_ignored_by_runs(
+    connection: Connection, event: CorrelatedEvent, read_schemas: Callable[[WfSpecId], Any]
+) -> list[str]:
+    """Returns the `ignored_fields` of a new event. `read_schemas` reads the schemas of a version's events by name."""
+    schemas: list[Schema] = []
+    try:
+        for id in runs_to_inspect(event):
+            if run := connection.read(connection.rpcs.GetWfRun, id):
+                by_name = read_schemas(run.wf_spec_id)
+                schemas.append(by_name.get(event.id.external_event_def_id.name, {}))
+    except ClientError as error:  # an exception would make the caller send the event again
+        _log.warning("An event was sent, but whether its runs know all its fields is unknown: %s", error)
+    return ignored_fields(event, schemas)
+
+
+def _event_schemas(connection: Connection, id: WfSpecId) -> dict[str, Schema]:
+    kind = _event_schemas, id.SerializeToString()
+    schemas: dict[str, Schema] | None = connection.recent.get(kind)
+    if schemas is None:
+        schemas = schemas_of(_version(connection, id)).get("events", {})
+        connection.recent.put(kind, schemas)
+    return schemas
 
 
 def adapt_to_waiters(connection: Connection, key: CorrelatedEventId, value: VariableValue, record: Any) -> None:

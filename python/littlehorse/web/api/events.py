@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Any
+from functools import partial
+from typing import Any, NamedTuple
 
 from starlette.responses import Response
 
 from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
 from littlehorse.client._starts.start_options import with_options
-from littlehorse.client.asynchronous.sending import follow_event
+from littlehorse.client.asynchronous.sending import fields_ignored_by_runs, follow_event
 from littlehorse.client.catalog.descriptions import time_text
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed
@@ -20,6 +21,7 @@ from littlehorse.connection.admin.run_start_pb2 import StartWfRunResponse
 from littlehorse.definitions._event_types import EventTypes
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
+    CorrelatedEvent,
     CorrelatedEventId,
     ExternalEvent,
     ExternalEventDefId,
@@ -34,7 +36,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.text.keys import key_text
-from littlehorse.values.converter.json_schema import record_schema
+from littlehorse.values.converter.json_schema import Schema, record_schema
 from littlehorse.values.notes._senders import unknown_fields_of
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.bodies import process
@@ -59,21 +61,38 @@ async def send_to_key(
 
     With `by_id`, an event whose id is known is a duplicate whatever its content.
     """
+    outcome = await _put_at_key(connection, name, key, content, event_id, by_id)
+    return outcome.sent, outcome.is_dropped
+
+
+class _KeyOutcome(NamedTuple):
+    """What has become of a correlated event."""
+
+    sent: SentEvent
+    is_dropped: bool = False
+    stored: CorrelatedEvent | None = None
+    """The event, if it is new."""
+
+
+async def _put_at_key(
+    connection: CallerConnection, name: str, key: str, content: VariableValue, event_id: str | None, by_id: bool
+) -> _KeyOutcome:
     definition, rpcs = ExternalEventDefId(name=name), connection.rpcs
     request = PutCorrelatedEventRequest(key=key, external_event_def_id=definition, content=content)
     try:
         with refusals_at():
-            return SentEvent.to_key(await _send(connection, plan_for_key(request, event_id)), is_new=True), False
+            stored = await _send(connection, plan_for_key(request, event_id))
+        return _KeyOutcome(SentEvent.to_key(stored, is_new=True), stored=stored)
     except (Conflict, InvalidRequest) as conflict:
         reason = refusal_reason(conflict.__cause__).code
         if by_id and reason == "OTHER_CONTENT":
-            return SentEvent(is_new=False), False
+            return _KeyOutcome(SentEvent(is_new=False))
         if not isinstance(conflict, Conflict):  # only a duplicate has this status (05/E-46, E-87)
             raise
         id = CorrelatedEventId(key=key, external_event_def_id=definition)
         stored = await connection.read(rpcs.GetCorrelatedEvent, id)
         is_dropped = reason != "SENT_BEFORE" and stored is not None and differs(content, stored.content)
-        return SentEvent.after_conflict(conflict, stored), is_dropped
+        return _KeyOutcome(SentEvent.after_conflict(conflict, stored), is_dropped)
 
 
 async def _send(connection: CallerConnection, put: EventCall) -> Any:
@@ -97,21 +116,35 @@ async def _as_received(call: Call, event: EventInterface, version: WfSpecId | No
     async def adapt(types: EventTypes | None) -> EventInterface:
         return event.for_version(types)
 
-    name = f"{version.name}/{version.major_version}/{version.revision}"
-    return await call.services.event_types.use(call.connection, name, adapt)
+    return await call.services.event_types.use(call.connection, _version_name(version), adapt)
+
+
+def _version_name(version: WfSpecId) -> str:
+    return f"{version.name}/{version.major_version}/{version.revision}"
+
+
+async def _event_schemas(call: Call, version: WfSpecId) -> dict[str, Schema]:
+    async def unchanged(by_name: dict[str, Schema]) -> dict[str, Schema]:
+        return by_name
+
+    return await call.services.event_schemas.use(call.connection, _version_name(version), unchanged)
 
 
 async def _post_to_key(call: Call) -> Response:
     name, fields = call.path["event"], await call.fields()
     key = key_text(fields["key"])
 
-    async def send(event: EventInterface) -> tuple[SentEvent, bool]:
-        return await send_to_key(call.connection, name, key, await _content(call, event, fields), call.key_id)
+    async def send(event: EventInterface) -> _KeyOutcome:
+        content = await _content(call, event, fields)
+        return await _put_at_key(call.connection, name, key, content, call.key_id, by_id=False)
 
-    sent, is_dropped = await call.services.events.use(call.connection, name, send)
+    sent, is_dropped, stored = await call.services.events.use(call.connection, name, send)
     if is_dropped:
         raise Problem(409, f"This key already has an event {name} with other content, which remains")
-    return _response(sent)
+    if stored is None:
+        return _response(sent)
+    ignored = await fields_ignored_by_runs(call.connection, stored, partial(_event_schemas, call))
+    return _response(sent, **schemas.unknown_fields(ignored))
 
 
 async def _post_to_run(call: Call) -> Response:

@@ -20,6 +20,7 @@ from littlehorse.client.errors import InvalidRequest, NotAllowed
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.definitions._event_types import EventTypes, own_event_types, with_own_type
 from littlehorse.definitions.searchable_fields import searchable_fields
+from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     ExternalEventDef,
     ExternalEventDefId,
@@ -259,9 +260,19 @@ async def fetch_event_if_permitted(connection: CallerConnection, name: str) -> E
 
 async def fetch_event_types(connection: CallerConnection, version: str) -> EventTypes | None:
     """Returns the types that the version NAME/MAJOR/REVISION gives to its events, if it has any and can be read."""
+    return own_event_types(await _fetch_version(connection, version))
+
+
+async def fetch_event_schemas(connection: CallerConnection, version: str) -> dict[str, Schema]:
+    """Like `fetch_event_types`, for the schemas of the events by their names."""
+    schemas: dict[str, Schema] = schemas_of(await _fetch_version(connection, version)).get("events", {})
+    return schemas
+
+
+async def _fetch_version(connection: CallerConnection, version: str) -> WfSpec:
     name, major, revision = version.split("/")
     id = WfSpecId(name=name, major_version=int(major), revision=int(revision))
-    return own_event_types(await connection.read(connection.rpcs.GetWfSpec, id) or WfSpec())
+    return await connection.read(connection.rpcs.GetWfSpec, id) or WfSpec()
 
 
 class InterfaceCache(Generic[T]):

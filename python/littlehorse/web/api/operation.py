@@ -36,6 +36,7 @@ from littlehorse.web.api.interfaces import (
     InterfaceCache,
     WorkflowInterface,
     fetch_event_if_permitted,
+    fetch_event_schemas,
     fetch_event_types,
     fetch_workflow,
 )
@@ -66,6 +67,7 @@ class Services:
         self.workflows = InterfaceCache(fetch_workflow)
         self.events = InterfaceCache(fetch_event_if_permitted)
         self.event_types = InterfaceCache(fetch_event_types)
+        self.event_schemas = InterfaceCache(fetch_event_schemas)
         self.followers = 0
         """Number of open event streams."""
 

@@ -25,10 +25,10 @@ from littlehorse.cli.input import json_file
 from littlehorse.cli.input.parameters import fetch_parameters
 from littlehorse.cli.input.required import raise_if_inputs_are_missing, required_inputs
 from littlehorse.cli.input.start_options import add_key_arguments, read_options
-from littlehorse.cli.input.values import find_variable, json_value, parse_value, parse_wf_run_id
+from littlehorse.cli.input.values import find_variable, json_value, note_ignored, parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, whole_number
-from littlehorse.connection._start_fields import with_key
+from littlehorse.connection._start_fields import unknown_inputs_of, with_key
 from littlehorse.definitions.calls import BINDING_INPUT, omitted_inputs
 from littlehorse.definitions.spec_extensions import INPUT_SCHEMAS
 from littlehorse.definitions.spec_schemas import inputs_schema_of
@@ -196,6 +196,7 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         if not missing:
             raise
         raise CliError(f"{explain(error, connection.settings.address)}: add {missing}") from error
+    note_ignored(f"The workflow {request.wf_spec_name}", unknown_inputs_of(wf_run))
     remark = "" if is_new else "The run had already been started, and keeps its inputs. "
     note = f"{remark}Next: lh runs describe {run_name(wf_run.id)}"
     if not (arguments.awaited or arguments.wait or arguments.follow):

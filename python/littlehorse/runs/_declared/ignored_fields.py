@@ -1,0 +1,53 @@
+"""Finds the fields of an event with a correlation key that a run which has got it ignores (03/E-6311).
+
+The server does not know the versions of the runs that wait for a key. So it lists only the fields that no version has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from littlehorse.model import CorrelatedEvent, WfRunId
+from littlehorse.runs.field_names import may_have_fields
+from littlehorse.values.converter.json_schema import UNCHECKED, Schema
+from littlehorse.values.notes._senders import unknown_fields_of
+from littlehorse.values.notes.messages import data_of_message
+from littlehorse.values.readers.schema_values import members_of, parts_at, without_wrapper
+
+_RUNS_MAX = 10
+"""Number of runs whose versions a sender reads. Each costs a call, and a key usually has one run."""
+
+_LISTED_MAX = 10
+"""Number of fields that a sender learns about, as in the server's own list."""
+
+
+def runs_to_inspect(event: CorrelatedEvent) -> list[WfRunId]:
+    """Returns the first runs that have got a new event; none if its content cannot have fields."""
+    return [id.wf_run_id for id in event.external_events[:_RUNS_MAX]] if may_have_fields(event.content) else []
+
+
+def ignored_fields(event: CorrelatedEvent, schemas: Iterable[Schema]) -> list[str]:
+    """Returns the paths that the server has listed, and those that any of the schemas of the event lacks."""
+    paths = unknown_fields_of(event.content)
+    for schema in filter(None, schemas):
+        content = without_wrapper(data_of_message(event.content), schema, schema)
+        paths.extend(_unknown_paths(content, [schema], schema, "content"))
+    return list(dict.fromkeys(paths))[:_LISTED_MAX]
+
+
+def _unknown_paths(content: object, schemas: Sequence[Schema], root: Schema, path: str) -> Iterator[str]:
+    """Yields paths without indexes and without the keys of maps."""
+    if not isinstance(content, dict | list):
+        return
+    members = list({id(it): it for schema in schemas for it in members_of(schema, root)}.values())
+    if any(it.get(UNCHECKED) for it in (*schemas, *members)) or any("type" not in it for it in members):
+        return
+    kind = "object" if isinstance(content, dict) else "array"
+    containers = [it for it in members if it["type"] == kind]
+    is_record = any("properties" in it for it in containers)
+    for name, item in content.items() if isinstance(content, dict) else enumerate(content):
+        inner = f"{path}.{str(name)[:100]}" if is_record else path
+        if parts := [part for container in containers for part in parts_at(container, name)]:
+            yield from _unknown_paths(item, parts, root, inner)
+        elif is_record:
+            yield inner
