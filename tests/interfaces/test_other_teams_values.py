@@ -154,7 +154,7 @@ def test_the_sender_to_a_key_learns_what_an_older_run_ignores(
     assert main(["correlated-events", "send", "lh", "refunded", json.dumps(content)]) == 0
     client.send_event("refunded", "dict", content)
     texts = [f"The receiver of the event refunded has no field {path!r}, and ignores its value" for path in ignored]
-    assert [text for text in caplog.messages if "ignores" in text] == texts
+    assert [text for text in caplog.messages if "ignores its value" in text] == texts
     assert all(text in printed for printed in [capsys.readouterr().err] for text in texts)
 
     waiting("later")

@@ -101,6 +101,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "refusal",
     ),
     "runs.": (
+        "_ignored_fields",
         "display failed_handlers replays versions titles search signatures form_json field_names",
         "calls _declared",
         "story",

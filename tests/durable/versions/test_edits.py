@@ -261,3 +261,23 @@ async def test_an_edit_is_refused_or_leaves_an_open_run_unharmed(
         async with Workers(functions):
             results = {label: await run.result(timeout=DEADLINE_SECONDS) for label, run in runs.items()}
     assert results == dict.fromkeys(ACCEPTED, RESULT)
+
+
+@pytest.mark.anyio
+@pytest.mark.usefixtures("lh_server")
+async def test_a_deployment_names_the_new_field_of_an_event_that_an_open_run_ignores(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-6311"""
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    shop = Shop(tmp_path, monkeypatch)
+    edits = {"is_urgent: bool = False": 'is_urgent: bool = False\n    currency: str = "EUR"'}
+    async with AsyncClient() as client:
+        with LHConfig() as config:
+            Deployment(shop.load()).register(config)
+            assert Deployment(shop.load(edits)).check(config, is_required=True).notes == []
+            await client.start(shop.workflow, inputs={"cents": 100})
+            findings = Deployment(shop.load(edits)).check(config, is_required=True)
+    (note,) = findings.notes
+    assert f"used by 1 open run, ignores the new field currency of the event {shop.event}." in note
+    assert findings.breaking_changes == []

@@ -159,7 +159,7 @@ def post_correlated_event(connection: Connection, arguments: argparse.Namespace)
 
 
 def _note_ignored_fields(connection: Connection, event: CorrelatedEvent) -> None:
-    from littlehorse.runs._declared.ignored_fields import ignored_fields, runs_to_inspect  # slow to import
+    from littlehorse.runs._ignored_fields import ignored_fields, runs_to_inspect  # slow to import
 
     name, schemas = event.id.external_event_def_id.name, []
     try:

@@ -44,8 +44,8 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.runs._declared.ignored_fields import ignored_fields, runs_to_inspect
 from littlehorse.runs._declared.schemas import event_waits
+from littlehorse.runs._ignored_fields import ignored_fields, runs_to_inspect
 from littlehorse.runs.fallback._closed_handlers import is_closed, may_close_handlers
 from littlehorse.runs.story.run_data import without_rescue
 from littlehorse.text.definition_names import event_name

@@ -251,6 +251,14 @@ def content_problems(old: Schemas, new: Schemas, defaulted: Defaulted) -> Iterat
                 yield Problem(f"{noun} {name}", text, _OF_CONTENT)
 
 
+def ignored_event_fields(old: Schemas, new: Schemas) -> Iterator[str]:
+    """Describes the new fields of events that an open run would ignore. A sender may not learn that (03/E-6311)."""
+    for name in sorted(received_events(old) & received_events(new)):
+        dropped = _of_kind(Kind.DROPPED, differences(new["events"][name], old["events"][name]))
+        for path in dict.fromkeys(".".join(difference.path) for difference in dropped):
+            yield f"ignores the new field {path} of the event {name}. Migrate its runs before a sender sets that field"
+
+
 def _content_texts(old: Schema, new: Schema, defaulted: Defaulted) -> Iterator[str]:
     """Describes what a run with the `old` schema would refuse, misread or lose of a content with the `new` schema.
 

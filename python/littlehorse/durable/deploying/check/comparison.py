@@ -398,6 +398,8 @@ class DeploymentCheck:
             self._note_renamed_workflow(version)
             yield from self._removals.problems(version, expected if version.schemas else version.queues)
             return
+        for text in boundaries.ignored_event_fields(version.schemas, self._workflows.get(version.workflow, {})):
+            self._findings.note_on(version, text)
         yield from boundaries.content_problems(version.schemas, self._workflows.get(version.workflow, {}), defaulted)
         # A version without schemas shows only its task queues. The SDK itself serves the computing tasks.
         needed = internal if version.schemas else [queue for queue in version.queues if COMPUTING_TASK not in queue]
