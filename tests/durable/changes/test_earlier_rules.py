@@ -165,3 +165,29 @@ def test_a_failed_request_for_the_rules_repeats_the_activation(
     body = "try:\n    later()\nexcept BaseException:\n    return 'caught'"
     assert result_of(lh_server, deployed_earlier(program(body, tmp_path))) == "done"
     assert not failures
+
+
+BOOKING = """
+from datetime import datetime
+from littlehorse.durable import external_task, task, workflow
+
+@external_task
+async def book(at: datetime) -> str: ...
+
+@task(name="book")
+async def owned(at: datetime) -> str:
+    return at.isoformat()
+
+@workflow
+async def main() -> str:
+    return await book(datetime.fromisoformat("2027-01-01T01:00:00+09:00"))
+"""
+
+
+def test_unchanged_code_gives_an_external_task_only_the_instant(lh_server: Server, tmp_path: Path) -> None:
+    """03/E-6310, E-6450."""
+    module = module_of(BOOKING, tmp_path)
+    with lh_server.workers(module.owned):
+        assert result_of(lh_server, deployed_earlier(module)) == "2026-12-31T16:00:00+00:00"
+        changed = module_of(BOOKING.replace("T01", "T02"), tmp_path)
+        assert result_of(lh_server, changed) == "2027-01-01T02:00:00+09:00"

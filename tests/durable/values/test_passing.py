@@ -1,7 +1,7 @@
 """Arguments, results and events arrive in a run as they do in a direct call."""
 
 import contextlib
-from datetime import UTC, datetime, timedelta, timezone
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
 
@@ -52,12 +52,13 @@ def module_with(body: str, annotation: str, made: str, folder: Path, parameters:
 
 @pytest.mark.usefixtures("lh_server")
 async def test_a_task_of_another_program_gets_the_types_of_the_contract(tmp_path: Path) -> None:
+    """A time also has its zone (03/E-6310)."""
     source = "@external_task\nasync def send(at: datetime, data: dict[str, Any]) -> str: ...\n"
     source += "@task(name='send')\nasync def other(at: datetime, data: dict[str, Any]) -> str: return f'{at} {data}'\n"
     body = "return await send(EVENING, {'price': Decimal(3)})"
     module = module_of(RECORDS + DEFINITIONS + source + main_with(body), tmp_path)
     async with serving(module.other):
-        assert await result_of(module.main) == f"{EVENING.astimezone(UTC)} {{'price': '3'}}"
+        assert await result_of(module.main) == f"{EVENING} {{'price': '3'}}"
 
 
 @pytest.mark.parametrize(

@@ -197,7 +197,8 @@ class Run(Generic[R]):
             variable: Name of a variable to return instead of the output.
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
         """
-        annotation, timeout = annotation_and_timeout(annotation, timeout)
+        if annotation is not Any:  # the usual path makes no further call
+            annotation, timeout = annotation_and_timeout(annotation, timeout)
         run = self._wait_for_end(timeout)
         if run.status != COMPLETED:
             try:

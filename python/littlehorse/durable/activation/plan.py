@@ -17,9 +17,10 @@ from typing import Any
 from littlehorse.definitions.calls import BINDING_ANNOTATION, PLAIN_CALLS, CallRules
 from littlehorse.durable.format.bundle import call_key
 from littlehorse.durable.machine.operations import CHILD, HANDLE, RECEIVE, TASK, Definition
-from littlehorse.durable.machine.scope import Fault
+from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.model import TaskNode
 from littlehorse.values.compiled import Reader, Writer, converter_for
+from littlehorse.values.compiled.converters import Converter
 from littlehorse.values.passing.saved_rows import may_have_rows
 
 _ANY_CALL_SITE = -1
@@ -37,19 +38,11 @@ class ArgumentPlan:
     write: Writer
 
 
-@dataclass(frozen=True)
-class ExternalEncoding:
-    """How a version writes the arguments of external tasks. Versions of 0.4.0 do neither."""
-
-    encodes_files: bool
-    keeps_zones: bool
-
-
 class CallPlan:
     """The calls of a task or a child workflow at one call site in the source."""
 
     def __init__(
-        self, definition: Definition, node: str, is_external: bool, rules: CallRules, encoding: ExternalEncoding
+        self, definition: Definition, node: str, is_external: bool, rules: CallRules, encodes_files: bool
     ) -> None:
         self._definition = definition
         self.node = node
@@ -57,7 +50,7 @@ class CallPlan:
         self.rules = rules
         self.parameters = definition.parameters
         self.arguments = tuple(
-            _argument_plan(definition, parameter, is_external, encoding) for parameter in self.parameters
+            _argument_plan(definition, parameter, is_external, encodes_files) for parameter in self.parameters
         )
         self.is_positional = all(kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD for _, kind, *_ in self.parameters)
         """Whether a call can give all arguments by position."""
@@ -84,20 +77,23 @@ class CallPlan:
 
 
 def _argument_plan(
-    definition: Definition, parameter: tuple[Any, ...], is_external: bool, encoding: ExternalEncoding
+    definition: Definition, parameter: tuple[Any, ...], is_external: bool, encodes_files: bool
 ) -> ArgumentPlan:
     name, _, input_name, annotation, *_ = parameter
     description = f"the parameter {name} of {definition.__name__}"
     converter = converter_for(annotation)
     # The usual writer refuses a value that would not arrive unchanged. That cannot be known for an external task,
     # whose program may read the value in any way.
-    if not is_external:
-        write = converter.argument_writer(description)
-    elif encoding.keeps_zones:
-        write = converter.zoned_writer(encoding.encodes_files)
-    else:
-        write = converter.plain_writer(None, encoding.encodes_files)
+    write = _external_writer(converter, encodes_files) if is_external else converter.argument_writer(description)
     return ArgumentPlan(name, input_name, description, write)
+
+
+def _external_writer(converter: Converter, encodes_files: bool) -> Writer:
+    """Returns the writer for an argument of an external task. Code of 0.4.0 sends only the instants of times."""
+    plain, zoned = converter.plain_writer(None, encodes_files), converter.zoned_writer(encodes_files)
+    if zoned is None:
+        return plain
+    return lambda value: plain(value) if scope.has_earlier_rules() else zoned(value)
 
 
 @dataclass(frozen=True)
@@ -132,7 +128,7 @@ class VersionPlan:
     def __init__(self, facts: Mapping[str, Any], signature: Definition, types: Mapping[str, Any]) -> None:
         self._signature = signature
         self._external_tasks = frozenset(facts["external"])
-        self._encoding = ExternalEncoding("encodes_files" in facts, "keeps_zones" in facts)
+        self._encodes_files = "encodes_files" in facts
         self._rules = {key: CallRules.from_stored(stored) for key, stored in facts.get("calls", {}).items()}
         self.own_rules = self._rules.get(call_key(CHILD, signature.name), PLAIN_CALLS)
         """The rules for the call of the workflow function."""
@@ -189,7 +185,7 @@ class VersionPlan:
         if plan is None or plan.parameters is not definition.parameters:
             is_external = kind == TASK and definition.name in self._external_tasks
             rules = self._rules.get(call_key(definition.kind, definition.name), PLAIN_CALLS)
-            plan = self._calls[key] = CallPlan(definition, self.node_of(*key), is_external, rules, self._encoding)
+            plan = self._calls[key] = CallPlan(definition, self.node_of(*key), is_external, rules, self._encodes_files)
         return plan
 
     def result_reader(self, definition: Definition) -> Reader:

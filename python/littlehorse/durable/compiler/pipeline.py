@@ -114,7 +114,6 @@ from littlehorse.durable.format.units import Entry
 from littlehorse.durable.machine import runtime
 from littlehorse.durable.options import RESULT
 from littlehorse.model.service_pb2 import PutWfSpecRequest
-from littlehorse.values.passing._external_times import takes_times
 from littlehorse.values.passing.annotations import has_plain_type
 from littlehorse.values.passing.conditions import has_own_code
 from littlehorse.values.schemas._files import takes_files
@@ -595,8 +594,6 @@ def _bundle(
         code["declares_children"] = True
     if any(task.is_external and takes_files(task.signature) for task in tasks):
         code["encodes_files"] = True
-    if any(task.is_external and takes_times(task.signature) for task in tasks):
-        code["keeps_zones"] = True
     if interfaces.unchecked:
         code["unchecked_events"] = sorted(interfaces.unchecked)
     lines = Lines(

@@ -68,8 +68,6 @@ class Code(Interface):
     """Present if the code names exception classes of its own, and calls an `@external_workflow` that may raise them."""
     encodes_files: NotRequired[bool]
     """Present if an external task takes files, and gets them as base64 (03/E-6303). Versions of 0.4.0 send text."""
-    keeps_zones: NotRequired[bool]
-    """Present if an external task takes times, and gets their zones (03/E-6310). Versions of 0.4.0 send instants."""
     unchecked_events: NotRequired[list[str]]
     """The events and requests whose types only a run knows, so that its worker checks them (03/E-1550)."""
     calls: NotRequired[dict[str, StoredCallRules]]

@@ -134,10 +134,10 @@ class Converter:
             return self._writer(WriteMode.UNCHECKED, write)
         return lambda value: write(value).SerializeToString()
 
-    def zoned_writer(self, encodes_files: bool) -> Writer:
-        """Like `plain_writer` for an argument of an external task, but times keep their zones (03/E-6310)."""
+    def zoned_writer(self, encodes_files: bool) -> Writer | None:
+        """Returns a writer for an external task that keeps the zones of times; None if there are none (03/E-6310)."""
         if not (self._is_typed and has_timestamps(declared := declared_type(self.annotation))):
-            return self.plain_writer(None, encodes_files)
+            return None
         return lambda value: send_with_zones(value, self.annotation, declared, encodes_files).SerializeToString()
 
     def _needs_general_writer(self) -> bool:

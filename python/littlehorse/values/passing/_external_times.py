@@ -9,24 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import datetime, timezone
 from decimal import Decimal
-from inspect import Signature
 from typing import Any
 from zoneinfo import ZoneInfo
 
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
-from littlehorse.values.converter.codec_builder import ANYTHING
-from littlehorse.values.notes.annotations import full_codec_for, is_passable
 from littlehorse.values.passing.sending import has_timestamps, send_to_other_program, with_zones
 
 _COLLECTIONS = (list, tuple, set, frozenset)
 _SCALARS = (type(None), str, bool, int, float, Decimal)
-
-
-def takes_times(signature: Signature) -> bool:
-    """Returns whether the argument of any parameter may contain a TIMESTAMP outside a Struct."""
-    annotations = (parameter.annotation for parameter in signature.parameters.values())
-    codecs = (full_codec_for(it) for it in annotations if it is not Signature.empty and is_passable(it))
-    return any(codec is not ANYTHING and has_timestamps(codec.definition) for codec in codecs)
 
 
 def send_with_zones(
