@@ -65,6 +65,8 @@ class FreezingChoices:
     """Whether the slice of a tuple stays a tuple. Up to 0.3.0, a shortcut made it a list."""
     task_methods: tuple[AnyTask, ...] = ()
     """The tasks that the code may read from a variable with their class. Up to 0.4.0, that failed the run."""
+    encodes_files: bool = False
+    """Whether external tasks get the files in models as base64. Up to 0.4.0, they got text."""
 
 
 @dataclass(frozen=True)

@@ -116,7 +116,6 @@ from littlehorse.durable.options import RESULT
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.values.passing.annotations import has_plain_type
 from littlehorse.values.passing.conditions import has_own_code
-from littlehorse.values.schemas._files import takes_files
 from littlehorse.values.schemas.settings import stores_settings
 
 
@@ -248,7 +247,9 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     _complete_spec(workflow, analysis, graph, interfaces, masks, shortcuts)
     source = _source(workflow, analysis, graph, expansion)
     source.form_descriptions.update(interfaces.form_descriptions())
-    bundle = _bundle(workflow, interface, analysis.call_sites, lowered, graph, interfaces, masks, shortcuts)
+    bundle = _bundle(
+        workflow, interface, analysis.call_sites, lowered, graph, interfaces, masks, shortcuts, choices.encodes_files
+    )
     graph.finish(bundle.header)
     code = _own_code(workflow, analysis, shortcuts, bundle)
     callees = freezer.definitions.values()
@@ -560,6 +561,7 @@ def _bundle(
     interfaces: Interfaces,
     masks: MaskedSources,
     shortcuts: ShortcutsResult,
+    encodes_files: bool,
 ) -> Bundle:
     freezer = workflow.freezer
     if workflow.tree in lowered:
@@ -592,7 +594,7 @@ def _bundle(
         code["machine"] = runtime.VERSION
     if exceptions and any(callee.is_external and callee not in tasks for callee in freezer.definitions.values()):
         code["declares_children"] = True
-    if any(task.is_external and takes_files(task.signature) for task in tasks):
+    if encodes_files:
         code["encodes_files"] = True
     if interfaces.unchecked:
         code["unchecked_events"] = sorted(interfaces.unchecked)

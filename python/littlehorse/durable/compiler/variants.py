@@ -23,6 +23,7 @@ from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
 from littlehorse.durable.compiler.refusal import CompileError
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format.own_code import EarlierVariants
+from littlehorse.values.schemas._files import takes_files
 
 _TODAY = FreezingChoices(
     follows_worker=True, has_services=True, follows_holders=True, masks_secret_answers=True, may_stand_alone=False
@@ -48,6 +49,10 @@ def _with_earlier_variants(definition: AnyWorkflow) -> CompiledWorkflow:
     if compiled.indirect_tasks:
         earlier = earlier.with_newest(compiled.code)
         compiled = apply_passes(definition, replace(compiled.choices, task_methods=compiled.indirect_tasks))
+    assert compiled.code is not None
+    if any(task.is_external and takes_files(task.signature) for task in compiled.tasks):
+        earlier = earlier.with_newest(compiled.code)
+        compiled = apply_passes(definition, replace(compiled.choices, encodes_files=True))
     assert compiled.code is not None
     settings = tuple(setting for setting in compiled.stored_settings if not setting.is_constant)
     return replace(compiled, stored_settings=settings, code=replace(compiled.code, earlier_variants=earlier))

@@ -10,6 +10,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from pydantic import BaseModel, Field, SecretStr
 
+from littlehorse.durable.compiler import compile_workflow
 from littlehorse.lh_struct import lh_struct_def
 from littlehorse.model import VariableValue
 from littlehorse.utils import to_variable_value
@@ -92,3 +93,20 @@ def test_only_a_new_version_sends_files_as_base64(encodes_files: bool, content: 
     """03/E-6303."""
     written = converter_for(Letter).plain_writer(None, encodes_files)(Letter(content=b"hello"))
     assert json.loads(VariableValue.FromString(written).json_obj) == {"content": content}
+
+
+def test_a_worker_still_compiles_the_version_that_sends_files_as_text(tmp_path: Path) -> None:
+    """03/E-2481, E-6303. A worker without a key continues an open run only with code of the same digest."""
+    source = """
+from littlehorse.durable import external_task
+class Scan(BaseModel):
+    content: bytes
+@external_task
+async def archive(scan: Scan) -> str: ...
+"""
+    module = module_of(source + main_with("return await archive(Scan(content=b'hello'))"), tmp_path)
+    code = compile_workflow(module.main).code
+    assert code is not None
+    present, *earlier = (variant.bundle.code for variant in code.variants)
+    assert "encodes_files" in present
+    assert {key: part for key, part in present.items() if key != "encodes_files"} in earlier
