@@ -33,7 +33,6 @@ from littlehorse.values.converter.json_schema import (
     BASE64,
     BOUNDS,
     FIELDS,
-    FINITE,
     FORMAT_BOUNDS,
     LAX,
     MEMBERS,
@@ -95,7 +94,7 @@ _KNOWN = frozenset((
     "$defs", "additionalProperties", "const", "default", "description", "enum", "exclusiveMaximum", "exclusiveMinimum",
     "format", "items", "maximum", "minimum", "multipleOf", "pattern", "prefixItems", "properties", "propertyNames",
     "readOnly", "required", "title", "type", "uniqueItems", *_LOWER, *_UPPER, ALIASES, AS_SENT, BOUNDS, FIELDS,
-    FORMAT_BOUNDS, LAX, MEMBERS, MULTILINE, OWN_DEFAULTS, PARTIAL, STRIPPED, UNCHECKED, WRAPPED, *BASE64, FINITE,
+    FORMAT_BOUNDS, LAX, MEMBERS, MULTILINE, OWN_DEFAULTS, PARTIAL, STRIPPED, UNCHECKED, WRAPPED, *BASE64,
 ))  # fmt: skip
 """The keywords of an alternative that are compared, or that do not change its values."""
 

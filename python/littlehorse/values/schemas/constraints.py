@@ -79,10 +79,10 @@ def _bounded(schema: Schema, metadata: list[object], strips: bool, has_patterns:
     if kind in _ORDERED or kind == "uuid":
         limits = schema.get(FORMAT_BOUNDS, {}) | _format_bounds(kind, metadata)
         return schema | ({FORMAT_BOUNDS: limits} if limits else {})
+    if kind in ("number", "decimal") and any(getattr(each, "allow_inf_nan", None) is False for each in metadata):
+        schema = schema | {BOUNDS: schema.get(BOUNDS, {}) | {FINITE: True}}
     bounds: Schema = {STRIPPED: True} if kind == "string" and strips else {}
     for each in metadata:
-        if kind in ("number", "decimal") and getattr(each, "allow_inf_nan", None) is False:
-            bounds[FINITE] = True
         for attribute, keyword in _KEYWORDS.get(kind, {}).items():
             bound = getattr(each, attribute, None)
             if keyword == "pattern":

@@ -372,7 +372,7 @@ fn bounds_of(schema: &Json) -> NumberBounds {
         step: number("multipleOf"),
         digits_max: schema["maxDigits"].as_u64(),
         places_max: schema["decimalPlaces"].as_u64(),
-        is_finite: schema["x-finite"] == true,
+        is_finite: schema["x-finite"] == true || schema["x-bounds"]["x-finite"] == true,
     }
 }
 
