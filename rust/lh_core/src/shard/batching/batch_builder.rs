@@ -32,9 +32,10 @@ impl Leader {
     /// Closes a batch if none is in flight, there are commands or claims, and the batch window has passed.
     pub fn close_batch<C: Consensus>(&mut self, core: &mut ReplicaCore<C>) {
         self.window_end_ns = None;
-        // Runs that change during a flush take more memory: above a limit the flush must finish first.
         let can_propose = self.in_flight.is_none() && !core.has_failed && core.parts.consensus.can_propose();
-        if !can_propose || core.blocks_on_flush() {
+        // Runs that change during a flush take more memory: above a limit the flush must finish first. A flush cannot
+        // finish between two chunks, so a command that is being split continues.
+        if !can_propose || core.blocks_on_flush() && !self.heavy.large.is_splitting() {
             return;
         }
         let now_ns = core.parts.clock.monotonic_ns();

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use lh_machine::{
     TaskDispatch,
     internal::{FireTimer, command::Kind},
-    pb::{LhStatus, VariableValue, variable_value::Value},
+    pb::{DeleteWfRunRequest, LhStatus, VariableValue, variable_value::Value},
 };
 
 use super::server::{CHUNK_BYTES, Server, Setup, report, wf_run_id};
@@ -37,9 +37,13 @@ fn output() -> String {
 }
 
 pub(super) fn large_report(task: &TaskDispatch) -> Kind {
+    report_with_log(task, output())
+}
+
+fn report_with_log(task: &TaskDispatch, log: String) -> Kind {
     let mut kind = report(task);
     if let Kind::ReportTask(report) = &mut kind {
-        report.log_output = Some(VariableValue { value: Some(Value::Str(output())), type_notes: Vec::new() });
+        report.log_output = Some(VariableValue { value: Some(Value::Str(log)), type_notes: Vec::new() });
     }
     kind
 }
@@ -98,6 +102,30 @@ async fn the_store_is_never_flushed_between_two_chunks() {
     receiver.await.unwrap().unwrap();
     let server = server.crash().start();
     assert!(has_output(&server).await);
+}
+
+/// A flush ends only after the last chunk of a command, so the chunks must not wait for it, however full the memory is.
+#[tokio::test]
+async fn chunks_continue_while_other_commands_wait_for_a_flush() {
+    const LOG_BYTES: usize = 2 << 20;
+    let mut setup = Setup::new(1);
+    setup.memory_bytes = 0;
+    setup.log.segment_bytes = 4 * LOG_BYTES as u64;
+    setup.log.persist_bytes = 16 * LOG_BYTES as u64;
+    let server = setup.start();
+    server.define("chain", 2).await.unwrap();
+    let mut tasks = Vec::new();
+    for number in 0..4 * limits::RUNS_BYTES_MIN / LOG_BYTES {
+        server.poll();
+        server.run("chain", &format!("run-{number}")).await.unwrap();
+        tasks.push(server.effects.task().await);
+    }
+    server.setup.stores[0].delay_writes(std::time::Duration::from_secs(2));
+    for task in &tasks {
+        let bystander = Kind::DeleteWfRun(DeleteWfRunRequest { id: Some(wf_run_id("unknown")) });
+        let _reply = server.send_command(0, bystander);
+        server.propose(0, report_with_log(task, "x".repeat(LOG_BYTES))).await.unwrap();
+    }
 }
 
 /// The log fails between two chunks: the report was not acknowledged, the restarted server does not have it, and the
