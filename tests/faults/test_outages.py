@@ -48,6 +48,14 @@ async def payment(name: str, is_refused: bool = False) -> str:
         return type(error).__name__
 
 @workflow
+async def slow_payment(name: str) -> str:
+    try:
+        return await pay.with_options(timeout={HOURS_S})(name, False)
+    except Exception as error:
+        return type(error).__name__
+
+
+@workflow
 async def order(document: str = "") -> None:
     pass
 
@@ -87,9 +95,14 @@ class Shop:
         for name, value in {"LHC_API_HOST": host, "LHC_API_PORT": port, "HOME": str(folder)}.items():
             patch.setenv(name, value)
         self.run("lh deploy shop.py")
-        worker = stack.enter_context(subprocess.Popen([LH, "work", "shop.py"], cwd=folder))
-        stack.callback(worker.kill)
+        self.worker = self.start_worker(stack)
         self.client = stack.enter_context(Client())
+
+    def start_worker(self, stack: contextlib.ExitStack) -> subprocess.Popen[bytes]:
+        """Starts a worker, which ends with the stack."""
+        worker = stack.enter_context(subprocess.Popen([LH, "work", "shop.py"], cwd=self.folder))
+        stack.callback(worker.kill)
+        return worker
 
     def run(self, command: str) -> None:
         """Runs a line of the manual."""
@@ -166,6 +179,25 @@ def test_tasks_that_end_on_a_full_disk_keep_their_outcomes(
         server.start()
     assert [run.result(timeout=PATIENCE_S) for run in runs] == ["paid", "LookupError"]
     assert shop.calls() == ["a", "b"]
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_the_tasks_of_a_worker_that_dies_on_a_full_disk_fail_afterwards(
+    server: ServerProcess, tmp_path: Path, stack: contextlib.ExitStack
+) -> None:
+    """04/E-6700. One task has a short timeout, and the other fails only because its connection was closed."""
+    shop, disk = Shop(server, tmp_path, stack), server.data_dir.parent
+    runs = [shop.client.start(name, inputs={"name": name}) for name in ("payment", "slow_payment")]
+    eventually(lambda: len(shop.calls()) == len(runs), "both payments have begun", PATIENCE_S)
+    filler = fill(disk, 24 * MIB)
+    eventually(lambda: "is full" in shop.refusal(), "the server refuses reports")
+    shop.worker.kill()
+    eventually(lambda: "cannot be marked" in server.log(), "the server has noticed the death")
+    filler.unlink()
+    shop.start_worker(stack)
+    assert "paid" not in [run.result(timeout=PATIENCE_S / 2) for run in runs]
+    assert shop.calls() == ["payment", "slow_payment"]
 
 
 @pytest.mark.slow

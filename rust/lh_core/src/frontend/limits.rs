@@ -234,3 +234,6 @@ pub const CLAIM_LIST_DEADLINE: Duration = Duration::from_millis(1_500);
 /// Time between the end of a session and the marking of its worker's claims. Most attempts of a worker that is alive
 /// have ended by then.
 pub const DISCONNECTION_DELAY: Duration = Duration::from_millis(500);
+
+/// Time after which marks that a shard has refused are proposed again: little beside the wait for the worker's return.
+pub const REFUSED_MARKS_DELAY: Duration = Duration::from_secs(2);

@@ -17,7 +17,7 @@ use lh_machine::{
 };
 use prost::Message;
 use tokio::time::{sleep, timeout};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::SessionOrigin;
 use crate::{
@@ -89,8 +89,14 @@ pub(super) fn on_disconnected(origin: Arc<SessionOrigin>, worker: u64, evidence:
             outcome: Outcome::Disconnected as i32,
             evidence: evidence as i32,
         };
-        if let Err(error) = reconcile_all(frontend, caller, unmarked.map(mark).collect()).await {
-            warn(format_args!("the attempts of a disconnected worker cannot be marked: {}", error.message()));
+        let marks: Vec<_> = unmarked.map(mark).collect();
+        let Err(mut error) = reconcile_all(frontend, caller, marks.clone()).await else { return };
+        warn(format_args!("the attempts of a disconnected worker cannot be marked: {}", error.message()));
+        // Without its mark, an attempt waits for its whole timeout after a full disk or overload has ended.
+        while error.code() == Code::ResourceExhausted && !*frontend.ends_watches.borrow() {
+            sleep(limits::REFUSED_MARKS_DELAY).await;
+            let Err(next) = reconcile_all(frontend, caller, marks.clone()).await else { return };
+            error = next;
         }
     });
 }
