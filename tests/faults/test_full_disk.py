@@ -5,15 +5,21 @@ import os
 import random
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import grpc
 import pytest
 
 from littlehorse.model import (
+    ACLAction,
+    ACLResource,
     DeleteTaskDefRequest,
     DeleteWfRunRequest,
+    PutPrincipalRequest,
     RunWfRequest,
+    ServerACL,
+    ServerACLs,
     TaskDefId,
     VariableValue,
     WfRunId,
@@ -168,6 +174,26 @@ def test_new_runs_are_refused_first_then_all_writes(disk: Path, server: ServerPr
     script.check()
     assert server.terminate() == 0
     check_data_dir(server)
+
+
+def put_reader(script: Script, name: str, tasks: int) -> None:
+    """Stores a principal that may read this many tasks with long names."""
+    names = [incompressible(number, 2_000) for number in range(tasks)]
+    acls = [ServerACL(resources=[ACLResource.ACL_TASK], allowed_actions=[ACLAction.READ], name=it) for it in names]
+    script.stub.PutPrincipal(PutPrincipalRequest(id=name, global_acls=ServerACLs(acls=acls), overwrite=True))
+
+
+def test_grants_leave_room_for_deletions(disk: Path, server: ServerProcess, script: Script) -> None:
+    """08/E-6712."""
+    script.start("count")
+    filler = fill(disk, FULL_BYTES * 3 // 4)
+    eventually(lambda: serves(server, "") is False, "the disk is full")
+    refusals = [is_refused(partial(put_reader, script, f"reader-{number}", 20)) for number in range(20)]
+    assert refusals == [False] * 6 + [True] * 14
+    assert not is_refused(lambda: put_reader(script, "reader-0", 19))
+    assert not is_refused(lambda: delete(script, next(iter(script.started))))
+    filler.unlink()
+    eventually(lambda: not is_refused(lambda: put_reader(script, "late", 20)), "there is room again", ROOM_SECONDS)
 
 
 def test_a_server_that_fills_its_disk_refuses_in_time(disk: Path, server: ServerProcess, script: Script) -> None:

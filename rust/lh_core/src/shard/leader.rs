@@ -35,7 +35,9 @@ use super::{
     store_jobs::retry_cache::RetryCache,
     timer_window::{TimerScan, TimerWindow},
 };
-use crate::ports::{ForwardedPoll, PollDemand, QueueActivity, ReplySender, ShardActivity, ShardError, ShardMessage};
+use crate::ports::{
+    DiskSpace, ForwardedPoll, PollDemand, QueueActivity, ReplySender, ShardActivity, ShardError, ShardMessage,
+};
 use crate::shard::{
     batching::{
         accompanying_polls::{AccompanyingPoll, AccompanyingPolls},
@@ -46,6 +48,7 @@ use crate::shard::{
         batch_pacer::BatchPacer,
         claims::{ClaimPlanner, QueueKey},
         expected_reports::ExpectedReports,
+        grant_allowance::GrantAllowance,
         heavy_commands::HeavyCommands,
         missed_definitions::MissedDefinitions,
         overload::OverloadDetector,
@@ -112,6 +115,7 @@ pub struct Leader {
     ahead_clock_ms: i64,
     /// Number and size of the commands that wait for a batch or for their records.
     pub(super) load: QueueLoad,
+    pub(super) grants: GrantAllowance,
     /// End of the current batch window of a busy shard.
     pub(super) window_end_ns: Option<u64>,
     pub(super) in_flight: Option<InFlightBatch>,
@@ -153,6 +157,7 @@ impl Leader {
             heavy: HeavyCommands::new(parts.chunk_bytes),
             ahead_clock_ms: 0,
             load: QueueLoad::default(),
+            grants: GrantAllowance::default(),
             window_end_ns: None,
             in_flight: None,
             read_index: ReadIndexQueue::default(),
@@ -472,7 +477,12 @@ impl Leader {
         let bytes =
             if class == AdmissionClass::Removal { pending.bytes.min(limits::BATCH_BYTES) } else { pending.bytes };
         let level = self.load.admission_level(bytes, core.run_memory_limit(), is_overloaded);
-        if let Some(error) = check_admission(&pending.command, class, level, core.parts.disk_space.get())
+        let disk_space = core.parts.disk_space.get();
+        let mut refusal = check_admission(&pending.command, class, level, disk_space);
+        if disk_space == DiskSpace::Full && refusal.is_none() {
+            refusal = self.grants.charge(&pending.command, &core.parts.state);
+        }
+        if let Some(error) = refusal
             && let Some(reply) = pending.reply.take()
         {
             core.refusals += u64::from(level == AdmissionLevel::Nothing && is_from_worker(&pending.command));

@@ -18,6 +18,9 @@ pub const RESERVE_BYTES: u64 = 64 << 20;
 /// being prepared cannot fail half-way.
 pub const FULL_BYTES: u64 = 2 * SEGMENT_BYTES;
 
+/// Bytes of rights that a full disk admits: a thousand usual principals. Every shard logs and stores them.
+pub const FULL_DISK_GRANT_BYTES: usize = 256 << 10;
+
 /// Interval between checks of the free space, in ms: 200 ms of full speed write a few MiB, far less than the reserve.
 pub const SPACE_CHECK_MS: u64 = 200;
 

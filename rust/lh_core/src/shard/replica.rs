@@ -314,6 +314,7 @@ impl<C: Consensus> Replica<C> {
                     leader.read_index.retry(&mut self.core);
                     leader.remote_polls.on_tick(&self.core);
                     leader.accompanying_polls.on_tick();
+                    leader.grants.on_tick(self.core.parts.disk_space.get());
                     leader.expire_silent_attempts(&mut self.core);
                 }
                 Role::Follower(follower) => follower.retry_held(&mut self.core),

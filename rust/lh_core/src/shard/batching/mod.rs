@@ -7,6 +7,7 @@ pub(super) mod batch_pacer;
 pub mod chunks;
 pub(super) mod claims;
 pub(super) mod expected_reports;
+pub(super) mod grant_allowance;
 pub(super) mod heavy_commands;
 mod large_commands;
 pub(super) mod missed_definitions;
