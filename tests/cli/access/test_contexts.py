@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from littlehorse.cli.access.sources import Contexts
 from littlehorse.model import Principal, PrincipalId, TaskDef, WfSpec
 from tests.cli.conftest import CannedServer, Result
 
@@ -106,6 +107,24 @@ def test_the_current_context_has_the_lowest_precedence(
     (home / ".config/littlehorse.config").write_text(plain.read_text())
     assert lh("context use").out == "No context is selected now.\n"
     assert facts(lh("whoami"))["Settings"] == f"{home}/.config/littlehorse.config, then defaults"
+
+
+def test_the_settings_of_a_former_home_are_found(
+    lh: Lh, home: Path, port: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Up to release 0.4.0, the home of the image was its volume, which `XDG_CONFIG_DIRS` now names."""
+    lh(f"contexts add prod --address 127.0.0.1:{port}")
+    lh("contexts use prod")
+    volume = (home / ".config").rename(home / "volume")
+    monkeypatch.setenv("XDG_CONFIG_DIRS", os.pathsep.join([str(home / "other"), str(volume)]))
+    assert Contexts().sources().file == volume / "littlehorse.contexts/prod.config"
+
+    lh("contexts use")
+    settings = f"LHC_API_HOST=127.0.0.1\nLHC_API_PORT={port}\n"
+    for folder in (volume, home / ".config"):
+        folder.mkdir(exist_ok=True)
+        (folder / "littlehorse.config").write_text(settings)
+        assert Contexts().sources().file == folder / "littlehorse.config"
 
 
 def test_deploy_uses_the_context(

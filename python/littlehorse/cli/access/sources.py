@@ -76,7 +76,16 @@ class Contexts:
     def __init__(self, environment: Mapping[str, str] = os.environ) -> None:
         self._environment = environment
         self.home = Path(environment.get("HOME") or os.path.expanduser("~"))
-        self.folder = self.home / CONTEXTS
+        self.folder = self._find(CONTEXTS)
+
+    def _find(self, path: Path) -> Path:
+        """Returns a path below the home directory, unless only a folder of `XDG_CONFIG_DIRS` has its name.
+
+        The container image names its former home there.
+        """
+        folders = filter(None, self._environment.get("XDG_CONFIG_DIRS", "").split(os.pathsep))
+        candidates = [self.home / path, *(Path(folder, path.name) for folder in folders)]
+        return next(filter(os.path.exists, candidates), candidates[0])
 
     def file(self, name: str) -> Path:
         """Returns the path of a context's settings. Raises CliError for an invalid name."""
@@ -128,7 +137,7 @@ class Contexts:
         """Returns the sources for a command line with these flags. Raises CliError if the context does not exist."""
         if context is not None:
             return Sources({}, self.existing(context), context, credentials=self.credentials(context))
-        credentials = self.home / CREDENTIALS_FILE
+        credentials = self._find(CREDENTIALS_FILE)
         if config_file is not None:
             return Sources(self._environment, Path(config_file), credentials=credentials)
         current = self.current()
@@ -136,6 +145,6 @@ class Contexts:
         names_server = any(self._environment.get(name) for name in (API_HOST, API_PORT))
         if current is not None and not names_server:
             return Sources(self._environment, self.existing(current), current, credentials=self.credentials(current))
-        default = self.home / CONFIG_FILE
+        default = self._find(CONFIG_FILE)
         file = default if os.path.exists(default) else None  # `Path.exists` raises if the home directory is unreadable
         return Sources(self._environment, file, ignored_context=current, credentials=credentials)
