@@ -12,6 +12,7 @@ from pathlib import Path
 import grpc
 import pytest
 
+from littlehorse.server.storage.doctor import examine
 from tests.cluster.growth.servers import status_at
 from tests.faults.backups import lh
 from tests.faults.data_dirs import (
@@ -102,6 +103,14 @@ def test_files_after_a_stop_or_kill_are_sound(data_dirs: DataDirs) -> None:
         assert "No problems found." in result.stdout
         assert re.search(r"shard 0 .* \d+ runs", result.stdout)
         assert re.search(r"definitions .*known to every shard", result.stdout)
+
+
+def test_a_folder_without_segments_is_not_compared(data_dirs: DataDirs, tmp_path: Path) -> None:
+    """A mistake in `--whole-log` must not make sound data look damaged, nor create the folder."""
+    mistyped = tmp_path / "mistyped"
+    [finding] = examine(data_dirs["late"], mistyped)
+    assert (finding.is_sound, finding.text) == (False, f"{mistyped} has no segments of a log (log-*.seg)")
+    assert not mistyped.exists()
 
 
 def test_rocksdbs_own_log_is_bounded(data_dirs: DataDirs) -> None:

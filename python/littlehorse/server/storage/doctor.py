@@ -16,6 +16,7 @@ from littlehorse.shard.store_errors import DataDamaged
 CACHE_BYTES = 64 << 20
 # Prefix of lines that report a problem.
 PROBLEM = "BAD "
+SEGMENTS = "log-*.seg"
 # Added to problems of files that do not match each other, if the files show that they were copied.
 COPIED_IN_USE = "This is probably a copy that was made while the server ran: make copies with `lh backups create`."
 
@@ -32,6 +33,8 @@ class Finding:
 
 def examine(path: Path, whole_log: Path | None = None) -> list[Finding]:
     """Checks a data directory or backup without changing it. A part that cannot be read is reported as a finding."""
+    if whole_log is not None and not any(whole_log.glob(SEGMENTS)):
+        return [Finding(False, "whole log", f"{whole_log} has no segments of a log ({SEGMENTS})")]
     try:
         if index := backup_pieces.read(path):
             pieces = [(piece.name, examine(path / piece.name)) for piece in index.pieces]
