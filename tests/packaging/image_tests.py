@@ -11,6 +11,7 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -54,19 +55,29 @@ COUNT_ROOTS = "import ssl; print(ssl.create_default_context().cert_store_stats()
 
 
 @pytest.fixture(scope="module")
-def image(repository: Path, wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Image]:
-    """The image, with `/cafe.py`."""
+def built(
+    repository: Path, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Image]:
+    """The image, in which nothing has run. It has the wheel that LH_IMAGE_WHEEL names, or one of the last commit."""
     assert os.geteuid() == 0, "chroot and namespaces need root"
     assert [name for name in (*PROGRAMS, *compose.PROGRAMS, "openssl") if shutil.which(name) is None] == [], (
         "programs are missing"
     )
+    wheel = Path(os.environ.get("LH_IMAGE_WHEEL") or request.getfixturevalue("wheel")).resolve()
     folder = tmp_path_factory.mktemp("image")
     try:
-        built = build(repository / "deploy" / "Containerfile", wheel, folder)
-        (built.root / "cafe.py").write_text(CAFE, "utf-8")
-        yield built
+        yield build(repository / "deploy" / "Containerfile", wheel, folder)
     finally:
         shutil.rmtree(folder)
+
+
+@pytest.fixture(scope="module")
+def image(built: Image) -> Image:
+    """A copy with `/cafe.py` for the tests without an engine, which leave their runs and their code key in it."""
+    root = built.root.with_name("copy")
+    subprocess.run(["cp", "--archive", built.root, root], check=True)
+    (root / "cafe.py").write_text(CAFE, "utf-8")
+    return replace(built, root=root)
 
 
 @contextmanager
@@ -135,9 +146,9 @@ def test_a_webhook_over_tls_needs_the_root_certificates(image: Image, tmp_path: 
 
 
 @pytest.fixture(scope="module")
-def project(image: Image, repository: Path) -> Iterator[compose.Project]:
+def project(built: Image, repository: Path) -> Iterator[compose.Project]:
     """The server of `compose.yaml`. The path of the engine's socket must be short, so it is not below `tmp_path`."""
-    with tempfile.TemporaryDirectory() as folder, compose.project(repository, image, Path(folder)) as started:
+    with tempfile.TemporaryDirectory() as folder, compose.project(repository, built, Path(folder)) as started:
         started.run("docker compose -f deploy/compose.yaml up --detach --no-build")
         wait_for_server(started)
         yield started
