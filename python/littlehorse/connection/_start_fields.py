@@ -37,10 +37,11 @@ def with_result_schema(request: RunWfRequest, schema: str) -> RunWfRequest:
 def unknown_inputs_of(started: WfRun) -> list[str]:
     """Returns the fields of the inputs that a new run ignores, from the response to its start (03/E-6304)."""
     added: Any = UnknownFieldSet(started)
-    if not added:  # the usual case
-        return []
-    outcomes = (RunOutcome.FromString(field.data) for field in added if field.field_number == _OUTCOME_FIELD)
-    return [name for outcome in outcomes for name in outcome.unknown_fields]
+    names: list[str] = []
+    for field in added:
+        if field.field_number == _OUTCOME_FIELD:
+            names += RunOutcome.FromString(field.data).unknown_fields
+    return names
 
 
 def _with_text(request: RunWfRequest, tag: bytes, text: str) -> RunWfRequest:

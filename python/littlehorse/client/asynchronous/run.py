@@ -59,6 +59,7 @@ from littlehorse.client.waiting import (
     deadline,
     poll_delay,
 )
+from littlehorse.connection._polling import delay_after
 from littlehorse.connection.admin.admin_pb2 import (
     CancelWfRunRequest,
     ExceptionDetails,
@@ -648,13 +649,14 @@ class AsyncRun(Generic[R]):
         end = deadline(timeout) if end is None else end
         began, wait = time.monotonic(), Wait(self._connection.waits, end)
         while True:
-            next_check = min(time.monotonic() + poll_delay(began), end)
+            checked_at = time.monotonic()
             with wait:
-                run = await read_at_end(self._connection, self.wf_run_id, end - time.monotonic())
+                run = await read_at_end(self._connection, self.wf_run_id, end - checked_at)
                 if run.status in ENDS and not (self._may_be_replayed and await self._is_being_rescued(run)):
                     return run
                 if time.monotonic() >= end:
                     raise await self._timeout_error(run, "has not ended", timeout)
+            next_check = min(checked_at + delay_after(checked_at - began), end)
             await self._connection.sleep(max(next_check - time.monotonic(), 0))
 
     async def _is_being_rescued(self, run: WfRun) -> bool:

@@ -21,7 +21,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import astuple, dataclass, replace
-from functools import partial
+from functools import lru_cache, partial
 from typing import NamedTuple
 
 import grpc
@@ -133,8 +133,14 @@ _DEFAULT_BRANCH = _Branch()
 
 def _new_branch(retries: int, timeout_seconds: int | None, backoff: Backoff, nulls: tuple[str, ...] = ()) -> _Branch:
     """Returns a branch that equals the branch which `_branches_of` will read back from its node."""
-    backoff = Backoff.from_message(backoff.to_message()) if retries else DEFAULT_BACKOFF
+    backoff = _as_stored(backoff) if retries else DEFAULT_BACKOFF
     return _Branch(retries, timeout_seconds or TIMEOUT_SECONDS_DEFAULT, nulls, backoff)
+
+
+@lru_cache(256)
+def _as_stored(backoff: Backoff) -> Backoff:
+    """Returns a backoff with the precision of its message. Every job asks for that, and few backoffs differ."""
+    return Backoff.from_message(backoff.to_message())
 
 
 def _branch_for(
