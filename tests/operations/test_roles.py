@@ -15,6 +15,7 @@ import grpc
 import pytest
 
 from littlehorse.client import NotAllowed
+from littlehorse.connection.admin.admin_pb2 import CreateRepairRequest
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest
 from littlehorse.durable import application, ask_signed, deploy, emit, task, workflow
 from littlehorse.model import (
@@ -74,7 +75,7 @@ async def payment(euros: int) -> None:
 
 
 @workflow(searchable=["euros"])
-async def purchase(euros: int) -> None:
+async def purchase(euros: int, chat: list[dict[str, str]] | None = None) -> None:
     await emit("requested", euros)
     await pay(0)
     await ask_signed(SignOff, group="finance")
@@ -86,8 +87,9 @@ def staff(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Staff]:
     """The purchases `done` and `failed` are signed, and `open` waits for its signature."""
     with staff_of(tmp_path_factory.mktemp("roles"), purchase, payment) as staff:
         client = staff.client(ADMIN)
+        chat = [{"role": "user", "content": "Hi"}]
         for key, euros, status in (("done", 900, "COMPLETED"), ("failed", -1, "ERROR"), ("open", 5, "")):
-            run = client.start("purchase", key=key, inputs={"euros": euros})
+            run = client.start("purchase", key=key, inputs={"euros": euros, "chat": chat})
             form = open_form(run, "finance")
             if status:
                 staff.answer("signer", form, {"approved": True})
@@ -102,6 +104,14 @@ def staff(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Staff]:
         assert [staff.lh(ADMIN, *shlex.split(command)) for command in commands] == [0] * len(commands)
         staff.call(ADMIN, "SearchWfRun", SearchWfRunRequest(wf_spec_name="purchase"))  # brings the counts up to date
         yield staff
+
+
+@pytest.fixture(scope="module")
+def generated_ids(staff: Staff) -> dict[str, str]:
+    """The ids of the open form, and of a repair that finds no run. On-call sees only its own repairs (08/E-5421)."""
+    form = open_form(staff.client(ADMIN).run_by_id("open"), "finance")
+    repair = staff.call("on-call", "CreateRepair", CreateRepairRequest(wf_spec="purchase", failure="NEVER_RAISED"))
+    return {"form": form.id.partition("/")[2], "repair": repair.id}
 
 
 def dashboard_of(staff: Staff, role: str) -> closing[ServerClient]:
@@ -120,7 +130,7 @@ TASKS = "auditor reader"
 WORKERS = "any-worker pay-worker team-worker"
 FORMS = "auditor reader support assistant"
 
-# The request of a page, and the roles for which it opens.
+# The request of a page, and the roles for which it opens. Braces stand for `generated_ids`.
 PAGES = {
     "me": ALL_ROLES,
     "tenants": ALL_ROLES,
@@ -140,6 +150,7 @@ PAGES = {
     "timeline id=done": ONE_RUN,
     "inputs id=done": ONE_RUN,
     "text id=done": ONE_RUN,
+    "conversation id=done name=chat": ONE_RUN,
     "compare one=done other=failed": ONE_RUN,
     "workflows": DEFINITIONS,
     "workflow name=purchase": DEFINITIONS,
@@ -149,6 +160,7 @@ PAGES = {
     "compare-versions workflow=purchase one=0.0 other=0.0": ONE_RUN,
     "event-form name=note": f"{TASKS} deployer on-call",
     "repairs": ONE_RUN,
+    "repair id={repair}": ONE_RUN,
     "repair-plan workflow=purchase status=ERROR": ONE_RUN,
     "saved-views": ALL_ROLES,
     "tasks": f"{TASKS} on-call",
@@ -158,6 +170,7 @@ PAGES = {
     "definition kind=workflow name=purchase version=0.0": DEFINITIONS,
     "definition kind=task name=pay": f"{TASKS} {WORKERS} deployer on-call",
     "inbox": f"{FORMS} clerk",
+    "piece-of-work run=open task={form}": f"{FORMS} clerk",
     "signature-export": FORMS,
     "access": "reader",
     "notifications": "reader",
@@ -212,10 +225,14 @@ def exit_code(staff: Staff, role: str, command: str) -> object:
         return ended.code
 
 
+def test_every_view_has_a_row() -> None:
+    assert {request.split()[0] for request in PAGES} == set(VIEWS)
+
+
 @pytest.mark.parametrize("role", ROLES)
-def test_pages(staff: Staff, role: str) -> None:
+def test_pages(staff: Staff, generated_ids: dict[str, str], role: str) -> None:
     with dashboard_of(staff, role) as client:
-        opened = {request for request in PAGES if opens(client, request)}
+        opened = {request for request in PAGES if opens(client, request.format_map(generated_ids))}
     assert opened == {request for request, roles in PAGES.items() if role in roles.split()}
 
 
