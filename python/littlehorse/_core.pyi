@@ -4,6 +4,21 @@ from collections.abc import Callable, Mapping, Sequence
 from types import CellType
 from typing import Any, TypeAlias, TypeVar, final
 
+from littlehorse.server._engine_values import (
+    ArchivedLog,
+    EndedRuns,
+    Finding,
+    Identity,
+    LogExtent,
+    MetaKey,
+    MetaRow,
+    NodeRunEntry,
+    RunRow,
+    ShardLoad,
+    ShardLogEnd,
+    StartKey,
+)
+from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.ports import AuditRecord, ColdHandler, IdentityProvider, Store
 
 _T = TypeVar("_T")
@@ -65,8 +80,8 @@ class Engine:
         """Waits for a fatal error, and returns the name of its `FailureKind` and its reason; None = timeout passed."""
     def meta_get(self, key: bytes, /) -> tuple[int, bytes] | None:
         """Returns version and value of a metadata entry, including every acknowledged write."""
-    def meta_scan(self, prefix: bytes, start: bytes, limit: int, /) -> list[tuple[bytes, int, bytes]]:
-        """Returns up to `limit` metadata entries with this prefix and key >= start, ascending: key, version, value."""
+    def meta_scan(self, prefix: bytes, start: bytes, limit: int, /) -> list[MetaRow]:
+        """Returns up to `limit` metadata entries with this prefix and key >= start, ascending."""
     def meta_write(
         self,
         expects: list[tuple[bytes, int]],
@@ -116,20 +131,12 @@ class Engine:
         """Returns the metrics of this server: names, labels and values. Never waits."""
     def member_metrics(self, /) -> list[tuple[str, list[tuple[str, str]], float]]:
         """Returns only the metrics about its disk space, its clock, its removal and the other servers."""
-    def task_loads(self, timeout_ms: int, /) -> list[tuple[tuple[str, str], int, int, int, int]]:
-        """Returns for the shards that it leads: tenant and TaskDef, waiting tasks, ms of the wait, running, workers."""
-    def ended_runs(self, /) -> list[tuple[tuple[str, str], str, int]]:
-        """Returns the runs that have ended while it led their shards: tenant and workflow, status, number."""
-    def group_statuses(
-        self, /
-    ) -> list[tuple[int, int, int, list[int], list[int], bool, int, int, list[tuple[int, int, bool, bool]], bool]]:
-        """Returns the group status of each shard, as this server sees it: run shards by number, then metadata.
-
-        Shard, leader (0 = none), term, voters, learners, whether the members are changing, last applied entry, last
-        entry in the log; on the leader for each other server: number, up to which entry it has the log, whether it was
-        active within the last second, whether it needs a data copy because entries are compacted; then whether this
-        server itself needs one.
-        """
+    def task_loads(self, timeout_ms: int, /) -> list[ShardLoad]:
+        """Returns the load of each TaskDef in each shard that this server leads."""
+    def ended_runs(self, /) -> list[EndedRuns]:
+        """Returns the runs that have ended while this server led their shards."""
+    def group_statuses(self, /) -> list[GroupStatus]:
+        """Returns the group status of each shard, as this server sees it: run shards by number, then metadata."""
     def known_metadata(self, prefix: bytes, /) -> list[bytes]:
         """Returns values of metadata that this server has applied, by prefix of their keys. Works without a leader."""
     def known_metadata_keys(self, prefix: bytes, /) -> list[bytes]:
@@ -180,11 +187,10 @@ class Engine:
         """
     def pin_log(self, /) -> LogPin:
         """Keeps the log files unchanged, for a backup, until the returned pin is released."""
-    def retain_log(self, first: int | None, /) -> tuple[int, int, int] | None:
+    def retain_log(self, first: int | None, /) -> LogExtent | None:
         """Retains the log files from the segment `first` on until the next call, for the archive; None = none of them.
 
-        Returns the range that may be read: first and last segment, and the end of the last one in bytes. None while the
-        log is empty.
+        Returns the range that may be read; None while the log is empty.
         """
     def applied_erasures(self, /) -> int:
         """Returns how many commands that erase personal data this server has applied since its start."""
@@ -230,12 +236,8 @@ class LogPin:
     def release(self, /) -> None:
         """Allows the engine to change its log files again. Harmless if the pin is already released."""
 
-def stored_identity(data_dir: str, /) -> tuple[bool, int, int, bytes, int, bytes | None] | None:
-    """Returns the identity of a directory; None if it has none.
-
-    Whether it is a backup, its number of run shards, its creation time (ms since the epoch), its cluster, its number in
-    the cluster, and the cluster whose data it is a copy of.
-    """
+def stored_identity(data_dir: str, /) -> Identity | None:
+    """Returns the identity of a data directory or backup; None if it is neither. OSError: it is damaged."""
 
 def stored_member(data_dir: str, /) -> tuple[bytes, int] | None:
     """Returns the cluster and the number of a server, also if SHARDS is damaged or a bit of IDENTITY has flipped; None
@@ -256,8 +258,8 @@ def carry_over_votes(data_dir: str, copy: str, /) -> bool:
     damage, or an error of the disk.
     """
 
-def inspect_stopped(data_dir: str, stores: Sequence[Store | None], /) -> tuple[bool, list[tuple[int, int, int]]]:
-    """Returns whether a stopped server is the only voter, and its log's end: shard, term, index. OSError: damage."""
+def inspect_stopped(data_dir: str, stores: Sequence[Store | None], /) -> tuple[bool, list[ShardLogEnd]]:
+    """Returns whether a stopped server is the only voter, and where its log ends. OSError: damage."""
 
 def salvage(damaged: Sequence[Store], new: Sequence[Store], /) -> list[str]:
     """Copies everything intact from damaged stores to empty ones; returns what is lost, by kind and id.
@@ -281,19 +283,10 @@ def copy_log(data_dir: str, stores: Sequence[Store | None], target: str, /, *, a
     `data_dir` is the original: a backup, or the directory of a stopped server, whose lock the caller holds.
     """
 
-def restore_until(
-    archives: Sequence[tuple[str, int, int, int, Sequence[Store | None]]],
-    target: str,
-    /,
-    *,
-    cluster: bytes,
-    until_ms: int,
-) -> None:
+def restore_until(archives: Sequence[ArchivedLog], target: str, /, *, cluster: bytes, until_ms: int) -> None:
     """Brings the copied stores of backups to a later moment; writes log and identity of their directory `target`.
 
-    `archives` has the logs of servers of `cluster`: directory, first and last segment, archived bytes of the last one,
-    and the stores of the shards that are restored from it, run shards in order, then metadata. OSError: damage, a full
-    disk, or an archive that ends too early.
+    `archives` has the logs of servers of `cluster`. OSError: damage, a full disk, or an archive that ends too early.
     """
 
 def init_logging(as_json: bool, /) -> None:
@@ -334,8 +327,8 @@ def meta_key(kind: int, tenant: str, name: str, numbers: list[int], /) -> bytes:
 def meta_prefix(kind: int, tenant: str, name: str | None, /) -> bytes:
     """Returns the prefix of all definitions of a kind in a tenant, or of all versions of one name."""
 
-def parse_meta_key(key: bytes, numbers: int, /) -> tuple[int, str, str, list[int]]:
-    """Returns kind, tenant, name and version numbers of a meta key."""
+def parse_meta_key(key: bytes, numbers: int, /) -> MetaKey:
+    """Returns the parts of a meta key that has this many version numbers."""
 
 def index_prefix(tenant: str, kind: int, components: list[str], /) -> bytes:
     """Returns the prefix of index entries (see `lh_machine::key::IndexKind`).
@@ -349,8 +342,8 @@ def index_value(value: bytes, /) -> str | None:
 def counts_prefix(tenant: str, wf_spec: str | None, /) -> bytes:
     """Returns the prefix of the counts of runs of a tenant, or of one WfSpec. Values are RunCounts."""
 
-def parse_counts_key(key: bytes, /) -> tuple[str, int, int, int]:
-    """Returns what these counts belong to: WfSpec, major version, revision, day of the start since the epoch."""
+def parse_counts_key(key: bytes, /) -> StartKey:
+    """Returns what these counts belong to."""
 
 def metrics_prefix(tenant: str, kind: int, name: str, numbers: list[int], /) -> tuple[bytes, int]:
     """Returns the prefix of the MetricWindows of a WfSpec or TaskDef (empty: all of the tenant), and their retention.
@@ -371,14 +364,11 @@ def current_minute_key() -> bytes:
 def trees_prefix(tenant: str, /) -> bytes:
     """Returns the prefix of the records of all trees of a tenant."""
 
-def node_runs_in(key: bytes, value: bytes, status: int, /) -> list[tuple[int, str, bytes]]:
-    """Returns the NodeRuns in this status in one record of a tree: arrival time in ms, id as text, serialized id."""
+def node_runs_in(key: bytes, value: bytes, status: int, /) -> list[NodeRunEntry]:
+    """Returns the NodeRuns in this status in one record of a tree."""
 
-def run_row(run_record: bytes, /) -> tuple[bytes, list[bytes], list[bytes], list[bytes]] | None:
-    """Returns a run as lists show it: serialized WfRun, Variables of thread 0, current NodeRuns, their TaskRuns.
-
-    Masked as clients may see them; None if the record does not belong to a run.
-    """
+def run_row(run_record: bytes, /) -> RunRow | None:
+    """Returns a run as lists show it; None if the record does not belong to a run."""
 
 def present_values(shown: bytes, variables: list[bytes], /) -> bytes:
     """Returns the serialized `ShownValues` of a signed form with the present values of these serialized Variables."""
@@ -444,13 +434,12 @@ def stored_run_shards(data_dir: str, /) -> int | None:
 def shard_of(tenant: str, root_id: str, run_shards: int, /) -> int:
     """Returns the run shard that owns the tree with this root id."""
 
-def examine(data_dir: str, stores: list[Store | None], whole_log: str | None, /) -> list[tuple[bool, str, str, bool]]:
+def examine(data_dir: str, stores: list[Store | None], whole_log: str | None, /) -> list[Finding]:
     """Examines log, stores, indexes and their agreement in the directory of a stopped server; changes nothing.
 
     `stores` are the run shards' in order, then the metadata group's; None = could not be opened. `whole_log` is a
     directory with every segment that the log ever had: if it is given, a replay from the first entry is compared, too.
-    Rows: whether a part is sound, which part was examined, what was found. OSError: no data directory, in use, identity
-    or log lost.
+    OSError: no data directory, in use, identity or log lost.
     """
 
 _Status: TypeAlias = tuple[int, str, bytes, bool, bool]

@@ -36,6 +36,7 @@ from littlehorse.model import (
     WorkflowEventDef,
     WorkflowEventDefId,
 )
+from littlehorse.server._engine_values import MetaKey, MetaRow, NodeRunEntry, RunRow
 from littlehorse.server.definitions import Definitions, Kind
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.check_pb2 import CheckedWfSpec
@@ -63,10 +64,10 @@ class FakeKeys:
         prefix = bytes([kind]) + _text(tenant)
         return prefix if name is None else prefix + _text(name)
 
-    def parse_meta_key(self, key: bytes, numbers: int, /) -> tuple[int, str, str, list[int]]:
+    def parse_meta_key(self, key: bytes, numbers: int, /) -> MetaKey:
         tenant, remaining = key[1:].split(b"\0\1", 1)
         name, remaining = remaining.split(b"\0\1", 1)
-        return key[0], tenant.decode(), name.decode(), list(struct.unpack(f">{numbers}I", remaining))
+        return MetaKey(key[0], tenant.decode(), name.decode(), struct.unpack(f">{numbers}I", remaining))
 
     def index_prefix(self, tenant: str, kind: int, components: list[str], /) -> bytes:
         return b"I" + _text(tenant) + bytes([kind]) + b"".join(_text(component) for component in components)
@@ -88,10 +89,10 @@ class FakeKeys:
     def trees_prefix(self, tenant: str, /) -> bytes:
         return b"T" + _text(tenant)
 
-    def node_runs_in(self, _key: bytes, value: bytes, status: int, /) -> list[tuple[int, str, bytes]]:
+    def node_runs_in(self, _key: bytes, value: bytes, status: int, /) -> list[NodeRunEntry]:
         found = [node.node_run for node in RunRecord.FromString(value[len(FORMAT) :]).nodes]
         return [
-            (
+            NodeRunEntry(
                 node.arrival_time.ToMilliseconds(),
                 f"{run_name(node.id.wf_run_id)}/{node.id.position}",
                 node.id.SerializeToString(),
@@ -100,9 +101,10 @@ class FakeKeys:
             if node.status == status
         ]
 
-    def run_row(self, run_record: bytes, /) -> tuple[bytes, list[bytes], list[bytes], list[bytes]] | None:
+    def run_row(self, run_record: bytes, /) -> RunRow | None:
         record = RunRecord.FromString(run_record.removeprefix(FORMAT))
-        return record.wf_run.SerializeToString(), [], [node.node_run.SerializeToString() for node in record.nodes], []
+        node_runs = [node.node_run.SerializeToString() for node in record.nodes]
+        return RunRow(record.wf_run.SerializeToString(), [], node_runs, [])
 
     def counts_prefix(self, tenant: str, wf_spec: str | None, /) -> bytes:
         return b"N" + _text(tenant) + _text(wf_spec or "")
@@ -177,9 +179,9 @@ class FakeEngine:
     def meta_get(self, key: bytes, /) -> tuple[int, bytes] | None:
         return self.meta.get(key)
 
-    def meta_scan(self, prefix: bytes, start: bytes, limit: int, /) -> list[tuple[bytes, int, bytes]]:
+    def meta_scan(self, prefix: bytes, start: bytes, limit: int, /) -> list[MetaRow]:
         found = sorted(key for key in self.meta if key.startswith(prefix) and key >= start)
-        return [(key, *self.meta[key]) for key in found[:limit]]
+        return [MetaRow(key, *self.meta[key]) for key in found[:limit]]
 
     def meta_write(
         self, expects: list[tuple[bytes, int]], writes: list[tuple[bytes, bytes | None]], timeout_ms: int, /
@@ -239,7 +241,7 @@ class FakeEngine:
     def _check_struct_def(self, tenant: str, request: bytes, now_ms: int) -> bytes:
         put = PutStructDefRequest.FromString(request)
         prefix = self.keys.meta_prefix(Kind.STRUCT_DEF, tenant, put.name)
-        versions = [StructDef.FromString(value) for _, _, value in self.meta_scan(prefix, prefix, 1000)]
+        versions = [StructDef.FromString(row.value) for row in self.meta_scan(prefix, prefix, 1000)]
         if versions and versions[-1].struct_def == put.struct_def:
             return versions[-1].SerializeToString()
         version = versions[-1].id.version + 1 if versions else 0
@@ -258,8 +260,8 @@ class FakeEngine:
         )
         checked = CheckedWfSpec()
         if stored:
-            latest = WfSpec.FromString(stored[-1][2])
-            checked.seen.add(key=stored[-1][0], version=stored[-1][1])
+            latest = WfSpec.FromString(stored[-1].value)
+            checked.seen.add(key=stored[-1].key, version=stored[-1].version)
             if latest.thread_specs == wf_spec.thread_specs:
                 checked.wf_spec.CopyFrom(latest)
                 checked.unchanged = True
@@ -300,7 +302,7 @@ class FakeEngine:
     def _check_user_task_def(self, tenant: str, request: bytes, now_ms: int) -> bytes:
         put = PutUserTaskDefRequest.FromString(request)
         prefix = self.keys.meta_prefix(Kind.USER_TASK_DEF, tenant, put.name)
-        versions = [UserTaskDef.FromString(value) for _, _, value in self.meta_scan(prefix, prefix, 1000)]
+        versions = [UserTaskDef.FromString(row.value) for row in self.meta_scan(prefix, prefix, 1000)]
         if versions and list(versions[-1].fields) == list(put.fields):
             return versions[-1].SerializeToString()
         version = versions[-1].version + 1 if versions else 0

@@ -27,6 +27,7 @@ from littlehorse.model import (
     TaskDefId,
     TenantId,
 )
+from littlehorse.server._engine_values import Identity
 from littlehorse.server.engine import stored_run_shards
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.job_thread import JobThread
@@ -272,9 +273,9 @@ class FailingEngine:
     def known_metadata(self, prefix: bytes) -> list[bytes]:
         return []
 
-    def stored_identity(self, _data_dir: str) -> composition.engine.Identity | None:
+    def stored_identity(self, _data_dir: str) -> Identity | None:
         """Returns the identity of a new directory."""
-        return composition.engine.Identity(False, 1, 0, bytes(16), 1, None)
+        return Identity(False, 1, 0, bytes(16), 1, None)
 
     def wall_ms(self) -> int:
         return 0

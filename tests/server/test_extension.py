@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import errno
+import subprocess
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -22,7 +24,9 @@ from littlehorse.model import (
     TaskDefId,
     TaskDefIdList,
 )
+from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.internal.engine_settings_pb2 import EngineSettings
 from littlehorse.server.rpc.principal import all_rights
 from littlehorse.server.settings.listeners import Listener
@@ -178,6 +182,29 @@ def test_a_panic_ends_the_call_alone(fixture: EngineFixture) -> None:
     fixture.handler = lambda _rpc: TaskDef(id=TaskDefId(name="next")).SerializeToString()
     assert fixture.get().id.name == "next"
     fixture.engine.stop(0)
+
+
+def test_the_status_of_a_group(fixture: EngineFixture) -> None:
+    """A single server leads its groups, and has applied the principal that the fixture has stored."""
+    runs, metadata = fixture.engine.group_statuses()
+    fixture.engine.stop(0)
+    assert (runs.name, metadata.name) == ("0", "metadata")
+    assert 0 < metadata.applied_index <= metadata.last_index
+    without_positions = metadata._replace(term=0, applied_index=0, last_index=0)
+    assert without_positions == GroupStatus(METADATA_SHARD, 1, 0, frozenset({1}), frozenset(), False, 0, 0)
+
+
+def test_a_class_with_another_order_of_fields_is_refused() -> None:
+    """The extension fills the fields by position, so it would give them each other's values."""
+    program = """
+import collections
+from littlehorse.server import _engine_values, engine
+_engine_values.MetaKey = collections.namedtuple("MetaKey", "kind name tenant numbers")
+engine.keys.parse_meta_key(engine.keys.meta_key(%d, "default", "ann", []), 0)
+"""
+    command = [sys.executable, "-c", program % Kind.PRINCIPAL]
+    ended = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert "TypeError: littlehorse.server._engine_values.MetaKey has the fields" in ended.stderr
 
 
 def test_a_busy_store_is_retried(tmp_path: Path) -> None:

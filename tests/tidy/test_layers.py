@@ -147,7 +147,9 @@ LAYERS: dict[str, Sequence[str]] = {
         "settings permissions job_thread",
         "data_services",
         "definitions engine",
-        "engine_port ports errors",
+        "engine_port",
+        "_engine_values",
+        "ports errors",
     ),
     "server.cluster.": (
         "stopped_shards replacement",

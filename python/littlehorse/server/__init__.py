@@ -16,7 +16,7 @@ cluster/                resharding/ → local_member.py → placement/ → trans
 monitoring/             logs, metrics, probes; server.py registers the problems of the other parts
 storage/                data directory, open stores, doctor, salvage
 tokens/                 verifies and introspects bearer tokens
-settings/, data_services.py, definitions.py, engine.py, ports.py
+settings/, data_services.py, definitions.py, engine.py, _engine_values.py, ports.py
 ```
 
 Code below `services.py` gets `DataServices`: the metadata and the stores, without cluster and backups.

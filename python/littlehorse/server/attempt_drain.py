@@ -10,8 +10,8 @@ import logging
 import time
 from typing import Protocol
 
+from littlehorse.server._engine_values import ShardLoad
 from littlehorse.server.errors import RpcError
-from littlehorse.server.monitoring.work_metrics import TaskLoadRow
 
 logger = logging.getLogger(__name__)
 
@@ -27,7 +27,7 @@ class DrainedEngine(Protocol):
 
     def stop_dispatching(self) -> None: ...
     def flush_all(self, shards: list[int], timeout_ms: int, /) -> list[int]: ...
-    def task_loads(self, timeout_ms: int, /) -> list[TaskLoadRow]: ...
+    def task_loads(self, timeout_ms: int, /) -> list[ShardLoad]: ...
 
 
 def drain_attempts(engine: DrainedEngine, run_shards: int, seconds: float) -> float:
@@ -54,4 +54,4 @@ def drain_attempts(engine: DrainedEngine, run_shards: int, seconds: float) -> fl
 def _count_running(engine: DrainedEngine, run_shards: int, timeout_seconds: float) -> int:
     timeout_ms = int(timeout_seconds * 1000)
     engine.flush_all(list(range(run_shards)), timeout_ms)  # a shard counts its attempts when it flushes
-    return sum(running for _, _, _, running, _ in engine.task_loads(timeout_ms))
+    return sum(load.running for load in engine.task_loads(timeout_ms))

@@ -179,7 +179,7 @@ class Definitions:
     def in_all_tenants(self, kind: Kind) -> Iterator[tuple[str, StoredDefinition]]:
         """Yields every definition of a kind with its tenant."""
         for stored in self._scan(kind, bytes([kind])):
-            yield self._keys.parse_meta_key(stored.key, kind.version_numbers)[1], stored
+            yield self._keys.parse_meta_key(stored.key, kind.version_numbers).tenant, stored
 
     def scan(
         self, kind: Kind, tenant: str, name: str, numbers: tuple[int, ...] = (), *, is_after: bool = False
@@ -286,7 +286,7 @@ class Definitions:
         for key, value in change.writes:
             if len(key) <= NAME_BYTES_MAX or value is None or change.expects.get(key) != 0 or key[0] == Kind.QUOTA:
                 continue
-            name = self._keys.parse_meta_key(key, Kind(key[0]).version_numbers)[2]
+            name = self._keys.parse_meta_key(key, Kind(key[0]).version_numbers).name
             if (length := len(name.encode())) > NAME_BYTES_MAX:
                 raise invalid(f"The name {name[:40]}… has {length} bytes; it can have {NAME_BYTES_MAX}.")
 
@@ -294,10 +294,10 @@ class Definitions:
         chunk = SCAN_CHUNK_MIN
         while True:
             entries = self._engine.meta_scan(prefix, max(start, prefix), chunk)
-            for key, version, value in entries:
-                _, _, name, numbers = self._keys.parse_meta_key(key, kind.version_numbers)
-                yield StoredDefinition(key, name, tuple(numbers), version, value)
+            for entry in entries:
+                parts = self._keys.parse_meta_key(entry.key, kind.version_numbers)
+                yield StoredDefinition(entry.key, parts.name, parts.numbers, entry.version, entry.value)
             if len(entries) < chunk:
                 return
-            start = entries[-1][0] + b"\0"
+            start = entries[-1].key + b"\0"
             chunk = min(chunk * 2, SCAN_CHUNK)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from littlehorse import _core
 from littlehorse.server.engine_port import KeyLayout
@@ -29,7 +28,9 @@ inspect_stopped = _core.inspect_stopped
 is_copied_in_use = _core.is_copied_in_use
 logged_shards = _core.logged_shards
 machine_version = _core.machine_version
+restore_until = _core.restore_until
 salvage = _core.salvage
+stored_identity = _core.stored_identity
 stored_member = _core.stored_member
 stored_run_shards = _core.stored_run_shards
 write_member_identity = _core.write_member_identity
@@ -56,47 +57,3 @@ def create(
 def lock(data_dir: str, *, shared: bool = False) -> _core.DirectoryLock:
     """Locks a data directory: exclusively, as a server does, or `shared` with other readers. Raises OSError."""
     return _core.DirectoryLock(data_dir, shared=shared)
-
-
-@dataclass(frozen=True, slots=True)
-class Identity:
-    """Content of a directory's identity file; `created_ms` is the time of its creation, in ms since the epoch."""
-
-    is_backup: bool
-    run_shards: int
-    created_ms: int
-    cluster: bytes
-    server: int
-    """Number in the cluster; 1 = its first server."""
-    copy_of: bytes | None
-    """Cluster from which the data were copied."""
-
-
-def stored_identity(data_dir: str) -> Identity | None:
-    """Returns the identity of a data directory or backup; None if it is neither. Raises OSError if it is damaged."""
-    stored = _core.stored_identity(data_dir)
-    return None if stored is None else Identity(*stored)
-
-
-@dataclass(frozen=True, slots=True)
-class ArchivedLog:
-    """The archived log of one server, and the copied stores of the shards that are restored from it."""
-
-    directory: str
-    first: int
-    """Number of the first segment that the stores need."""
-    last: int
-    """Number of the last segment."""
-    end: int
-    """Archived bytes of the last segment."""
-    stores: Sequence[Store | None]
-    """The stores of the run shards in order, then metadata; None = the shard is restored from another server's log."""
-
-
-def restore_until(logs: Sequence[ArchivedLog], target: str, *, cluster: bytes, until_ms: int) -> None:
-    """Applies to the stores what servers of a cluster had logged by a moment, and writes the log that continues them.
-
-    Raises OSError: the archive is damaged or ends too early, or the disk is full.
-    """
-    archives = [(log.directory, log.first, log.last, log.end, log.stores) for log in logs]
-    _core.restore_until(archives, target, cluster=cluster, until_ms=until_ms)

@@ -39,18 +39,12 @@ use lh_core::{
 use crate::{
     checks::{self, CheckResult},
     cold_threads::ColdThreads,
-    errors,
-    groups::{self, GroupRow},
+    errors, groups,
     identity_provider::PythonIdentityProvider,
     log_copy::{DirectoryLock, LogPin},
+    named_tuples::{ENGINE_VALUES, NamedTuple, named_tuple},
     store::PythonStore,
 };
-
-/// Tenant and name of a TaskDef, and the fields of its `TaskLoad`.
-type TaskLoadRow = ((String, String), usize, i64, usize, usize);
-
-/// A metadata entry as Python sees it: key, version, value.
-type MetaRow<'py> = (Bound<'py, PyBytes>, u64, Bound<'py, PyBytes>);
 
 /// Converts the settings of one listener.
 fn listener(listener: engine_settings::ListenerSettings) -> PyResult<ListenerSettings> {
@@ -278,13 +272,14 @@ impl Engine {
         prefix: &[u8],
         start: &[u8],
         limit: usize,
-    ) -> PyResult<Vec<MetaRow<'py>>> {
+    ) -> PyResult<Vec<NamedTuple<'py>>> {
         let snapshot = self.request(py, engine::Engine::metadata)?;
         let entries = snapshot.range(start.max(prefix).to_vec()..).take_while(|(key, _)| key.starts_with(prefix));
         let row = |(key, entry): (&Vec<u8>, &lh_machine::state::MetaValue)| {
-            (PyBytes::new(py, key), entry.version, PyBytes::new(py, &entry.value))
+            let (key, value) = (PyBytes::new(py, key), PyBytes::new(py, &entry.value));
+            named_tuple!(py, ENGINE_VALUES, MetaRow { key, version: entry.version, value })
         };
-        Ok(entries.take(limit).map(row).collect())
+        entries.take(limit).map(row).collect()
     }
 
     #[pyo3(signature = (expects, writes, timeout_ms, /, expected_sequence=None))]
@@ -390,18 +385,32 @@ impl Engine {
     }
 
     #[pyo3(signature = (timeout_ms, /))]
-    fn task_loads(&self, py: Python<'_>, timeout_ms: u64) -> PyResult<Vec<TaskLoadRow>> {
+    fn task_loads<'py>(&self, py: Python<'py>, timeout_ms: u64) -> PyResult<Vec<NamedTuple<'py>>> {
         let loads = self.request(py, |engine| engine.task_loads(Duration::from_millis(timeout_ms)))?;
-        Ok(loads
-            .into_iter()
-            .map(|(names, load)| (names, load.waiting, load.waited_ms, load.running, load.workers))
-            .collect())
+        let rows = loads.into_iter().map(|((tenant, task_def), load)| {
+            named_tuple!(
+                py,
+                ENGINE_VALUES,
+                ShardLoad {
+                    tenant,
+                    task_def,
+                    waiting: load.waiting,
+                    waited_ms: load.waited_ms,
+                    running: load.running,
+                    workers: load.workers
+                }
+            )
+        });
+        rows.collect()
     }
 
     #[pyo3(signature = (/))]
-    fn ended_runs(&self) -> Vec<((String, String), &'static str, u64)> {
-        let counts = self.engine.ended_runs().into_iter();
-        counts.map(|(end, count)| ((end.tenant, end.workflow), end.status.as_str_name(), count)).collect()
+    fn ended_runs<'py>(&self, py: Python<'py>) -> PyResult<Vec<NamedTuple<'py>>> {
+        let rows = self.engine.ended_runs().into_iter().map(|(end, runs)| {
+            let status = end.status.as_str_name();
+            named_tuple!(py, ENGINE_VALUES, EndedRuns { tenant: end.tenant, workflow: end.workflow, status, runs })
+        });
+        rows.collect()
     }
 
     #[pyo3(signature = (timeout_ms, /))]
@@ -412,8 +421,9 @@ impl Engine {
     }
 
     #[pyo3(signature = (/))]
-    fn group_statuses(&self, py: Python<'_>) -> PyResult<Vec<GroupRow>> {
-        Ok(self.request(py, engine::Engine::group_statuses)?.into_iter().map(groups::group_row).collect())
+    fn group_statuses<'py>(&self, py: Python<'py>) -> PyResult<Vec<NamedTuple<'py>>> {
+        let statuses = self.request(py, engine::Engine::group_statuses)?;
+        statuses.into_iter().map(|(shard, group)| groups::group_status(py, shard, group)).collect()
     }
 
     #[pyo3(signature = (prefix, /))]
@@ -524,9 +534,14 @@ impl Engine {
     }
 
     #[pyo3(signature = (first, /))]
-    fn retain_log(&self, py: Python<'_>, first: Option<u64>) -> PyResult<Option<(u64, u64, u64)>> {
-        let extent = self.request(py, |engine| engine.retain_log(first))?;
-        Ok(extent.map(|extent| (extent.first, extent.last, extent.end)))
+    fn retain_log<'py>(&self, py: Python<'py>, first: Option<u64>) -> PyResult<Option<NamedTuple<'py>>> {
+        let Some(extent) = self.request(py, |engine| engine.retain_log(first))? else { return Ok(None) };
+        named_tuple!(
+            py,
+            ENGINE_VALUES,
+            LogExtent { first_segment: extent.first, last_segment: extent.last, end: extent.end }
+        )
+        .map(Some)
     }
 
     #[pyo3(signature = (/))]

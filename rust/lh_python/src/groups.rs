@@ -1,13 +1,17 @@
 //! Converts the status of shard groups, and changes of their members, between Rust and Python.
 
-use pyo3::{exceptions::PyValueError, prelude::*};
+use pyo3::{
+    exceptions::PyValueError,
+    prelude::*,
+    types::{PyDict, PyFrozenSet},
+};
 
 use lh_core::ports::{GroupStatus, MemberChange, supported_machine_version};
 
-/// Shard, leader (0 = none), term, voters, learners, whether the members are changing, last applied entry, last entry
-/// in the log; on the leader for each other server: number, up to which entry it has the log, whether it was active
-/// recently, whether it needs a data copy; then whether this server itself needs one.
-pub type GroupRow = (u32, u64, u64, Vec<u64>, Vec<u64>, bool, u64, u64, Vec<(u64, u64, bool, bool)>, bool);
+use crate::named_tuples::{NamedTuple, named_tuple};
+
+/// Module of Python's `GroupStatus` and `PeerProgress`.
+const GROUPS: &str = "littlehorse.server.cluster.membership.groups";
 
 /// Returns the latest machine version that this program supports; see `lh_machine::MachineVersion`.
 #[pyfunction]
@@ -16,22 +20,37 @@ pub fn machine_version() -> u32 {
     supported_machine_version()
 }
 
-/// Converts the status of a group to a row.
-pub fn group_row((shard, group): (u32, GroupStatus)) -> GroupRow {
-    let GroupStatus {
-        leader,
-        term,
-        voters,
-        learners,
-        is_changing,
-        applied_index,
-        last_index,
-        progress,
-        needs_data_copy,
-    } = group;
-    let progress =
-        progress.iter().map(|peer| (peer.id, peer.matched, peer.recent_active, peer.needs_data_copy)).collect();
-    (shard, leader, term, voters, learners, is_changing, applied_index, last_index, progress, needs_data_copy)
+/// Converts the status of a shard's group to Python's `GroupStatus`.
+pub fn group_status(py: Python<'_>, shard: u32, group: GroupStatus) -> PyResult<NamedTuple<'_>> {
+    let progress = PyDict::new(py);
+    for peer in group.progress {
+        let converted = named_tuple!(
+            py,
+            GROUPS,
+            PeerProgress {
+                matched: peer.matched,
+                is_active: peer.recent_active,
+                needs_data_copy: peer.needs_data_copy
+            }
+        );
+        progress.set_item(peer.id, converted?)?;
+    }
+    named_tuple!(
+        py,
+        GROUPS,
+        GroupStatus {
+            shard,
+            leader: group.leader,
+            term: group.term,
+            voters: PyFrozenSet::new(py, group.voters)?,
+            learners: PyFrozenSet::new(py, group.learners)?,
+            is_changing: group.is_changing,
+            applied_index: group.applied_index,
+            last_index: group.last_index,
+            progress,
+            needs_data_copy: group.needs_data_copy
+        }
+    )
 }
 
 /// Parses the new role of a server: "voter", "learner", "replica" (a learner with a new copy) or "removed".

@@ -48,12 +48,29 @@ impl IdentityProvider for PythonIdentityProvider {
 }
 
 /// The fields of `littlehorse.server.ports.TokenOwner`.
-type OwnerFields = (String, i64, Vec<String>, String, bool, String, String);
+#[derive(FromPyObject)]
+struct OwnerFields {
+    name: String,
+    expires_at: i64,
+    groups: Vec<String>,
+    display_name: String,
+    has_omitted_groups: bool,
+    issuer: String,
+    subject: String,
+}
 
 fn owner(py: Python<'_>, introspect: &Py<PyAny>, token: &str) -> Result<TokenOwner, Status> {
     let result = introspect.call1(py, (token,)).and_then(|result| result.extract::<OwnerFields>(py));
     match result {
-        Ok((name, expires_at_s, groups, display_name, has_omitted_groups, issuer, subject)) => {
+        Ok(OwnerFields {
+            name,
+            expires_at: expires_at_s,
+            groups,
+            display_name,
+            has_omitted_groups,
+            issuer,
+            subject,
+        }) => {
             let claims = Some(Arc::new(TokenClaims { display_name, groups, has_omitted_groups, issuer, subject }));
             Ok(TokenOwner { identity: AuthenticatedIdentity { name: name.into(), claims }, expires_at_s })
         }

@@ -13,18 +13,21 @@ use lh_machine::{
     },
 };
 use prost::Message;
-use pyo3::{exceptions::PyValueError, prelude::*, types::PyBytes};
+use pyo3::{
+    exceptions::PyValueError,
+    prelude::*,
+    types::{PyBytes, PyTuple},
+};
 
 use lh_core::{
     engine::data_directory,
     frontend::{placement, routes as table},
 };
 
-use crate::errors;
-
-/// WfRun, Variables, NodeRuns, TaskRuns.
-type Messages<'py> = Vec<Bound<'py, PyBytes>>;
-type RunRow<'py> = (Bound<'py, PyBytes>, Messages<'py>, Messages<'py>, Messages<'py>);
+use crate::{
+    errors,
+    named_tuples::{ENGINE_VALUES, NamedTuple, named_tuple},
+};
 
 fn meta_kind(kind: u8) -> PyResult<MetaKind> {
     MetaKind::from_byte(kind).ok_or_else(|| PyValueError::new_err(format!("there is no metadata of kind {kind}")))
@@ -68,22 +71,19 @@ pub fn meta_prefix<'py>(py: Python<'py>, kind: u8, tenant: &str, name: Option<&s
     Ok(PyBytes::new(py, &prefix))
 }
 
-/// Returns kind, tenant, name and version numbers of a meta key that has `numbers` version numbers.
+/// Returns the `MetaKey` of a key that has `numbers` version numbers.
 #[pyfunction]
 #[pyo3(signature = (key, numbers, /))]
-pub fn parse_meta_key(key: &[u8], numbers: usize) -> PyResult<(u8, String, String, Vec<i32>)> {
-    parse(key, numbers).ok_or_else(|| PyValueError::new_err("this is not a meta key with that many version numbers"))
-}
-
-fn parse(key: &[u8], numbers: usize) -> Option<(u8, String, String, Vec<i32>)> {
-    let (kind, rest) = key.split_first()?;
-    let (tenant, rest) = key::take_text(rest)?;
-    let (name, rest) = key::take_text(rest)?;
+pub fn parse_meta_key<'py>(py: Python<'py>, key: &[u8], numbers: usize) -> PyResult<NamedTuple<'py>> {
+    let invalid = || PyValueError::new_err("this is not a meta key with that many version numbers");
+    let (kind, rest) = key.split_first().ok_or_else(invalid)?;
+    let (tenant, rest) = key::take_text(rest).ok_or_else(invalid)?;
+    let (name, rest) = key::take_text(rest).ok_or_else(invalid)?;
     if rest.len() != numbers * 4 {
-        return None;
+        return Err(invalid());
     }
     let numbers = rest.chunks_exact(4).map(|four| i32::from_be_bytes([four[0], four[1], four[2], four[3]]));
-    Some((*kind, tenant, name, numbers.collect()))
+    named_tuple!(py, ENGINE_VALUES, MetaKey { kind, tenant, name, numbers: PyTuple::new(py, numbers)? })
 }
 
 /// Returns the prefix of index entries.
@@ -114,13 +114,14 @@ pub fn counts_prefix<'py>(py: Python<'py>, tenant: &str, wf_spec: Option<&str>) 
     PyBytes::new(py, &key::counts_prefix(tenant, wf_spec))
 }
 
-/// Returns what the counts under this key belong to: WfSpec, major version, revision, day of the start since the epoch.
+/// Returns the `StartKey` that the counts under this key belong to.
 #[pyfunction]
 #[pyo3(signature = (key, /))]
-pub fn parse_counts_key(key: &[u8]) -> PyResult<(String, i32, i32, u32)> {
+pub fn parse_counts_key<'py>(py: Python<'py>, key: &[u8]) -> PyResult<NamedTuple<'py>> {
     let key::CountsKey { wf_spec, day, .. } =
         key::parse_counts(key).ok_or_else(|| PyValueError::new_err("this is no key of counts"))?;
-    Ok((wf_spec.name, wf_spec.major_version, wf_spec.revision, day))
+    let pb::WfSpecId { name, major_version, revision } = wf_spec;
+    named_tuple!(py, ENGINE_VALUES, StartKey { wf_spec: name, major_version, revision, day })
 }
 
 /// Returns the prefix of the stored metrics of one definition, or of all if the name is empty, and how many minutes
@@ -193,32 +194,32 @@ pub fn join_run_record<'py>(py: Python<'py>, record: &[u8], parts: Vec<Vec<u8>>)
     PyBytes::new(py, &archived_parts::join(record, parts.iter().map(Vec::as_slice)))
 }
 
-/// Returns the NodeRuns in this status within one record of a tree: arrival time in ms, id as text, serialized id.
+/// Returns a `NodeRunEntry` for each NodeRun in this status within one record of a tree.
 #[pyfunction]
 #[pyo3(signature = (key, value, status, /))]
-pub fn node_runs_in<'py>(
-    py: Python<'py>,
-    key: &[u8],
-    value: &[u8],
-    status: i32,
-) -> PyResult<Vec<(i64, String, Bound<'py, PyBytes>)>> {
+pub fn node_runs_in<'py>(py: Python<'py>, key: &[u8], value: &[u8], status: i32) -> PyResult<Vec<NamedTuple<'py>>> {
     let found = index::node_runs_in(key, value, status).map_err(|corrupt| PyValueError::new_err(corrupt.0))?;
-    Ok(found.into_iter().map(|it| (it.arrival_ms, it.id_text, PyBytes::new(py, &it.id))).collect())
+    let entries = found.into_iter().map(|it| {
+        let id = PyBytes::new(py, &it.id);
+        named_tuple!(py, ENGINE_VALUES, NodeRunEntry { arrival_ms: it.arrival_ms, id_text: it.id_text, id })
+    });
+    entries.collect()
 }
 
-/// Returns a run record as a row of a list: serialized WfRun, Variables, NodeRuns and TaskRuns, masked; `None` if the
-/// record does not belong to a run.
+/// Returns a run record as a `RunRow`, masked; `None` if the record does not belong to a run.
 #[pyfunction]
 #[pyo3(signature = (run_record, /))]
-pub fn run_row<'py>(py: Python<'py>, run_record: &[u8]) -> PyResult<Option<RunRow<'py>>> {
+pub fn run_row<'py>(py: Python<'py>, run_record: &[u8]) -> PyResult<Option<NamedTuple<'py>>> {
     fn all<'py>(py: Python<'py>, messages: &[impl Message]) -> Vec<Bound<'py, PyBytes>> {
         messages.iter().map(|message| PyBytes::new(py, &message.encode_to_vec())).collect()
     }
     let row = row::row(run_record).map_err(|corrupt| PyValueError::new_err(corrupt.0))?;
-    Ok(row.map(|row| {
-        let wf_run = PyBytes::new(py, &row.wf_run.encode_to_vec());
-        (wf_run, all(py, &row.variables), all(py, &row.node_runs), all(py, &row.task_runs))
-    }))
+    let Some(row) = row else { return Ok(None) };
+    let wf_run = PyBytes::new(py, &row.wf_run.encode_to_vec());
+    let variables = all(py, &row.variables);
+    let node_runs = all(py, &row.node_runs);
+    let task_runs = all(py, &row.task_runs);
+    named_tuple!(py, ENGINE_VALUES, RunRow { wf_run, variables, node_runs, task_runs }).map(Some)
 }
 
 /// Returns a serialized `RunRecord` with the summary of a run and these variables of its thread 0, masked.

@@ -6,7 +6,8 @@
 //! statuses · `logging` = the format of log lines · `groups` = status and members of shard groups · `worker_client` = a
 //! worker's connection · `identity_provider` = finds the owners of tokens ·
 //! `certificates` = properties of certificate files · `tracer` = the spans that Python exports ·
-//! `heap` = the objects of a Python workflow's run · `schemas` = the checks of values, for the worlds of tests
+//! `heap` = the objects of a Python workflow's run · `schemas` = the checks of values, for the worlds of tests ·
+//! `named_tuples` = results with more than two values
 #![allow(unsafe_code, reason = "the macros of pyo3 expand to unsafe code; only `heap/` has its own")]
 
 mod certificates;
@@ -21,6 +22,7 @@ mod identity_provider;
 mod keys;
 mod log_copy;
 mod logging;
+mod named_tuples;
 mod schemas;
 mod store;
 mod tracer;

@@ -21,7 +21,11 @@ use lh_core::{
     shard::log::SegmentPin,
 };
 
-use crate::{errors, store::PythonStore};
+use crate::{
+    errors,
+    named_tuples::{ENGINE_VALUES, NamedTuple, named_tuple},
+    store::PythonStore,
+};
 
 /// The right to use a data directory, until it is released or an engine has taken it.
 #[pyclass(frozen, module = "littlehorse._core")]
@@ -131,9 +135,15 @@ pub fn copy_log(
     result.map_err(errors::start_error)
 }
 
-/// An archived log: its directory, the numbers of the first segment and the last one, the archived bytes of the last
-/// one, and the stores that are restored from it.
-type ArchivedLog = (PathBuf, u64, u64, u64, Vec<Option<Py<PyAny>>>);
+/// The fields of `littlehorse.server._engine_values.ArchivedLog`.
+#[derive(FromPyObject)]
+pub struct ArchivedLog {
+    directory: PathBuf,
+    first: u64,
+    last: u64,
+    end: u64,
+    stores: Vec<Option<Py<PyAny>>>,
+}
 
 /// Brings the copied stores of a backup to a later moment, and writes the log and identity of their new data directory.
 #[pyfunction]
@@ -145,8 +155,8 @@ pub fn restore_until(
     cluster: [u8; 16],
     until_ms: i64,
 ) -> PyResult<()> {
-    let to_server = |(log, first, last, end, stores)| ArchivedServer {
-        log,
+    let to_server = |ArchivedLog { directory, first, last, end, stores }| ArchivedServer {
+        log: directory,
         first,
         end: (last, end),
         stores: python_stores(stores),
@@ -163,16 +173,21 @@ pub fn carry_over_votes(py: Python<'_>, data_dir: PathBuf, copy: PathBuf) -> PyR
     py.detach(|| log_copy::carry_over_votes(&data_dir, &identity_of(&data_dir)?, &copy)).map_err(errors::start_error)
 }
 
-/// Returns whether a stopped server is the only voter, and where its log ends: shard, term, index.
+/// Returns whether a stopped server is the only voter, and a `ShardLogEnd` for each of its shards.
 #[pyfunction]
 #[pyo3(signature = (data_dir, stores, /))]
-pub fn inspect_stopped(
-    py: Python<'_>,
+pub fn inspect_stopped<'py>(
+    py: Python<'py>,
     data_dir: PathBuf,
     stores: Vec<Option<Py<PyAny>>>,
-) -> PyResult<(bool, Vec<log_copy::ShardLogEnd>)> {
+) -> PyResult<(bool, Vec<NamedTuple<'py>>)> {
     let stores = python_stores(stores);
-    py.detach(|| log_copy::inspect_stopped(&data_dir, &identity_of(&data_dir)?, &stores)).map_err(errors::start_error)
+    let inspected = py.detach(|| log_copy::inspect_stopped(&data_dir, &identity_of(&data_dir)?, &stores));
+    let (is_sole_voter, ends) = inspected.map_err(errors::start_error)?;
+    let convert = |log_copy::ShardLogEnd { shard, term, index }| {
+        named_tuple!(py, ENGINE_VALUES, ShardLogEnd { shard, term, entry_index: index })
+    };
+    Ok((is_sole_voter, ends.into_iter().map(convert).collect::<PyResult<_>>()?))
 }
 
 /// Copies everything intact from damaged stores to new ones; returns what is lost, by kind and id.
@@ -185,16 +200,16 @@ pub fn salvage(py: Python<'_>, damaged: Vec<Py<PyAny>>, new: Vec<Py<PyAny>>) -> 
     Ok(lost.into_iter().collect())
 }
 
-/// Returns the identity of a directory: whether it is a backup, its number of run shards, its creation time in ms since
-/// the epoch, its cluster, its number in the cluster, and the cluster whose data it is a copy of; None if it has no
-/// identity.
+/// Returns the `Identity` of a directory; `None` if it has none.
 #[pyfunction]
 #[pyo3(signature = (data_dir, /))]
-pub fn stored_identity(data_dir: PathBuf) -> PyResult<Option<StoredIdentity>> {
+pub fn stored_identity(py: Python<'_>, data_dir: PathBuf) -> PyResult<Option<NamedTuple<'_>>> {
     let found = data_directory::read_identity(&data_dir).map_err(errors::start_error)?;
-    Ok(found.map(|(role, Identity { run_shards, created_ms, cluster, server, copy_of, .. })| {
-        (role == DirectoryRole::Backup, run_shards, created_ms, cluster.to_vec(), server, copy_of.map(Vec::from))
-    }))
+    let Some((role, Identity { run_shards, created_ms, cluster, server, copy_of, .. })) = found else {
+        return Ok(None);
+    };
+    let is_backup = role == DirectoryRole::Backup;
+    named_tuple!(py, ENGINE_VALUES, Identity { is_backup, run_shards, created_ms, cluster, server, copy_of }).map(Some)
 }
 
 /// Returns the cluster and the number of a server, also despite small damage; `None` if it has no identity.
@@ -211,8 +226,6 @@ pub fn stored_member(data_dir: PathBuf) -> PyResult<Option<(Vec<u8>, u64)>> {
 pub fn logged_shards(data_dir: PathBuf) -> PyResult<Vec<u32>> {
     data_directory::logged_shards(&data_dir).map_err(errors::start_error)
 }
-
-type StoredIdentity = (bool, u32, i64, Vec<u8>, u64, Option<Vec<u8>>);
 
 /// Writes the identity of the cluster's server with this number to a directory with stores and log of that cluster.
 #[pyfunction]

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from littlehorse.server._engine_values import Identity, LogExtent
 from littlehorse.server.backup.archive_directory import ArchivePart, parts_of
 from littlehorse.server.backup.archive_files import Manifest, segment_name
 from littlehorse.server.backup.archive_moments import listed_copies
@@ -21,7 +22,6 @@ from littlehorse.server.backup.log_archiver import (
     retained_from,
 )
 from littlehorse.server.backup.restore.single import restore
-from littlehorse.server.engine import Identity
 from littlehorse.server.errors import CopyError
 from littlehorse.server.monitoring.metric_samples import Sample
 from tests.support.driver import eventually
@@ -59,10 +59,10 @@ class FakeLog:
             (self.directory / segment_name(number)).unlink()
         self.first = max(self.first, limit)
 
-    def retain_log(self, first: int | None, /) -> tuple[int, int, int] | None:
+    def retain_log(self, first: int | None, /) -> LogExtent | None:
         """See `littlehorse._core.Engine`."""
         self.retained = first
-        return self.first, self.last, self.end
+        return LogExtent(self.first, self.last, self.end)
 
     def metrics(self, /) -> list[Sample]:
         """See `littlehorse._core.Engine`."""

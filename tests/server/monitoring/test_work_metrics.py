@@ -12,6 +12,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from littlehorse.client import AsyncClient
 from littlehorse.durable import deploy, task, workflow
+from littlehorse.server._engine_values import EndedRuns, ShardLoad
 from littlehorse.server.monitoring.work_metrics import NAMES_MAX, WorkMetrics
 from littlehorse.worker import Workers
 from tests.cluster.servers import fetch_probe
@@ -79,8 +80,8 @@ def test_the_number_of_series_is_bounded() -> None:
     names = [("default", f"name-{number:05}") for number in range(10 * NAMES_MAX)]
     engine = mock.Mock()
     engine.known_metadata_keys.return_value = []
-    engine.ended_runs.return_value = [(name, "ERROR", 2) for name in names]
-    engine.task_loads.return_value = [(name, int(name == names[-1]), 0, 0, 1) for name in names]
+    engine.ended_runs.return_value = [EndedRuns(*name, "ERROR", 2) for name in names]
+    engine.task_loads.return_value = [ShardLoad(*name, int(name == names[-1]), 0, 0, 1) for name in names]
     samples = list(WorkMetrics(engine, mock.Mock(), lambda _: {}).samples())
     assert len(samples) == 8 * (NAMES_MAX + 1)
     assert sum(value for name, _, value in samples if name == "lh_runs_ended_total") == 2 * len(names)

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from littlehorse.model import ERROR, WfRunId
+from littlehorse.server._engine_values import StartKey
 from littlehorse.server.search import failure_counts
 from littlehorse.server.search.failure_counts import (
     Cause,
@@ -69,7 +70,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
 def test_requests_continue_where_the_last_one_stopped(clock: list[int]) -> None:
     """Each failure is examined once, and again only after its WfRun has changed; rescued ones disappear."""
-    keys = SimpleNamespace(parse_counts_key=lambda _key: ("orders", 0, 0, 0))
+    keys = SimpleNamespace(parse_counts_key=lambda _key: StartKey("orders", 0, 0, 0))
     services: Any = SimpleNamespace(keys=keys)
     index: Any = FailedRuns()
     day = _Day()
@@ -104,7 +105,7 @@ def test_old_failures_do_not_hide_a_new_cause(
     The index also has the failures of other versions, which have counts of their own.
     """
     services: Any = SimpleNamespace(
-        keys=SimpleNamespace(parse_counts_key=lambda _key: ("orders", 0, 0, 0), counts_prefix=lambda *_: b"")
+        keys=SimpleNamespace(parse_counts_key=lambda _key: StartKey("orders", 0, 0, 0), counts_prefix=lambda *_: b"")
     )
     index = FailedRuns()
     index.records = dict.fromkeys(range(100), b"old")
@@ -114,7 +115,7 @@ def test_old_failures_do_not_hide_a_new_cause(
     monkeypatch.setattr(failure_counts, "RunIndex", lambda *_: index)
 
     def failed_days(*_: object) -> list[failure_counts._FailedDay]:
-        started, failed = failure_counts.StartKey("orders", 0, 0, day=0), len(index.records)
+        started, failed = StartKey("orders", 0, 0, day=0), len(index.records)
         return [failure_counts._FailedDay(0, b"", started, counts=b"%d" % failed, failed=failed)]
 
     monkeypatch.setattr(failure_counts, "_failed_days", failed_days)
@@ -144,7 +145,7 @@ def test_memory_does_not_grow_with_the_failures(monkeypatch: pytest.MonkeyPatch,
     monkeypatch.setattr(failure_counts, "_failure", failure)
     monkeypatch.setattr(failure_counts, "REMEMBERED_MAX", 20)
     monkeypatch.setattr(failure_counts, "GROUPS_MAX", 5)
-    services: Any = SimpleNamespace(keys=SimpleNamespace(parse_counts_key=lambda _key: ("orders", 0, 0, 0)))
+    services: Any = SimpleNamespace(keys=SimpleNamespace(parse_counts_key=lambda _key: StartKey("orders", 0, 0, 0)))
     index: Any = FailedRuns()
     index.records = {number: b"%d" % number for number in range(500)}
     day, reader = _Day(), _DayReader(services, index, 0, b"", {})

@@ -8,6 +8,7 @@ import random
 import pytest
 
 from littlehorse.model import SearchTaskDefRequest, SearchWfSpecRequest, TaskDefIdList, WfSpecIdList
+from littlehorse.server._engine_values import MetaRow
 from littlehorse.server.definitions import Kind
 from littlehorse.shard import scan
 from tests.server.fakes import TENANT, FakeServer
@@ -58,7 +59,7 @@ def test_a_page_reads_little_more_than_its_results(server: FakeServer, monkeypat
     read = 0
     meta_scan = server.engine.meta_scan
 
-    def counted(prefix: bytes, start: bytes, limit: int, /) -> list[tuple[bytes, int, bytes]]:
+    def counted(prefix: bytes, start: bytes, limit: int, /) -> list[MetaRow]:
         nonlocal read
         found = meta_scan(prefix, start, limit)
         read += len(found)

@@ -113,9 +113,8 @@ def _state(key: bytes, view: View, record: bytes) -> RunState | None:
     row = engine.keys.run_row(whole_record(engine.keys, view, key, record))
     if row is None:
         return None
-    wf_run, variables, nodes, _ = row
-    run = WfRun.FromString(wf_run)
+    run = WfRun.FromString(row.wf_run)
     if engine.keys.run_key(tree_id(key)[0], run.id.SerializeToString()) != key:
         return None
-    parsed = map(Variable.FromString, variables)
-    return RunState(run, {it.id.name: it for it in parsed}, [NodeRun.FromString(node) for node in nodes])
+    parsed = map(Variable.FromString, row.variables)
+    return RunState(run, {it.id.name: it for it in parsed}, [NodeRun.FromString(node) for node in row.node_runs])

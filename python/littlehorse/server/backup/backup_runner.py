@@ -45,7 +45,7 @@ from littlehorse.server.backup import bucket_copy
 from littlehorse.server.backup.archive_files import CopyTarget
 from littlehorse.server.backup.bucket import Bucket
 from littlehorse.server.backup.repository import Repository
-from littlehorse.server.cluster.membership.groups import GroupStatus, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.engine import Engine, stored_identity, write_member_identity
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import CopyError, DamagedCopy, RpcError
@@ -302,7 +302,7 @@ class BackupRunner:
             log.replay(checkpoints, str(target), indexes)
 
     def _groups(self) -> list[GroupStatus]:
-        return parse_groups(self._engine.group_statuses())
+        return self._engine.group_statuses()
 
     def _has_peers(self) -> bool:
         return any(len(group.members) != 1 for group in self._groups())

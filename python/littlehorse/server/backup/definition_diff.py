@@ -86,8 +86,8 @@ def definition_changes(before: View, after: View) -> Iterator[DefinitionChange]:
 def _definitions(view: View, kind: Kind) -> dict[_Id, bytes]:
     found = {}
     for key, entry in view.scan(METADATA + bytes([kind]), METADATA + bytes([kind + 1])):
-        _, tenant, name, numbers = engine.keys.parse_meta_key(key.removeprefix(METADATA), kind.version_numbers)
-        found[_Id(tenant, name, tuple(numbers))] = MetaEntry.FromString(entry.removeprefix(FORMAT)).value
+        parts = engine.keys.parse_meta_key(key.removeprefix(METADATA), kind.version_numbers)
+        found[_Id(parts.tenant, parts.name, parts.numbers)] = MetaEntry.FromString(entry.removeprefix(FORMAT)).value
     return found
 
 

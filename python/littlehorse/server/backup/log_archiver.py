@@ -29,11 +29,12 @@ import json
 import logging
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from littlehorse.connection.admin.admin_pb2 import ServerArchive
+from littlehorse.server._engine_values import Identity, LogExtent
 from littlehorse.server.backup.archive_files import (
     EMPTY_COPY,
     FULL_COPY,
@@ -47,8 +48,6 @@ from littlehorse.server.backup.archive_files import (
     segment_name,
 )
 from littlehorse.server.backup.archive_targets import open_archive
-from littlehorse.server.backup.restore.sources import LogExtent
-from littlehorse.server.engine import Identity
 from littlehorse.server.errors import CopyError, RpcError
 from littlehorse.server.monitoring.metric_samples import MetricSamples, Sample
 from littlehorse.server.storage.data_copy import describe_error
@@ -105,7 +104,7 @@ class _RunningCopy:
 class ArchivedEngine(Protocol):
     """Methods of `littlehorse._core.Engine` that are used here."""
 
-    def retain_log(self, first: int | None, /) -> tuple[int, int, int] | None: ...
+    def retain_log(self, first: int | None, /) -> LogExtent | None: ...
 
     def metrics(self, /) -> list[Sample]: ...
 
@@ -236,7 +235,7 @@ class LogArchiver:
 
     def set_run_shards(self, run_shards: int) -> None:
         """Sets the number of run shards, between two steps. A part can only grow."""
-        self._identity = replace(self._identity, run_shards=run_shards)
+        self._identity = self._identity._replace(run_shards=run_shards)
         if self._part is not None and run_shards < self._part.manifest.run_shards:
             self._part = None
 
@@ -337,8 +336,7 @@ class LogArchiver:
         if extent is None or not is_own or manifest.run_shards > self.run_shards:
             return None
         # The log must still have the part's last segment, reach at least as far as the part, and have the same bytes.
-        first, *end = extent
-        if not first <= manifest.last or end < [manifest.last, manifest.end]:
+        if extent.first_segment > manifest.last or (extent.last_segment, extent.end) < (manifest.last, manifest.end):
             return None
         name, length = segment_name(manifest.last), min(manifest.end, COMPARED_BYTES)
         with (self._data_dir / "log" / name).open("rb") as log:
@@ -351,9 +349,7 @@ class LogArchiver:
             return None
         archive.prepare(self._data_dir)
         identity = self._identity
-        manifest = Manifest(
-            identity.cluster.hex(), identity.server, identity.run_shards, last=LogExtent(*extent).first_segment
-        )
+        manifest = Manifest(identity.cluster.hex(), identity.server, identity.run_shards, last=extent.first_segment)
         part = archive.create(manifest, self._clock_ms())
         logger.info("the log is archived in %s", part.address)
         self._write_state(part)
@@ -368,7 +364,7 @@ class LogArchiver:
         extent = self._engine.retain_log(stored_last)
         if extent is None:
             return
-        _, last, end = extent
+        last, end = extent.last_segment, extent.end
         for sequence in range(manifest.last, last + 1):
             name = segment_name(sequence)
             start = manifest.end if sequence == manifest.last else 0
@@ -431,7 +427,7 @@ class LogArchiver:
         """`expires_log`: the copy should need no segment with earlier entries, which may be months old."""
         part.delete_unlisted()
         extent = self._engine.retain_log(part.manifest.last)
-        log_from = part.manifest.last if extent is None else LogExtent(*extent).first_segment
+        log_from = part.manifest.last if extent is None else extent.first_segment
         copy = StoresCopy(f"{kind}-{moment_name(self._clock_ms())}", 0, log_from)
         run_shards, last = shards - {self.run_shards}, part.manifest.last
 

@@ -35,7 +35,7 @@ from littlehorse.server.cluster.membership.group_plan import (
     draining_full_servers,
     is_eligible,
 )
-from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus
 from littlehorse.server.cluster.membership.member_registry import (
     FAILURE_LENGTH_MAX,
     FIRST_SERVER,
@@ -217,7 +217,7 @@ class Membership:
 
     def groups(self) -> list[GroupStatus]:
         """Returns the groups of all shards."""
-        return parse_groups(self._engine.group_statuses())
+        return self._engine.group_statuses()
 
     def samples(self) -> MetricSamples:
         """Returns the metrics of this server as a member, without the metrics of its shards."""

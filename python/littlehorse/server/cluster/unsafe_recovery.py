@@ -20,7 +20,7 @@ from littlehorse.server.storage import atomic_replace
 from littlehorse.server.storage.damage import MARKER, MEMBERS
 from littlehorse.server.storage.data_copy import open_stores, set_owner_like
 from littlehorse.server.storage.data_dir import DataDir
-from littlehorse.server.storage.doctor import Finding, problems
+from littlehorse.server.storage.doctor import problems
 from littlehorse.shard.durable import sync
 from littlehorse.shard.store import Store
 
@@ -66,7 +66,7 @@ def inspect(data_dir: Path) -> Survivor:
         lock.release()
     if is_alone:
         raise CopyError(f"{data_dir} belongs to a server without a cluster, which needs no other server: start it.")
-    return Survivor(identity.server, [_LogEnd(shard_name(shard), term, index) for shard, term, index in ends])
+    return Survivor(identity.server, [_LogEnd(shard_name(it.shard), it.term, it.entry_index) for it in ends])
 
 
 def _require_startable(directory: DataDir) -> None:
@@ -92,7 +92,7 @@ def _damage(new: Path, stores: list[Store | None]) -> list[str]:
     """
     *run_stores, metadata = stores
     parts = ([*run_stores, None], [*(None for _ in run_stores), metadata])
-    return problems([Finding(*row) for part in parts for row in engine.examine(str(new), list(part), None)])
+    return problems([finding for part in parts for finding in engine.examine(str(new), list(part), None)])
 
 
 def recover(data_dir: Path) -> None:

@@ -48,7 +48,7 @@ class LimitCount:
         self.version = version
         self._services = services
         self._key = key
-        self._tenant = services.keys.parse_meta_key(key, 0)[1]
+        self._tenant = services.keys.parse_meta_key(key, 0).tenant
         self._limit = Limit.FromString(value)
         self._position: Position | None = None
 

@@ -9,18 +9,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX
+from littlehorse.server._engine_values import EndedRuns, ShardLoad
 from littlehorse.server.definitions import Kind
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.monitoring.metric_samples import Sample
 
 Name = tuple[str, str]
 """The tenant and the name of a definition."""
-
-TaskLoadRow = tuple[Name, int, int, int, int]
-"""The fields of `_ShardLoad`, as the extension returns them."""
 
 FailingCalls = Callable[[Collection[Name]], Mapping[Name, int]]
 """Takes TaskDefs, and counts the retrying calls of the tasks that keep failing (04/E-4802)."""
@@ -48,20 +46,9 @@ class _TaskLoad:
 class WorkCounts(Protocol):
     """The part of the engine that the metrics come from."""
 
-    def ended_runs(self, /) -> list[tuple[Name, str, int]]: ...
-    def task_loads(self, timeout_ms: int, /) -> list[TaskLoadRow]: ...
+    def ended_runs(self, /) -> list[EndedRuns]: ...
+    def task_loads(self, timeout_ms: int, /) -> list[ShardLoad]: ...
     def known_metadata_keys(self, prefix: bytes, /) -> list[bytes]: ...
-
-
-class _ShardLoad(NamedTuple):
-    """The tasks of a TaskDef in one shard."""
-
-    name: Name
-    waiting: int
-    waited_ms: int
-    """The wait of the oldest task."""
-    running: int
-    workers: int
 
 
 class WorkMetrics:
@@ -81,18 +68,20 @@ class WorkMetrics:
 
     def _defined(self, kind: Kind) -> Iterator[Name]:
         for key in self._engine.known_metadata_keys(bytes([kind])):
-            _, tenant, name, _ = self._keys.parse_meta_key(key, kind.version_numbers)
-            yield tenant, name
+            parts = self._keys.parse_meta_key(key, kind.version_numbers)
+            yield parts.tenant, parts.name
 
     def _run_samples(self) -> Iterator[Sample]:
         """Yields the counters of ended runs."""
         ended = self._engine.ended_runs()
-        for name in [name for name, _, _ in ended if any(name)] + list(self._defined(Kind.WF_SPEC)):
+        named = [(row.tenant, row.workflow) for row in ended if row.tenant or row.workflow]
+        for name in named + list(self._defined(Kind.WF_SPEC)):
             if len(self._counted_workflows) < NAMES_MAX:
                 self._counted_workflows.add(name)
         counts: Counter[tuple[Name, str]] = Counter()
-        for name, status, count in ended:
-            counts[name if name in self._counted_workflows else OTHERS, status] += count
+        for row in ended:
+            name = row.tenant, row.workflow
+            counts[name if name in self._counted_workflows else OTHERS, row.status] += row.runs
         has_others = len(self._counted_workflows) >= NAMES_MAX
         for name in sorted(self._counted_workflows) + ([OTHERS] if has_others else []):
             for status in _END_STATUSES:
@@ -101,18 +90,18 @@ class WorkMetrics:
 
     def _task_samples(self) -> Iterator[Sample]:
         """Yields the gauges of tasks. If there are too many TaskDefs, those with tasks get their own series first."""
-        rows = [_ShardLoad(*row) for row in self._engine.task_loads(_TIMEOUT_MS)]
-        rows.sort(key=lambda row: (not (row.waiting or row.running), row.name))
-        rows = [row for row in rows if not row.name[1].startswith(APPLICATION_PREFIX)]  # applications, not TaskDefs
+        rows = self._engine.task_loads(_TIMEOUT_MS)
+        rows.sort(key=lambda row: (not (row.waiting or row.running), row.tenant, row.task_def))
+        rows = [row for row in rows if not row.task_def.startswith(APPLICATION_PREFIX)]  # applications, not TaskDefs
         defined = list(self._defined(Kind.TASK_DEF))
-        names = _first_names([*(row.name for row in rows), *defined])
+        names = _first_names([*((row.tenant, row.task_def) for row in rows), *defined])
         loads = {name: _TaskLoad() for name in names}
-        for name, waiting, waited_ms, running, workers in rows:
-            load = loads.get(name) or loads[OTHERS]
-            load.waiting += waiting
-            load.waited_ms = max(load.waited_ms, waited_ms)
-            load.running += running
-            load.workers += workers
+        for row in rows:
+            load = loads.get((row.tenant, row.task_def)) or loads[OTHERS]
+            load.waiting += row.waiting
+            load.waited_ms = max(load.waited_ms, row.waited_ms)
+            load.running += row.running
+            load.workers += row.workers
         for (tenant, task_def), load in loads.items():
             labels = [("tenant_id", tenant), ("task_name", task_def)]
             yield "lh_in_memory_task_queue_size", labels, load.waiting

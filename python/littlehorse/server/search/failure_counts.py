@@ -31,6 +31,7 @@ from littlehorse.connection.admin.run_outcome_pb2 import RunOutcome
 from littlehorse.definitions.spec_extensions import RAISE
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, NodeRun, WfRun, WfRunId
 from littlehorse.runs.story.outcome import cause_id, outcome_of, root_failure
+from littlehorse.server._engine_values import StartKey
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import RunCounts
 from littlehorse.server.search.run_index import Index, RunIndex, decode, run_with_nodes
@@ -134,15 +135,6 @@ class FailureGroup(CauseCount):
 _Groups = dict[_GroupKey, FailureGroup]
 
 
-class StartKey(NamedTuple):
-    """The version of WfRuns, and the day of their start. It is the content of a key of the run counts."""
-
-    wf_spec: str
-    major_version: int
-    revision: int
-    day: int
-
-
 class LateFailures(NamedTuple):
     """Failed WfRuns that have started before the first requested day."""
 
@@ -226,12 +218,12 @@ class _DayReader:
 
     def entries(self, start: Position | None, *, newest_first: bool) -> Iterator[tuple[Position, bytes | None]]:
         """Yields the positions of the day's failed WfRuns, each with its id, or None if it has another version."""
-        wf_spec, major_version, revision, number = self.services.keys.parse_counts_key(self.key)
-        times = TimeRange(number * DAY_MS, (number + 1) * DAY_MS - 1)
-        prefixes = [self.index.prefix(Index.WF_RUN, wf_spec, str(status)) for status in _FAILED]
+        started = self.services.keys.parse_counts_key(self.key)
+        times = TimeRange(started.day * DAY_MS, (started.day + 1) * DAY_MS - 1)
+        prefixes = [self.index.prefix(Index.WF_RUN, started.wf_spec, str(status)) for status in _FAILED]
         for found in self.index.entries_in(self.shard, prefixes, times, start, newest_first=newest_first):
             entry = decode(found.value)
-            has_version = (entry.major_version, entry.revision) == (major_version, revision)
+            has_version = (entry.major_version, entry.revision) == (started.major_version, started.revision)
             yield found.position, entry.id if has_version else None
 
     def failure(self, id: bytes | None) -> Failure | None:
@@ -243,7 +235,7 @@ class _DayReader:
         # entry instead would keep nothing useful in a scan that is longer than the cache.
         slot = zlib.crc32(id) % REMEMBERED_MAX
         if slot not in self.remembered or self.remembered[slot].record_hash != hash(record):
-            wf_spec = StartKey(*self.services.keys.parse_counts_key(self.key)).wf_spec
+            wf_spec = self.services.keys.parse_counts_key(self.key).wf_spec
             self.remembered[slot] = _failure(self.services, self.index, self.shard, wf_spec, record)
         return self.remembered[slot]
 
@@ -344,7 +336,7 @@ def _failed_days(services: DataServices, views: dict[int, View], prefix: bytes) 
         for key, value in view.scan(prefix, prefix + b"\xff" * 13):
             runs = RunCounts.FromString(value.removeprefix(FORMAT)).runs
             if failed := sum(runs.get(status, 0) for status in _FAILED):
-                rows.append(_FailedDay(shard, key, StartKey(*services.keys.parse_counts_key(key)), value, failed))
+                rows.append(_FailedDay(shard, key, services.keys.parse_counts_key(key), value, failed))
     return sorted(rows, key=lambda row: (-row.started.day, row.shard, row.key))
 
 

@@ -39,4 +39,6 @@ def counts_in(keys: KeyLayout, views: Iterable[View], tenant: str, wf_spec: str 
     for view in views:
         # Names are text without the byte 0xFF, and keys of a single WfSpec continue with twelve bytes.
         for key, value in view.scan(prefix, prefix + b"\xff" * 13):
-            yield DailyCounts(*keys.parse_counts_key(key), RunCounts.FromString(value.removeprefix(FORMAT)))
+            started = keys.parse_counts_key(key)
+            counts = RunCounts.FromString(value.removeprefix(FORMAT))
+            yield DailyCounts(started.wf_spec, started.major_version, started.revision, started.day, counts)

@@ -132,10 +132,10 @@ class RunIndex:
         if parts is None:
             return None
         row = WfRunRow()
-        row.wf_run.MergeFromString(parts[0])
-        row.variables.extend(map(Variable.FromString, parts[1]))
-        row.node_runs.extend(map(NodeRun.FromString, parts[2]))
-        row.task_runs.extend(map(TaskRun.FromString, parts[3]))
+        row.wf_run.MergeFromString(parts.wf_run)
+        row.variables.extend(map(Variable.FromString, parts.variables))
+        row.node_runs.extend(map(NodeRun.FromString, parts.node_runs))
+        row.task_runs.extend(map(TaskRun.FromString, parts.task_runs))
         return row
 
     def view(self, shard: int) -> View:
@@ -201,8 +201,8 @@ class RunIndex:
         end = first[:-1] + b" "
         for key, value in self._views[shard].scan(first, end):
             record = with_large_values(keys, self._views[shard], key, value)
-            for arrival_ms, name, id in keys.node_runs_in(key, record, status):
-                yield Position(arrival_ms, name.encode()), id
+            for entry in keys.node_runs_in(key, record, status):
+                yield Position(entry.arrival_ms, entry.id_text.encode()), entry.id
 
     def value_at(self, shard: int, prefix: bytes, position: Position) -> IndexEntry | None:
         """Returns the entry under this prefix for the object at `position`; None if it is not indexed there."""
@@ -220,7 +220,7 @@ def open_index(services: DataServices, tenant: str, *, is_exact: bool = True) ->
 def run_with_nodes(keys: KeyLayout, record: bytes | None) -> RunWithNodes | None:
     """Returns the WfRun in a record with the NodeRuns of its row; None if there is none."""
     row = None if record is None else keys.run_row(record)
-    return None if row is None else (WfRun.FromString(row[0]), [NodeRun.FromString(node) for node in row[2]])
+    return None if row is None else (WfRun.FromString(row.wf_run), list(map(NodeRun.FromString, row.node_runs)))
 
 
 def whole_record(keys: KeyLayout, view: View, key: bytes, record: bytes) -> bytes:

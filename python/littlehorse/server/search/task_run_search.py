@@ -33,5 +33,5 @@ def _task_run(services: DataServices, index: RunIndex, shard: int, id: TaskRunId
     """Returns the TaskRun, masked, if its run is still at that step."""
     record = index.run_record(shard, id.wf_run_id)
     row = None if record is None else services.keys.run_row(record)
-    task_runs = [] if row is None else row[3]
+    task_runs = [] if row is None else row.task_runs
     return next((task_run for task_run in map(TaskRun.FromString, task_runs) if task_run.id == id), None)

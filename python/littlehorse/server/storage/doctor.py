@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
 from pathlib import Path
 
 from littlehorse.server import engine
+from littlehorse.server._engine_values import Finding
 from littlehorse.server.errors import CopyError
 from littlehorse.server.storage import backup_pieces, file_permissions
 from littlehorse.server.storage.data_dir import DataDir, require_shard_count
@@ -21,16 +21,6 @@ SEGMENTS = "log-*.seg"
 COPIED_IN_USE = "This is probably a copy that was made while the server ran: make copies with `lh backups create`."
 
 
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """Result of the check of one part of the data directory."""
-
-    is_sound: bool
-    part: str
-    text: str
-    is_damage: bool = False
-
-
 def examine(path: Path, whole_log: Path | None = None) -> list[Finding]:
     """Checks a data directory or backup without changing it. A part that cannot be read is reported as a finding."""
     if whole_log is not None and not any(whole_log.glob(SEGMENTS)):
@@ -38,7 +28,7 @@ def examine(path: Path, whole_log: Path | None = None) -> list[Finding]:
     try:
         if index := backup_pieces.read(path):
             pieces = [(piece.name, examine(path / piece.name)) for piece in index.pieces]
-            return [replace(it, part=f"{name}: {it.part}") for name, findings in pieces for it in findings]
+            return [it._replace(part=f"{name}: {it.part}") for name, findings in pieces for it in findings]
         identity = engine.stored_identity(str(path))
     except CopyError as error:
         return [Finding(False, "directory", str(error))]
@@ -65,9 +55,9 @@ def examine(path: Path, whole_log: Path | None = None) -> list[Finding]:
             )
     whole = None if whole_log is None else str(whole_log)
     try:
-        findings += [Finding(*row) for row in engine.examine(str(path), list(stores), whole)]
+        findings += engine.examine(str(path), list(stores), whole)
         if any(store is not None and store.damage for store in stores):
-            findings = [replace(found, is_damage=not found.is_sound) for found in findings]
+            findings = [found._replace(is_damage=not found.is_sound) for found in findings]
         require_shard_count(directory)
     except OSError as error:
         findings.append(_finding("directory", error))

@@ -109,8 +109,15 @@ pub fn carry_over_votes(own: &Path, identity: &Identity, copy: &Path) -> io::Res
     vote_transfer::carry_over_votes(&disk(own)?, disk(copy)?, config).map_err(into_io_error)
 }
 
-/// End of a shard's log on a stopped server: shard, term and index.
-pub type ShardLogEnd = (u32, u64, u64);
+/// End of a shard's log on a stopped server.
+pub struct ShardLogEnd {
+    /// Number of the shard.
+    pub shard: u32,
+    /// Term of the last entry.
+    pub term: u64,
+    /// Index of the last entry.
+    pub index: u64,
+}
 
 /// Returns whether a stopped server is the only voter of all its groups, and where its log ends; `stores` as for
 /// [`copy_log`].
@@ -131,7 +138,7 @@ pub fn inspect_stopped(
         let Some(store) = store else { continue };
         let log = logs.remove(&shard).unwrap_or_default();
         let end = vote_transfer::last_entry(&log);
-        ends.push((shard, end.term, end.index));
+        ends.push(ShardLogEnd { shard, term: end.term, index: end.index });
         let config = MachineConfig { shard, run_shards };
         let replica = shard::stopped_consensus(config, store, log, identity.cluster, &servers).map_err(shard_error)?;
         is_sole_voter &= replica.is_sole_voter();

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from littlehorse.server.cluster.compat.whole_server import shards_to_send
@@ -34,7 +32,7 @@ def test_only_an_older_member_causes_whole_copies(other: ServerEntry, shards: li
     assert shards_to_send([NEW, other], {0: PlannedReplicas(GROUP.voters)}, [GROUP]) == []
 
 
-@pytest.mark.parametrize("group", [replace(GROUP, needs_data_copy=True), replace(GROUP, voters=frozenset())])
+@pytest.mark.parametrize("group", [GROUP._replace(needs_data_copy=True), GROUP._replace(voters=frozenset())])
 def test_no_whole_copy_from_a_server_that_lacks_a_shard(group: GroupStatus) -> None:
     """The older server would never get it."""
     with pytest.raises(CopyError, match="lacks entries of shard 0"):

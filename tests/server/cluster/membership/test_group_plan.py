@@ -17,7 +17,7 @@ from littlehorse.server.cluster.membership.group_plan import (
     next_step,
     plan_metadata,
 )
-from littlehorse.server.cluster.membership.groups import GroupStatus, PeerProgress, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupStatus, PeerProgress
 from littlehorse.server.cluster.placement.placement_registry import plan_for_all
 from tests.support.variants import variants
 
@@ -226,11 +226,3 @@ def test_a_group_keeps_its_majority_and_matches_metadata(seed: int, has_zones: b
     assert cluster.voters | cluster.learners == set(cluster.servers)
     voters = min(len(cluster.servers), METADATA_VOTERS) if has_zones else len(cluster.servers)
     assert len(cluster.voters) == voters or len(cluster.servers) < VOTERS_MIN
-
-
-def test_rows_of_the_extension() -> None:
-    """The fields must be in the order in which `Engine.group_statuses` returns them."""
-    found = parse_groups([(2**32 - 1, 1, 7, [1], [2], True, 8, 9, [(2, 5, True, False)], True)])[0]
-    assert (found.name, found.leader, found.term, found.applied_index, found.last_index) == ("metadata", 1, 7, 8, 9)
-    assert (found.members, found.is_changing, found.progress) == ({1, 2}, True, {2: PeerProgress(5, True, False)})
-    assert found.needs_data_copy

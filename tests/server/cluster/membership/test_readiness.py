@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
@@ -13,7 +11,7 @@ from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import Code, RpcError
 
 GROUP = GroupStatus(0, 2, 1, frozenset((1, 2, 3)), frozenset(), False, 9, 9)
-GROUPS = [GROUP, replace(GROUP, shard=METADATA_SHARD)]
+GROUPS = [GROUP, GROUP._replace(shard=METADATA_SHARD)]
 
 
 @pytest.mark.parametrize(
@@ -28,7 +26,7 @@ GROUPS = [GROUP, replace(GROUP, shard=METADATA_SHARD)]
 )
 def test_every_shard_must_be_served(change: dict[str, object], obstacle: str | None) -> None:
     """The second of two servers never votes, and is ready all the same."""
-    readiness = Readiness(1, lambda: [GROUP, replace(GROUPS[1], **change)], lambda _shard: None)  # type: ignore[arg-type]
+    readiness = Readiness(1, lambda: [GROUP, GROUPS[1]._replace(**change)], lambda _shard: None)  # type: ignore[arg-type]
     readiness.check()
     assert readiness.obstacle == obstacle
 
@@ -37,7 +35,7 @@ def test_every_shard_must_be_served(change: dict[str, object], obstacle: str | N
 def test_a_new_server_needs_the_shards_that_all_store(has_all_members: bool, obstacle: str | None) -> None:
     """A shard that only moves to it has all its copies meanwhile."""
     plan = {0: PlannedReplicas(GROUP.voters, has_all_members=has_all_members)}
-    readiness = Readiness(1, lambda: [replace(GROUP, voters=frozenset()), GROUPS[1]], lambda _shard: None, lambda: plan)
+    readiness = Readiness(1, lambda: [GROUP._replace(voters=frozenset()), GROUPS[1]], lambda _shard: None, lambda: plan)
     readiness.check()
     assert readiness.obstacle == obstacle
 
@@ -59,7 +57,7 @@ def test_a_server_that_was_away_first_catches_up() -> None:
     for _ in range(2):
         readiness.check()
         assert (readiness.obstacle, caught_up) == (None, [0, METADATA_SHARD])
-    groups[0] = replace(GROUP, leader=0)
+    groups[0] = GROUP._replace(leader=0)
     readiness.check()
     groups[0] = GROUP
     readiness.check()

@@ -9,11 +9,10 @@ from collections.abc import Mapping
 import pytest
 
 from littlehorse.server.cluster.membership.group_plan import MemberState, PlannedReplicas
-from littlehorse.server.cluster.membership.groups import Row
+from littlehorse.server.cluster.membership.groups import GroupStatus, PeerProgress
 from littlehorse.server.cluster.placement.group_controller import (
     PROBLEM_AFTER_SECONDS,
     GroupController,
-    parse_groups,
 )
 from littlehorse.server.cluster.placement.placement_registry import plan_for_all
 from littlehorse.server.engine_port import METADATA_SHARD
@@ -26,11 +25,11 @@ from tests.support.patches import patch_in_this_thread
 class FakeEngine:
     """Returns the given groups and records the requested changes."""
 
-    def __init__(self, *rows: Row) -> None:
+    def __init__(self, *rows: GroupStatus) -> None:
         self.rows = list(rows)
         self.requests: list[tuple[object, ...]] = []
 
-    def group_statuses(self, /) -> list[Row]:
+    def group_statuses(self, /) -> list[GroupStatus]:
         return self.rows
 
     def change_members(self, shard: int, changes: list[tuple[str, int]], /) -> None:
@@ -39,7 +38,7 @@ class FakeEngine:
     def transfer_leadership(self, shard: int, server: int, /) -> None:
         """Makes the other server the leader at once, so that a repeated request fails."""
         self.requests.append((shard, server))
-        self.rows = [(row[0], server if row[0] == shard else row[1], *row[2:]) for row in self.rows]
+        self.rows = [row._replace(leader=server) if row.shard == shard else row for row in self.rows]
         raise RpcError(Code.UNAVAILABLE, "this server does not lead the shard")
 
     def known_metadata(self, prefix: bytes, /) -> list[bytes]:
@@ -55,10 +54,10 @@ class FakeEngine:
 SERVERS = {1: MemberState.MEMBER, 2: MemberState.MEMBER, 3: MemberState.MEMBER}
 
 
-def row(shard: int, leader: int, *, lacks: bool = False) -> Row:
+def row(shard: int, leader: int, *, lacks: bool = False) -> GroupStatus:
     """Returns the group of a shard on three servers, as server 1 sees it."""
-    progress = [(2, 9, True, False), (3, 9, True, lacks)] if leader == 1 else []
-    return shard, leader, 1, [1, 2, 3], [], False, 9, 9, progress, leader != 1 and lacks
+    progress = {2: PeerProgress(9), 3: PeerProgress(9, needs_data_copy=lacks)} if leader == 1 else {}
+    return GroupStatus(shard, leader, 1, frozenset(SERVERS), frozenset(), False, 9, 9, progress, leader != 1 and lacks)
 
 
 def controller(engine: FakeEngine, servers: Mapping[int, MemberState] = SERVERS) -> GroupController:
@@ -102,7 +101,7 @@ def test_a_stopping_server_transfers_its_shards() -> None:
 def test_lasting_problems_are_reported() -> None:
     """An election is no problem, but a lasting lack of a leader is, and so is a server that cannot catch up."""
     group_controller = controller(FakeEngine())
-    groups = parse_groups([row(0, 0), row(1, 1, lacks=True)])
+    groups = [row(0, 0), row(1, 1, lacks=True)]
     group_controller._update_problems(groups, 100.0)
     assert group_controller.problems == []
     group_controller._update_problems(groups, 100.0 + PROBLEM_AFTER_SECONDS)
@@ -110,7 +109,7 @@ def test_lasting_problems_are_reported() -> None:
         "this server knows no leader of shard 0",
         "server 3 lacks entries of shard 1 that the others no longer keep",
     ]
-    group_controller._update_problems(parse_groups([row(0, 2), row(1, 1)]), 200.0)
+    group_controller._update_problems([row(0, 2), row(1, 1)], 200.0)
     assert group_controller.problems == []
 
 

@@ -11,6 +11,7 @@ import pytest
 import zstandard
 
 from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
+from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.cluster.placement import replica_keeper
 from littlehorse.server.cluster.placement.replica_keeper import FAILURES_REPORTED, CopyProgress, ReplicaKeeper
 from littlehorse.server.errors import Code, RpcError
@@ -93,7 +94,7 @@ def test_a_replica_is_deleted_as_soon_as_the_leader_confirms_its_departure(monke
         return GroupMembersResponse(servers=members).SerializeToString()
 
     engine: Any = SimpleNamespace(
-        group_statuses=lambda: [(0, 2, 1, own_voters, [], False, 9, 9, [], False)],
+        group_statuses=lambda: [GroupStatus(0, 2, 1, frozenset(own_voters), frozenset(), False, 9, 9)],
         leader=lambda _shard: 2,
         call_leader=call_leader,
     )
@@ -116,7 +117,7 @@ def test_a_replica_is_deleted_as_soon_as_the_leader_confirms_its_departure(monke
 def test_a_server_that_is_no_member_deletes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     """03/E-1850: no group and no plan has its number."""
     engine: Any = SimpleNamespace(
-        group_statuses=lambda: [(0, 2, 1, [1, 2, 3], [], False, 9, 9, [], False)],
+        group_statuses=lambda: [GroupStatus(0, 2, 1, frozenset({1, 2, 3}), frozenset(), False, 9, 9)],
         leader=lambda _shard: 2,
         call_leader=lambda *_: GroupMembersResponse(servers=[1, 2, 3]).SerializeToString(),
     )
@@ -130,7 +131,9 @@ def test_a_server_that_is_no_member_deletes_nothing(monkeypatch: pytest.MonkeyPa
 def test_a_slow_deletion_delays_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
     """Calls for a shard wait as long as this server has a replica that is out of its group."""
     engine: Any = SimpleNamespace(
-        group_statuses=lambda: [(shard, 0, 1, [2, 3, 4], [], False, 9, 9, [], False) for shard in (0, 1)],
+        group_statuses=lambda: [
+            GroupStatus(shard, 0, 1, frozenset({2, 3, 4}), frozenset(), False, 9, 9) for shard in (0, 1)
+        ],
         leader=lambda _shard: 2,
         call_leader=lambda *_: GroupMembersResponse(servers=[2, 3, 4]).SerializeToString(),
     )

@@ -13,6 +13,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
+from littlehorse.server._engine_values import MetaRow
 from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.membership.member_registry import PROTOCOL_VERSION, MemberRegistry
 from littlehorse.server.cluster.placement.copies import CopiesRegistry
@@ -42,21 +43,21 @@ class Metadata(FakeEngine):
         self.writes = 0
         self.on_write: Callable[[bytes], None] = lambda _key: None
         self._writes_by_kind = Counter[int]()
-        self._rows = defaultdict[int, dict[bytes, tuple[bytes, int, bytes]]](dict)
+        self._rows = defaultdict[int, dict[bytes, MetaRow]](dict)
 
     def put(self, key: bytes, value: bytes) -> None:
         self.writes += 1
         self._writes_by_kind[key[0]] += 1
         super().put(key, value)
-        self._rows[key[0]][key] = (key, *self.meta[key])
+        self._rows[key[0]][key] = MetaRow(key, *self.meta[key])
         self.on_write(key)
 
-    def meta_scan(self, prefix: bytes, start: bytes, limit: int, /) -> list[tuple[bytes, int, bytes]]:
+    def meta_scan(self, prefix: bytes, start: bytes, limit: int, /) -> list[MetaRow]:
         rows = sorted(self._rows[prefix[0]].values())
         return rows[bisect_left(rows, (max(start, prefix),)) : bisect_left(rows, (prefix + b"\xff",))][:limit]
 
     def known_metadata(self, prefix: bytes, /) -> list[bytes]:
-        return [value for _, _, value in self.meta_scan(prefix, prefix, len(self.meta))]
+        return [row.value for row in self.meta_scan(prefix, prefix, len(self.meta))]
 
     def cached(self, read: Callable[[], Value], *kinds: Kind) -> Callable[[], Value]:
         """Returns a function that reads again only after a write of these kinds: decoding takes most of the time."""

@@ -6,7 +6,7 @@ import random
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
-from littlehorse.server.cluster.membership.groups import Row
+from littlehorse.server.cluster.membership.groups import GroupStatus, PeerProgress
 
 LAST_INDEX = 10_000
 
@@ -65,20 +65,21 @@ class Group:
                 (self.voters if role == "voter" else self.learners).add(server)
         assert self.has_majority(running), self
 
-    def row(self, server: int, running: Collection[int]) -> Row:
+    def status(self, server: int, running: Collection[int]) -> GroupStatus:
         """Returns the group as the engine of a server reports it."""
         if server not in self.copies:
-            return self.shard, self.leader, 0, [], [], False, 0, 0, [], False
+            return GroupStatus(self.shard, self.leader, 0, frozenset(), frozenset(), False, 0, 0)
         others = sorted(self.members - {server}) if server == self.leader else []
-        peers = [
-            (
-                it,
-                LAST_INDEX * (it in self.copies - self.outdated),
-                it in running and it in self.copies,
-                it in self.outdated,
+        peers = {
+            it: PeerProgress(
+                matched=LAST_INDEX * (it in self.copies - self.outdated),
+                is_active=it in running and it in self.copies,
+                needs_data_copy=it in self.outdated,
             )
             for it in others
-        ]
-        members = sorted(self.voters), sorted(self.learners)
+        }
+        members = frozenset(self.voters), frozenset(self.learners)
         is_outdated = server in self.outdated and server in self.members
-        return self.shard, self.leader, self.term, *members, False, LAST_INDEX, LAST_INDEX, peers, is_outdated
+        return GroupStatus(
+            self.shard, self.leader, self.term, *members, False, LAST_INDEX, LAST_INDEX, peers, is_outdated
+        )

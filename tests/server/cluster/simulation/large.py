@@ -17,7 +17,7 @@ from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse
 from littlehorse.server.cluster.membership.group_plan import METADATA_VOTERS
-from littlehorse.server.cluster.membership.groups import Row, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.cluster.membership.member_registry import PROTOCOL_VERSION
 from littlehorse.server.cluster.placement import server_report
 from littlehorse.server.cluster.placement.placement_planner import INTERVAL_SECONDS
@@ -143,11 +143,11 @@ class LargeCluster(SimulatedCluster):
     def _apply_changes(self) -> None:
         """Updates the indexes, and wakes the control loops that the changes concern."""
         for key in self._written:
-            kind, scope, name, _ = self.metadata.keys.parse_meta_key(key, 0)
-            if kind == Kind.SERVER:
-                self._touched |= self.shards_of[int(name)] | {METADATA_SHARD}
-            elif kind == Kind.PLACEMENT and scope == CLUSTER_SCOPE:
-                self._touched.add(int(name))
+            parts = self.metadata.keys.parse_meta_key(key, 0)
+            if parts.kind == Kind.SERVER:
+                self._touched |= self.shards_of[int(parts.name)] | {METADATA_SHARD}
+            elif parts.kind == Kind.PLACEMENT and parts.tenant == CLUSTER_SCOPE:
+                self._touched.add(int(parts.name))
         self._written.clear()
         plan = self.plan() if self._touched else {}
         for shard in self._touched:
@@ -180,7 +180,7 @@ class LargeCluster(SimulatedCluster):
 
     def _led_group(self, group: Group) -> LedGroup:
         if group.shard not in self._led_groups:
-            [status] = parse_groups([group.row(group.leader, self.running)])
+            status = group.status(group.leader, self.running)
             self._led_groups[group.shard] = server_report._encode(status)
         return self._led_groups[group.shard]
 
@@ -279,9 +279,9 @@ class LargeServer(SimulatedServer):
 
     # The engine.
 
-    def group_statuses(self) -> list[Row]:
+    def group_statuses(self) -> list[GroupStatus]:
         groups, running = self.cluster.groups, self.cluster.running
-        return [groups[shard].row(self.number, running) for shard in sorted(self.cluster.shards_of[self.number])]
+        return [groups[shard].status(self.number, running) for shard in sorted(self.cluster.shards_of[self.number])]
 
     def call_server(self, server: int, rpc: str, request: bytes, timeout_ms: int) -> bytes:
         self.cluster.count_call(self.number, server)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse
 from littlehorse.server.cluster.local_member import Membership
-from littlehorse.server.cluster.membership.groups import Row, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.cluster.membership.member_registry import ServerDescription
 from littlehorse.server.cluster.placement import server_report
 from littlehorse.server.cluster.placement.placement_planner import PlacementPlanner
@@ -91,11 +91,11 @@ class SimulatedServer:
 
     # The engine.
 
-    def group_statuses(self) -> list[Row]:
+    def group_statuses(self) -> list[GroupStatus]:
         """Returns the groups, except those that this server neither has nor shall get: they would only cost time."""
         plan, running = self.plan(), self.cluster.running
         return [
-            group.row(self.number, running)
+            group.status(self.number, running)
             for shard, group in self.cluster.groups.items()
             if self.number in group.copies or (shard in plan and self.number in plan[shard].servers)
         ]
@@ -151,7 +151,7 @@ class SimulatedServer:
         reports = {it: ServerReport(free_bytes=FREE_BYTES, copies_flag=cluster.flag) for it in cluster.running}
         for shard, group in cluster.groups.items():
             if group.leader:
-                [status] = parse_groups([group.row(group.leader, cluster.running)])
+                status = group.status(group.leader, cluster.running)
                 reports[group.leader].groups.append(server_report._encode(status))
             for server in group.copies & reports.keys() if shard != METADATA_SHARD else ():
                 reports[server].store_bytes[shard] = cluster.sizes[shard]

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.server.cluster.membership.groups import Row, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.cluster.resync import BACKOFF_RESET_SECONDS, PAUSE_SECONDS, PAUSE_SECONDS_MAX, Resync
 from littlehorse.server.cluster.transfer.copy_provider import IDLE_SECONDS, CopyInProgress, CopyProvider
 from littlehorse.server.engine_port import METADATA_SHARD
@@ -53,8 +53,8 @@ class OneTable:
 
 def copy_provider(path: Path, *, lacks: bool = False, run_shards: tuple[int, ...] = ()) -> CopyProvider:
     """Returns the provider of a server with one run shard."""
-    row: Row = (METADATA_SHARD, 1, 1, [1, 2, 3], [], False, 9, 9, [], lacks)
-    engine: Any = SimpleNamespace(group_statuses=lambda: [row], applied_erasures=lambda: 0)
+    group = GroupStatus(METADATA_SHARD, 1, 1, frozenset({1, 2, 3}), frozenset(), False, 9, 9, needs_data_copy=lacks)
+    engine: Any = SimpleNamespace(group_statuses=lambda: [group], applied_erasures=lambda: 0)
     stores: Any = [OneTable(), OneTable()]
     return CopyProvider(DataDir(path, 1), engine, lambda: nullcontext(stores), lambda: run_shards)
 
@@ -95,10 +95,8 @@ def test_no_copy_from_a_server_that_lacks_entries(tmp_path: Path) -> None:
 
 def test_the_delay_between_attempts_grows(tmp_path: Path, move: Clock) -> None:
     """The delay between attempts doubles, and the problem is reported; after a long time without one it is reset."""
-    cluster: Any = SimpleNamespace(
-        this=SimpleNamespace(number=2), groups=lambda: parse_groups([(0, 1, 1, [1, 2], [], False, 9, 9, [], True)]),
-        known_servers=dict,
-    )  # fmt: skip
+    group = GroupStatus(0, 1, 1, frozenset({1, 2}), frozenset(), False, 9, 9, needs_data_copy=True)
+    cluster: Any = SimpleNamespace(this=SimpleNamespace(number=2), groups=lambda: [group], known_servers=dict)
     resync = Resync(tmp_path)
     attempts = []
     for second in range(2000):

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.cluster.membership.server_calls import ServerCalls
 from littlehorse.server.cluster.transfer import view_sets
 from littlehorse.server.cluster.transfer.remote_views import READ_AHEAD_MIN, ViewProvider
@@ -52,8 +53,8 @@ class Network:
         self._procedures.offer(ReadViewRequest, self.provider.read)
         self._procedures.offer(CloseViewRequest, self.provider.close)
 
-    def group_statuses(self) -> list[tuple[int, int]]:
-        return [(shard, LEADERS[shard % 2]) for shard in SHARDS]
+    def group_statuses(self) -> list[GroupStatus]:
+        return [GroupStatus(shard, LEADERS[shard % 2], 0, frozenset(), frozenset(), False, 0, 0) for shard in SHARDS]
 
     def call_server(self, _server: int, rpc: str, request: bytes, _timeout_ms: int) -> bytes:
         self.calls[rpc] += 1

@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from littlehorse.server import engine
+from littlehorse.server._engine_values import LogExtent
 from littlehorse.server.backup.archive_moments import copies_at
 from littlehorse.server.backup.bucket import SCHEME, Bucket
 from littlehorse.server.backup.repository import Repository, find_backup
@@ -15,7 +16,6 @@ from littlehorse.server.backup.restore.sources import (
     ArchivedCopy,
     BackupDirectory,
     BackupObjects,
-    LogExtent,
     Origin,
     Source,
 )

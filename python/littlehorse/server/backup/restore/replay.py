@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from littlehorse.server import engine, ports
+from littlehorse.server._engine_values import ArchivedLog
 from littlehorse.server.backup.restore.sources import LogRange, Origin, Source
 from littlehorse.server.internal.record_pb2 import SlotTable
 from littlehorse.server.storage.data_copy import require_space
@@ -55,7 +56,7 @@ class Replay:
                 self._logs[source] = source.log(self.scratch / f"log-{len(self._logs)}")
             log = self._logs[source]
             own = [stores.get(shard) if origin.sources.get(shard) is source else None for shard in origin.shards]
-            logs.append(engine.ArchivedLog(str(log.directory), log.first, log.last, log.end, own))
+            logs.append(ArchivedLog(str(log.directory), log.first, log.last, log.end, own))
         unused = self.scratch / "unused"
         unused.mkdir()
         try:

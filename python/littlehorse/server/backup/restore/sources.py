@@ -6,8 +6,9 @@ import contextlib
 import struct
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
+from littlehorse.server._engine_values import LogExtent
 from littlehorse.server.backup.archive_files import Part, StoresCopy
 from littlehorse.server.backup.repository import BackupManifest, Repository
 from littlehorse.server.engine_port import METADATA_SHARD
@@ -162,14 +163,6 @@ class BackupObjects:
 def store_folder(shard: int) -> str:
     """Returns the path of a store within a data directory."""
     return "meta" if shard == METADATA_SHARD else f"shards/{shard}"
-
-
-class LogExtent(NamedTuple):
-    """The segments of a log, and where the records of the last one end."""
-
-    first_segment: int
-    last_segment: int
-    end: int
 
 
 def log_extent(directory: Path) -> LogExtent:

@@ -1,15 +1,16 @@
-"""Describes the Raft groups of shards, as the engine of one server reports them."""
+"""Describes the Raft groups of shards, as the engine of one server reports them.
+
+The extension creates these tuples itself, like those of `_engine_values.py`.
+"""
 
 from __future__ import annotations
 
-import functools
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
-from typing import Protocol
+from collections.abc import Mapping
+from types import MappingProxyType
+from typing import NamedTuple, Protocol
 
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.monitoring.metric_samples import Sample
-from littlehorse.server.settings.setting import SHARDS_MAX
 
 
 def shard_name(shard: int) -> str:
@@ -17,8 +18,7 @@ def shard_name(shard: int) -> str:
     return "metadata" if shard == METADATA_SHARD else str(shard)
 
 
-@dataclass(frozen=True, slots=True)
-class PeerProgress:
+class PeerProgress(NamedTuple):
     """Progress of a replica on another server, as its leader sees it: the last entry that it has, and whether it
     responds.
 
@@ -30,8 +30,7 @@ class PeerProgress:
     needs_data_copy: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class GroupStatus:
+class GroupStatus(NamedTuple):
     """State of a shard's group. Only the leader knows `progress`."""
 
     shard: int
@@ -46,7 +45,7 @@ class GroupStatus:
     """Last log entry that this server has applied."""
     last_index: int
     """Last log entry that this server has."""
-    progress: Mapping[int, PeerProgress] = field(default_factory=dict)
+    progress: Mapping[int, PeerProgress] = MappingProxyType({})
     needs_data_copy: bool = False
     """The leader has compacted the entries that this server needs next. This can be wrong for a moment."""
 
@@ -66,14 +65,10 @@ class GroupStatus:
         return self.voters | self.learners
 
 
-Row = tuple[int, int, int, list[int], list[int], bool, int, int, list[tuple[int, int, bool, bool]], bool]
-"""A group as the extension returns it."""
-
-
 class GroupEngine(Protocol):
     """Methods of the engine for members of a cluster; see `littlehorse._core.Engine` for each."""
 
-    def group_statuses(self, /) -> list[Row]: ...
+    def group_statuses(self, /) -> list[GroupStatus]: ...
 
     def leader(self, shard: int, /) -> int | None: ...
 
@@ -90,21 +85,3 @@ class GroupEngine(Protocol):
     def set_peer_address(self, server: int, address: str, /) -> None: ...
 
     def listen_for_peers(self, address: str, advertised: str | None = None, /) -> str: ...
-
-
-def parse_groups(rows: Iterable[Row]) -> list[GroupStatus]:
-    """Converts the rows of all groups: run shards by number, then the metadata group."""
-    return [
-        GroupStatus(
-            shard, leader, term, frozenset(voters), frozenset(learners), is_changing, applied, last,
-            {server: PeerProgress(matched, active, lacks) for server, matched, active, lacks in peers}, needs_data_copy,
-        )
-        if voters or learners or term or needs_data_copy else _remote_group(shard, leader)
-        for shard, leader, term, voters, learners, is_changing, applied, last, peers, needs_data_copy in rows
-    ]  # fmt: skip
-
-
-@functools.lru_cache(maxsize=2 * SHARDS_MAX)
-def _remote_group(shard: int, leader: int) -> GroupStatus:
-    """Returns the group of a shard that this server does not store. In a large cluster, these are nearly all."""
-    return GroupStatus(shard, leader, 0, frozenset(), frozenset(), False, 0, 0)

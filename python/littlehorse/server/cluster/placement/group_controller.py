@@ -16,7 +16,7 @@ from littlehorse.server.cluster.membership.group_plan import (
     next_step,
     plan_metadata,
 )
-from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import RpcError
 
@@ -125,7 +125,7 @@ class GroupController:
 
     def monitor(self) -> None:
         """Updates the list of problems, and requests a resync if this server needs one. Never waits for a leader."""
-        groups = parse_groups(self._engine.group_statuses())
+        groups = self._engine.group_statuses()
         self._update_problems(groups, time.monotonic())
         # Replicas of run shards are replaced while the server runs; see replica_keeper.py.
         metadata = (group for group in groups if group.shard == METADATA_SHARD)
@@ -136,7 +136,7 @@ class GroupController:
         if not self._is_registered:
             self._register()
             self._is_registered = True
-        led = [group for group in parse_groups(self._engine.group_statuses()) if group.leader == self._this]
+        led = [group for group in self._engine.group_statuses() if group.leader == self._this]
         if not led:
             return
         leads_metadata = any(group.shard == METADATA_SHARD for group in led)
@@ -202,7 +202,7 @@ class GroupController:
         deadline = time.monotonic() + TRANSFER_TIMEOUT
         successors: dict[int, int] = {}
         while time.monotonic() < deadline:
-            led = [group for group in parse_groups(self._engine.group_statuses()) if group.leader == self._this]
+            led = [group for group in self._engine.group_statuses() if group.leader == self._this]
             transferable = [(group, successor) for group in led if (successor := best_successor(group, self._known))]
             if not transferable:
                 return

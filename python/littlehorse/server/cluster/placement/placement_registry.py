@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
+from littlehorse.server._engine_values import MetaRow
 from littlehorse.server.cluster.membership.group_plan import MemberState, PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.data_services import wall_clock_ms
@@ -30,14 +31,6 @@ def is_spare(server: int, group: GroupStatus, plan: Mapping[int, PlannedReplicas
     return group.is_stored and planned is not None and server not in group.voters | planned.voters
 
 
-class _Row(NamedTuple):
-    """An entry of the metadata."""
-
-    key: bytes
-    version: int
-    value: bytes
-
-
 class PlacementRegistry:
     """The servers of each run shard in metadata. It has entries once there were more servers than copies."""
 
@@ -56,8 +49,8 @@ class PlacementRegistry:
         """Returns the plan including every acknowledged change. Raises RpcError."""
         return self._by_shard(row.value for row in self._rows())
 
-    def _rows(self) -> list[_Row]:
-        return list(map(_Row._make, self._engine.meta_scan(self._prefix, self._prefix, SHARDS_MAX)))
+    def _rows(self) -> list[MetaRow]:
+        return self._engine.meta_scan(self._prefix, self._prefix, SHARDS_MAX)
 
     def store_voters(self, voters: Mapping[int, frozenset[int]]) -> None:
         """Stores the servers of some shards. Raises RpcError."""

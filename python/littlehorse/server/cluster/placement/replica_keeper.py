@@ -33,7 +33,7 @@ from typing import Protocol
 import zstandard
 
 from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
-from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus
 from littlehorse.server.cluster.membership.server_calls import LeaderCallingEngine, call, call_leader
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.server_calls_pb2 import (
@@ -191,7 +191,7 @@ class ReplicaKeeper:
             self._deletions.pop(shard).result()
         plan = self._plan().items()
         leaving = {shard for shard, it in plan if self._this not in it.servers and self._stores.get(shard) is not None}
-        for group in parse_groups(self._engine.group_statuses()) if leaving else ():
+        for group in self._engine.group_statuses() if leaving else ():
             is_member = group.leader and self._this in group.members and not group.is_changing
             if group.shard in leaving and not is_member and group.shard not in self._deletions:
                 self._deletions[group.shard] = self._deleters.submit(self._lock_and_delete, group.shard)
@@ -214,7 +214,7 @@ class ReplicaKeeper:
         if all(it.servers == {self._this} for it in plan.values()) and None not in self._stores.in_order():
             return
         errors: list[RpcError | OSError] = []
-        for group in parse_groups(self._engine.group_statuses()):
+        for group in self._engine.group_statuses():
             if self._stopping.is_set():
                 return
             planned = plan.get(group.shard)

@@ -22,7 +22,7 @@ from typing import Protocol
 
 from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
 from littlehorse.server.cluster.membership.group_plan import MemberState, PlannedReplicas
-from littlehorse.server.cluster.membership.groups import GroupStatus, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.cluster.membership.member_registry import FIRST_SERVER, member_states
 from littlehorse.server.cluster.membership.server_calls import ServerCalls, call, call_leader
 from littlehorse.server.cluster.placement.copies import CopiesRegistry
@@ -289,7 +289,7 @@ class ReplicaService:
             yield self._stores.in_order()
 
     def _lacks_replicas(self, this: int) -> bool:
-        groups = run_groups(parse_groups(self._engine.group_statuses()))
+        groups = run_groups(self._engine.group_statuses())
         return None in self._stores.in_order() or any(this not in group.members for group in groups)
 
     def _request_transfer(self, leader: int, shard: int, server: int) -> None:

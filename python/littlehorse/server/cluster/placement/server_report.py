@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 
 from google.protobuf.message import Message
 
-from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, PeerProgress, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, PeerProgress
 from littlehorse.server.cluster.membership.server_calls import FanOutEngine, Response, call_each
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.internal.server_calls_pb2 import LedGroup, ServerReport, ServerReportRequest
@@ -24,7 +24,7 @@ def own_report(engine: GroupEngine, stores: ShardStores, this: int) -> ServerRep
     for shard, store in enumerate(stores.in_order()[:-1]):
         if store is not None:
             report.store_bytes[shard] = size_of(store.path)
-    for group in parse_groups(engine.group_statuses()):
+    for group in engine.group_statuses():
         if group.leader == this:
             report.groups.append(_encode(group))
     return report
@@ -44,7 +44,7 @@ def responses_of(
 
 def all_groups(engine: GroupEngine, ask: Callable[[set[int]], dict[int, ServerReport]]) -> list[GroupStatus]:
     """Returns the groups of all shards. For a shard that this server does not store, its leader is asked."""
-    groups = parse_groups(engine.group_statuses())
+    groups = engine.group_statuses()
     remote = {group.shard: group.leader for group in groups if not group.members}
     reports = ask({leader for leader in remote.values() if leader})
     led = {group.shard: _decode(server, group) for server, report in reports.items() for group in report.groups}

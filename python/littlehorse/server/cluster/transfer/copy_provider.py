@@ -19,7 +19,6 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
 
-from littlehorse.server.cluster.membership.groups import parse_groups
 from littlehorse.server.cluster.transfer.file_chunks import read_chunk
 from littlehorse.server.engine import Engine
 from littlehorse.server.engine_port import METADATA_SHARD
@@ -76,7 +75,7 @@ class CopyProvider:
 
         With the log the copy is complete, and the server is a member of the group. Raises CopyError.
         """
-        if any(it.shard == METADATA_SHARD and it.needs_data_copy for it in parse_groups(self._engine.group_statuses())):
+        if any(it.shard == METADATA_SHARD and it.needs_data_copy for it in self._engine.group_statuses()):
             raise CopyError("This server itself lacks entries of shard metadata: ask another server.")
         self._mark_started(server)
         try:
@@ -140,7 +139,7 @@ class CopyProvider:
         deadline = time.monotonic() + MEMBERSHIP_TIMEOUT
         while missing := [
             group.name
-            for group in parse_groups(self._engine.group_statuses())
+            for group in self._engine.group_statuses()
             if server not in group.members and (group.shard == METADATA_SHARD or group.shard in self._run_shards())
         ]:
             if self._stopping.wait(POLL_SECONDS):

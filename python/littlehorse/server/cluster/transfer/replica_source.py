@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 from typing import Protocol
 
-from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus
 from littlehorse.server.cluster.transfer.file_chunks import read_chunk
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.server_calls_pb2 import (
@@ -70,7 +70,7 @@ class ReplicaSource:
             return PrepareReplicaResponse(files={path.name: path.stat().st_size for path in copy.iterdir()})
 
     def _group(self, shard: int) -> GroupStatus:
-        return next(group for group in parse_groups(self._engine.group_statuses()) if group.shard == shard)
+        return next(group for group in self._engine.group_statuses() if group.shard == shard)
 
     def _path(self, request: PrepareReplicaRequest | ReadReplicaRequest | FinishReplicaRequest) -> Path:
         return self._copies / f"{request.shard}-{request.server}"

@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Protocol
 
-from littlehorse.server.cluster.membership.groups import Row
+from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.cluster.membership.server_calls import FanOutEngine, call_each
 from littlehorse.server.cluster.transfer.remote_views import (
     FLUSH_ALL_TIMEOUT_MS,
@@ -51,7 +51,7 @@ READS_PER_CALL = 256
 class ViewSetEngine(StoreEngine, FanOutEngine, Protocol):
     """Methods of `littlehorse._core.Engine` for views of many shards."""
 
-    def group_statuses(self, /) -> list[Row]: ...
+    def group_statuses(self, /) -> list[GroupStatus]: ...
 
 
 class ViewSets:
@@ -97,9 +97,9 @@ class RemoteViewSet:
     def open(self, shards: set[int]) -> dict[int, View]:
         """Opens views on the leaders of these shards; returns them by shard."""
         requests = defaultdict[int, OpenViewsRequest](lambda: OpenViewsRequest(timeout_ms=remaining_ms(self._until)))
-        for shard, leader, *_ in self._engine.group_statuses():
-            if leader and shard in shards:
-                requests[leader].shards.append(shard)
+        for group in self._engine.group_statuses():
+            if group.leader and group.shard in shards:
+                requests[group.leader].shards.append(group.shard)
         opened: dict[int, View] = {}
         for server, response in call_each(self._engine, requests, OpenViewsResponse, OPEN_TIMEOUT_MS).items():
             for shard, number in response.views.items():

@@ -20,13 +20,14 @@ from littlehorse.connection.admin.admin_pb2 import (
     WfRunCount,
 )
 from littlehorse.model import LHStatus, SearchWfRunRequest
+from littlehorse.server._engine_values import StartKey
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import missing_permission
 from littlehorse.server.permissions import sees_only_interfaces
 from littlehorse.server.rpc.on_call import with_own_workflows
 from littlehorse.server.search.acknowledgements import Acknowledgement, acknowledged, acknowledgement_of
 from littlehorse.server.search.failed_handlers import find_failed_handlers
-from littlehorse.server.search.failure_counts import Cause, CauseCount, FailureTotals, StartKey, ThreadPosition
+from littlehorse.server.search.failure_counts import Cause, CauseCount, FailureTotals, ThreadPosition
 from littlehorse.server.search.run_counts import counts_of
 from littlehorse.server.search.wf_run_rows import list_runs
 from littlehorse.server.services import Services

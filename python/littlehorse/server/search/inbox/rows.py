@@ -118,7 +118,7 @@ class TaskReader:
                 return {it.id.name: MASK if it.masked and it.HasField("value") else it.value for it in found}
             # Decodes the record again, because only its row has masks within values, and shortens long ones.
             row = keys.run_row(stored)
-            return {it.id.name: it.value for it in map(Variable.FromString, row[1] if row else [])}
+            return {it.id.name: it.value for it in map(Variable.FromString, row.variables if row else [])}
 
         wf_spec = self._spec(shard, run, node.node_run.id.thread_run_number)
         deadlines = _deadlines(run, node, wf_spec, variables_of)

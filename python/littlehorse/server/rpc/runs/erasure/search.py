@@ -207,7 +207,7 @@ class _Page:
         """Returns a run, which may belong to another page; None if it does not exist or is erased."""
         record = index.find_run_record(id)
         row = None if record is None else self._services.keys.run_row(record)
-        return None if row is None or self._is_erased(index, id) else WfRun.FromString(row[0])
+        return None if row is None or self._is_erased(index, id) else WfRun.FromString(row.wf_run)
 
     def _is_erased(self, index: RunIndex, id: WfRunId) -> bool:
         if (name := run_name(id)) not in self._erased:
