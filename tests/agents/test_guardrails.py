@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from littlehorse.client import Progress
 from tests.agents.libraries import Shop
 from tests.agents.provider import MAIL, Provider
 from tests.agents.runs import PATIENT, Crashes, answer, failure, in_event_loop, open_form, started
@@ -115,3 +116,17 @@ async def test_a_crash_does_not_skip_a_guardrail_that_runs_beside_the_model(prov
     async with started(lambda: DurableAgent(agent, model=PATIENT), crashes) as run:
         assert "InputGuardrailTripwireTriggered" in await failure(run)
     assert len(provider.requests) == 1
+
+
+@pytest.mark.parametrize("verdict", ["allow", "trip"])
+@in_event_loop
+async def test_followers_see_only_an_accepted_output(verdict: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """11/E-6608."""
+    monkeypatch.setattr("littlehorse.worker.settings.PROGRESS_FLUSH_SECONDS", 60)
+    shop = Shop(needs_approval=False)
+    async with started(lambda: guarded(shop, ["output"], verdict)) as run:
+        status = await run.wait(timeout=90)
+        accepted = await run.result() if status == "COMPLETED" else ""
+        text = "".join([news.value async for news in run.follow() if isinstance(news, Progress)])
+    assert bool(accepted) == (verdict == "allow")
+    assert text == accepted

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from unittest import mock
 
 import pytest
-from pydantic_ai import Agent, RunContext
+from pydantic_ai import Agent, RunContext, UsageLimits
 
 from littlehorse.client import RunFailed
 from littlehorse.durable import workflow
@@ -55,3 +55,15 @@ def test_a_tool_of_a_child_is_retried_and_rescued(world: World) -> None:
     assert run.result() == 0
     assert DATABASE.call_args_list == [mock.call(Customer("Ada"))] * 3
     assert world.runs(rater)[0].result() == Verdict(0)
+
+
+@pytest.mark.parametrize("limits", [None, UsageLimits(request_limit=50)], ids=["default", "given"])
+def test_only_given_limits_count_the_earlier_runs_of_a_conversation(world: World, limits: UsageLimits | None) -> None:
+    chat = DurableAgent(Agent("test", name="chat"), usage_limits=limits)
+    world.allow(chat)
+    run = world.run(chat, "Hello again", conversation={"messages": [], "usage": {"requests": 50}})
+    if limits is None:
+        assert run.result()
+    else:
+        with pytest.raises(RunFailed, match="request_limit of 50"):
+            run.result()

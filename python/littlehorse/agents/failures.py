@@ -30,7 +30,7 @@ class Diverged(Exception):
     def __init__(self, difference: str) -> None:
         super().__init__(
             f"The agent has taken another path than before: {difference}. Restore the earlier code and rescue the "
-            "run. Read times, random values and changing data only inside tools"
+            "run. Read times, random values and changing data only inside tools that run no other agent"
         )
 
 

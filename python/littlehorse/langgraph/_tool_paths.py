@@ -35,7 +35,19 @@ _SEND = "__pregel_send"
 _MARK = "70015ca1"
 """The beginning of the id of a tool's interrupt. LangGraph requires 32 hexadecimal digits."""
 
+_SUBGRAPHS_MAX = 10**6
+"""Size of the range of subgraph numbers that each tool call has. LangGraph's own numbers are below all these ranges."""
+
 _SERDE = JsonPlusSerializer()
+
+
+def shared_namespace(namespace: str) -> str:
+    """Returns the namespace that LangGraph alone would give to a subgraph that a tool calls; any other as it is."""
+    parent, _, last = namespace.rpartition("|")
+    if not (parent and last.isdecimal()):
+        return namespace
+    number = int(last) % _SUBGRAPHS_MAX
+    return f"{parent}|{number}" if number else parent
 
 
 def has_answers() -> bool:
@@ -88,7 +100,7 @@ class ToolPaths:
         answers, asked = self._answers_of(step), itertools.count()
         own = replace(scratchpad, resume=answers, interrupt_counter=asked.__next__, get_null_resume=lambda *_: None)
         if not is_earlier:
-            own = replace(own, subgraph_counter=itertools.count(int(_digest(step.key)[:15], 16) + 1).__next__)
+            own = replace(own, subgraph_counter=itertools.count(_first_subgraph_number(step)).__next__)
         send = partial(_send_without_answers, config["configurable"][_SEND])
         config["configurable"] = {**config["configurable"], _SCRATCHPAD: own, _SEND: send}
         tool, tool_input, *others = call.args
@@ -117,6 +129,10 @@ class ToolPaths:
         while record := self._journal.records.get(f"answer/{_id_of(step, len(answers))}"):
             answers.append(self._values.decode(record["value"], _SERDE))
         return answers
+
+
+def _first_subgraph_number(step: Step) -> int:
+    return (int(_digest(step.key)[:15], 16) + 1) * _SUBGRAPHS_MAX
 
 
 def _id_of(step: Step, number: int) -> str:

@@ -16,6 +16,7 @@ from langgraph.checkpoint.serde.types import ERROR, INTERRUPT, RESUME
 
 from littlehorse.agents._paths import digest_of
 from littlehorse.agents.journal import Record
+from littlehorse.langgraph._tool_paths import shared_namespace
 from littlehorse.langgraph.recorded_calls import HOOKS, GraphLoop
 
 _PREFIX = "graph/"
@@ -39,8 +40,8 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
         """Returns a checkpoint with the writes that have followed it; by default the latest."""
-        known = self._checkpoints[config["configurable"].get("checkpoint_ns", "")]
-        id = config["configurable"].get("checkpoint_id") or next(reversed(known), "")
+        known = self._checkpoints[_memory_of(config["configurable"].get("checkpoint_ns", ""))]
+        id = config["configurable"].get("checkpoint_id") or self._latest_id(config)
         if (record := known.get(id)) is None:
             return None
         checkpoint, metadata = self._loop.values.decode(record["checkpoint"], self.serde)
@@ -101,6 +102,25 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         """Returns the graph and the subgraphs that keep their state from one call to the next."""
         return [name for name, known in self._checkpoints.items() if known and _keeps_state(name)]
 
+    def _latest_id(self, config: RunnableConfig) -> str:
+        """Returns the id of the checkpoint from which a graph continues; empty if there is none.
+
+        A subgraph with `checkpointer=True` has a namespace for each tool call, so that parallel calls do not resume
+        each other. A new call begins with the state that the calls of earlier rounds have left.
+        """
+        namespace = config["configurable"].get("checkpoint_ns", "")
+        memory = _memory_of(namespace)
+        known = self._checkpoints[memory]
+        if memory == namespace:
+            return next(reversed(known), "")
+        if own := [id for id, record in list(known.items()) if record["namespace"] == namespace]:
+            return own[-1]
+        for id, record in reversed(list(known.items())):
+            _, metadata = self._loop.values.decode(record["checkpoint"], self.serde)
+            if _is_of_another_round(config, metadata):
+                return id
+        return ""
+
     async def _store(self, record: Record, has_finished_node: bool = False, *, is_deferred: bool = False) -> None:
         """A record that `is_deferred` is stored together with the next one."""
         key = _PREFIX + digest_of(record)
@@ -117,7 +137,7 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
 
     def _index(self, record: Record) -> None:
         if "checkpoint" in record:
-            self._checkpoints[record["namespace"]][record["id"]] = record
+            self._checkpoints[_memory_of(record["namespace"])][record["id"]] = record
             return
         for number, (channel, value) in enumerate(record["writes"]):
             self._writes[record["id"]][record["task"], WRITES_IDX_MAP.get(channel, number)] = channel, value
@@ -133,8 +153,18 @@ def _start_new_call(config: RunnableConfig, metadata: dict[str, Any]) -> None:
     After a crash, LangGraph tells every subgraph to resume. It would then ignore its input, and return its old output.
     """
     options = config["configurable"]
-    if _keeps_state(options.get("checkpoint_ns", "")) and metadata["parents"] != options.get("checkpoint_map", {}):
+    if _keeps_state(options.get("checkpoint_ns", "")) and _is_of_another_round(config, metadata):
         options.pop(_RESUMING, None)
+
+
+def _is_of_another_round(config: RunnableConfig, metadata: dict[str, Any]) -> bool:
+    """Returns whether the graphs around a subgraph have moved on since it has written a checkpoint."""
+    return bool(metadata["parents"] != config["configurable"].get("checkpoint_map", {}))
+
+
+def _memory_of(namespace: str) -> str:
+    """Returns the name under which the checkpoints of a namespace are found."""
+    return shared_namespace(namespace) if _keeps_state(namespace) else namespace
 
 
 def _keeps_state(namespace: str) -> bool:

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Unpack
 
 import agents
-from agents import Agent, AgentOutputSchemaBase, RunConfig, Runner, RunState, ToolApprovalItem
+from agents import Agent, AgentOutputSchemaBase, ItemHelpers, RunConfig, Runner, RunState, ToolApprovalItem
 from agents.result import RunResult, RunResultStreaming
 from pydantic_core import to_jsonable_python
 
@@ -82,7 +82,7 @@ class DurableAgent(DurableLoop):
         agent: The first agent. Its name is the default name of the workflow.
         run_config: As in `Runner.run`.
         max_turns: As in `Runner.run`.
-        streams: Whether followers of a run see the model's text as it arrives.
+        streams: Whether followers of a run see the model's text as it arrives, or once output guardrails accept it.
         options: The options of `littlehorse.agents.DurableLoop`.
     """
 
@@ -118,6 +118,7 @@ class DurableAgent(DurableLoop):
         context = loop.carried_context()
         context.restore(loop._carried.get("context", {}))
         recorded = RecordedAgents(loop)
+        recorded.shows_text = not any(each.output_guardrails for each in (self._config, *self._agents))
         agent = self._starting_agent(recorded, loop._carried.get("agent"))
         config = recorded.config(self._config)
         loop.messages.append({"role": "user", "content": prompt})
@@ -133,6 +134,8 @@ class DurableAgent(DurableLoop):
         changes = context.changes(loop.shown_texts())
         state_parts = {"agent": self._name_of(original_of(result.last_agent)), "context": changes}
         loop._carried = {key: part for key, part in (loop._carried | state_parts).items() if part or key == "deps"}
+        if self._streams and not recorded.shows_text:  # the guardrails have now accepted it
+            loop.stream(ItemHelpers.text_message_outputs(result.new_items))
         return result.final_output
 
     def _name_of(self, agent: Agent[Any]) -> str:

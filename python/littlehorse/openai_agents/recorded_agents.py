@@ -129,6 +129,8 @@ class RecordedAgents:
         self.place = place
         self.recorder = recorder
         self.path = path
+        self.shows_text = not path
+        """Whether followers see the model's text as it arrives."""
         self.edited_calls: set[str] = set()
         self._caller = caller
         self._copies: dict[int, Agent[Any]] = {}
@@ -246,7 +248,7 @@ class RecordedAgents:
                 last = event
                 continue
             events.append(event)
-            if event.type == "response.output_text.delta" and not self.path:
+            if event.type == "response.output_text.delta" and self.shows_text:
                 self.recorder._steps.stream(event.delta)
         if last is None:
             raise ConnectionAbortedError("The stream of the model has ended without a complete response")

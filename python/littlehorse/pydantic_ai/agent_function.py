@@ -23,12 +23,9 @@ def agent_function(settings: AgentSettings) -> Callable[..., Coroutine[Any, Any,
             own = deepcopy(deps)  # its JSON would lack secrets
         else:
             own = dependencies.create(dependencies.to_input(deps))
-        result = await settings.agent.run(
-            prompt,
-            deps=own,
-            conversation=ConversationTypeAdapter.validate_python(conversation) if conversation else None,
-            usage_limits=settings.usage_limits,
-        )
+        earlier = ConversationTypeAdapter.validate_python(conversation) if conversation else None
+        limits = settings.limits_after(earlier)
+        result = await settings.agent.run(prompt, deps=own, conversation=earlier, usage_limits=limits)
         return result.output
 
     describe_function(run_agent, settings, _output_annotation(settings.agent.output_type))

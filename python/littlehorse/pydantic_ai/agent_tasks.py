@@ -39,6 +39,15 @@ class AgentSettings(LoopSettings):
     streams: bool
     imported_providers: set[str] = field(default_factory=set)
 
+    def limits_after(self, earlier: Conversation | None) -> UsageLimits:
+        """Returns the limits of a run. The default only stops an endless loop, so it leaves out earlier runs."""
+        if self.usage_limits is not None:
+            return self.usage_limits
+        limits = UsageLimits()
+        if earlier is not None and limits.request_limit is not None:
+            limits.request_limit += earlier.usage.requests
+        return limits
+
 
 class AgentPass(LoopPass):
     """One pass through the loop of Pydantic AI."""
@@ -73,13 +82,14 @@ class AgentPass(LoopPass):
         ]
         if settings.streams:
             capabilities.append(Streaming(self._stream))
+        earlier = ConversationTypeAdapter.validate_python(self._history) if self._history else None
         result = await settings.agent.run(
             prompt,
-            conversation=ConversationTypeAdapter.validate_python(self._history) if self._history else None,
+            conversation=earlier,
             conversation_id=None if self._history else conversation_id_from_run_id(run_id),
             run_id=run_id,
             deps=own_deps,
-            usage_limits=settings.usage_limits,
+            usage_limits=settings.limits_after(earlier),
             capabilities=capabilities,
         )
         self._latest = result.conversation

@@ -61,7 +61,7 @@ class DurableAgent(AgentDefinition):
         tools: Options for individual tools by name, which override `tool`.
         deps: Converts the input `deps` of a run to the dependencies of the agent. By default, Pydantic converts it to
             the `deps_type` of the agent.
-        usage_limits: Limits for the whole conversation.
+        usage_limits: Limits for the whole conversation. By default, each run may make 50 requests.
         streams: Whether followers of a run see the model's text as it arrives.
     """
 

@@ -29,6 +29,7 @@ QUICK = (
     "openai_agents-runner_inside_a_tool 429",
     "openai_agents-tool_guardrails crashes",
     "langgraph-interrupts_in_parallel_tools none",
+    "langgraph-agent_with_its_own_memory_in_a_tool none",
     "langgraph-supervisor 429",
     "langgraph-plain_middleware crashes",
     "langgraph-guardrail_that_replaces_the_answer crashes",

@@ -305,6 +305,30 @@ def subgraph_with_its_own_memory(ledger: Ledger) -> Built:
     return built(StateGraph(MessagesState).add_node(consult).set_entry_point("consult").compile())
 
 
+@pattern(
+    {
+        "manager": [[call("delegate", request="Pay 1")], [call("delegate", request="Pay 2")]],
+        "clerk: Pay 1": [[call("pay", euros=1)]],
+        "clerk: Pay 2": [[call("pay", euros=2)]],
+    },
+    ["paid 1", "paid 2", "paid 1", "paid 2"],
+    prompts=["tea", "jam"],
+    delegating_tools=["delegate"],
+)
+def agent_with_its_own_memory_in_a_tool(ledger: Ledger) -> Built:
+    """The requests of an agent with `checkpointer=True` have the earlier calls of its tool, also of earlier turns."""
+    from langchain.agents.middleware import HumanInTheLoopMiddleware
+
+    clerk = agent("clerk", payment(ledger), middleware=[HumanInTheLoopMiddleware({"pay": True})], checkpointer=True)
+
+    def delegate(request: str) -> str:
+        """Asks the clerk."""
+        messages = clerk.invoke({"messages": [("user", request)]})["messages"]
+        return f"{len(messages)} messages"
+
+    return built(agent("manager", delegate))
+
+
 @dataclass
 class Basket:
     """The context of a graph."""
