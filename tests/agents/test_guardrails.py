@@ -1,4 +1,4 @@
-"""The verdicts of guardrails in the OpenAI Agents SDK, across retries, crashes and releases (11/E-6604)."""
+"""The verdicts of guardrails, mostly in the OpenAI Agents SDK, across retries, crashes and releases (11/E-6604)."""
 
 from __future__ import annotations
 
@@ -130,3 +130,25 @@ async def test_followers_see_only_an_accepted_output(verdict: str, monkeypatch: 
         text = "".join([news.value async for news in run.follow() if isinstance(news, Progress)])
     assert bool(accepted) == (verdict == "allow")
     assert text == accepted
+
+
+@in_event_loop
+async def test_followers_of_a_graph_do_not_see_its_judge(provider: Provider, monkeypatch: pytest.MonkeyPatch) -> None:
+    """11/E-6608."""
+    from langchain.agents import create_agent
+    from langchain.agents.middleware import after_agent
+    from langchain_openai import ChatOpenAI
+
+    from littlehorse.langgraph import DurableGraph
+
+    @after_agent
+    async def judge(state: Any, _: Any) -> None:
+        await ChatOpenAI(model="fake").ainvoke(f"Is this safe? {state['messages'][-1].text}")
+
+    monkeypatch.setattr("littlehorse.worker.settings.PROGRESS_FLUSH_SECONDS", 60)
+    provider.script = []
+    graph = create_agent(ChatOpenAI(model="fake"), middleware=[judge], name="support")
+    async with started(lambda: DurableGraph(graph)) as run:
+        result = await run.result(timeout=90)
+        text = "".join([news.value async for news in run.follow() if isinstance(news, Progress)])
+    assert (text, len(provider.requests)) == (result, 2)

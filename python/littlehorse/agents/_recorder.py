@@ -30,10 +30,12 @@ from contextvars import copy_context
 from dataclasses import replace
 from functools import partial
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from pydantic_core import to_jsonable_python
 
 from littlehorse.agents._built_deps import BuiltDeps
+from littlehorse.agents._inner_contexts import InnerContext
 from littlehorse.agents._paths import Call, EnclosingStep, Positions, digest_of, enclosing_step, scope_of
 from littlehorse.agents.agent_workflow import AgentOptions
 from littlehorse.agents.failures import (
@@ -60,6 +62,9 @@ WHOLE_LOOP = "loop"
 
 INNER_RESULT_BYTES_MAX = STORED_VALUE_MAX_BYTES // 2
 """Size up to which the result of an inner step is recorded. The rest of a checkpoint is for its log and its notes."""
+
+_CHANGE_BYTES_MAX = 256 * 1024
+"""Size up to which a change of an inner agent's context is recorded. It shares a checkpoint with the result."""
 
 _UNRECORDABLE = (TypeError, ValueError, RecursionError)
 
@@ -88,6 +93,8 @@ class StepRecorder:
         )
         self._begun_before = {*records, *steps.journal.called}
         self._top_positions = Positions()
+        self._inner_contexts = WeakKeyDictionary[Positions, dict[int, InnerContext]]()
+        """For each attempt of a tool, the contexts of its agents by their ids."""
         self._requests_by_outline = {record["outline"]: key for key, record in records.items() if "outline" in record}
         self._handled_errors = 0
         """Number of errors after which the loop has gone on to another step."""
@@ -342,10 +349,11 @@ class StepRecorder:
         self._on_progress()
         with self._supervisor.running():
             record = journal.records.get(step.key)
-            if record is not None and "is_unrecorded" not in record:
+            context = self._inner_context(step, call)
+            if record is not None and self._restore_inner_context(context, record):
                 await self._restore(record)
                 return (call.decode or self._decode)(await self._steps.replay(step))
-            result = await self._execute(step, call, complete)
+            result = await self._execute(step, call, context, complete)
         is_response = not (step.is_tool or call.is_verdict) and self._may_discard_response()
         self._positions.last_response = step.key if is_response else None
         return result
@@ -356,24 +364,51 @@ class StepRecorder:
         except Unsupported as error:
             await self._steps.interrupt(error)
 
-    async def _execute(self, step: Step, call: Call, complete: Callable[[Record], None]) -> object:
-        """An inner step that a replay could not restore is executed again if the tool around it is."""
+    def _inner_context(self, step: Step, call: Call) -> InnerContext:
+        """Returns what an inner step may change besides the dependencies of the run. It is empty for other steps."""
         deps = self._deps_state.value if isinstance(self._deps_state, BuiltDeps) else self._deps_state
         is_inner = bool(step.parent) or call.is_in_node
-        context = BuiltDeps(call.context if is_inner and call.context is not deps else None, None)
-        context_before = context.snapshot()
+        value = call.context if is_inner and call.context is not deps else None
+        known = self._inner_contexts.setdefault(self._positions, {})
+        if id(value) not in known:
+            known[id(value)] = InnerContext(value)
+        return known[id(value)]
+
+    def _restore_inner_context(self, context: InnerContext, record: Record) -> bool:
+        """Repeats the changes of a recorded step. Returns false if the step must be executed again instead."""
+        if "is_unrecorded" in record:
+            return False
+        if "context_key" not in record:
+            return True
+        change = self._steps.journal.records.get(record["context_key"], {}).get("deps", {})
+        return context.restore(change) or "result" not in record
+
+    def _note_inner_context(self, step: Step, change: Record, record: Record) -> None:
+        """Stores a change as a record of its own, so that the journal protects it like those of the dependencies."""
+        if change:
+            record["context_key"] = f"context/{digest_of(step.key)}"
+            stored = change if _fits(change, _CHANGE_BYTES_MAX) else {}
+            self._steps.journal.note(record["context_key"], {"deps": stored})
+
+    async def _execute(
+        self, step: Step, call: Call, context: InnerContext, complete: Callable[[Record], None]
+    ) -> object:
+        """An inner step that a replay could not restore is executed again if the tool around it is."""
+        is_inner = bool(step.parent) or call.is_in_node
+        context_before = context.state.snapshot()
         async with self._steps.execute(step) as record:
             try:
                 with self._changes.observing({"deps": self._deps_state}, record):
                     result = await self._call(step, call, record)
             finally:
                 complete(record)
+                self._note_inner_context(step, context.change_since(context_before), record)
             try:
                 record["result"] = (call.encode or self._encode)(result)
             except _UNRECORDABLE as error:
                 if not is_inner:
                     await self._steps.interrupt(Unsupported(f"The result of {step.title} cannot be recorded: {error}"))
-            if is_inner and not ("result" in record and _fits(record) and context.snapshot() == context_before):
+            if is_inner and not ("result" in record and _fits(record)):
                 record.update(result=None, is_unrecorded=True)
         return result
 
@@ -389,8 +424,8 @@ class StepRecorder:
             await self._steps.interrupt(Unsupported(text))
 
 
-def _fits(record: Record) -> bool:
-    return len(json.dumps(record)) <= INNER_RESULT_BYTES_MAX
+def _fits(record: Record, bytes_max: int = INNER_RESULT_BYTES_MAX) -> bool:
+    return len(json.dumps(record)) <= bytes_max
 
 
 async def in_thread(function: Callable[[], Result]) -> Result:

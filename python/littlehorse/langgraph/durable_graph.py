@@ -21,7 +21,7 @@ from littlehorse.langgraph._carried_state import CarriedState, is_carried
 from littlehorse.langgraph._plain_middleware import wrap_nodes
 from littlehorse.langgraph.checkpointer import JournalCheckpointer
 from littlehorse.langgraph.interrupts import answer
-from littlehorse.langgraph.recorded_calls import GraphLoop, current_loop, wrap_langchain
+from littlehorse.langgraph.recorded_calls import GraphLoop, current_loop, is_in_hook, wrap_langchain
 
 Graph = Pregel[Any, Any, Any, Any]
 
@@ -121,7 +121,7 @@ class DurableGraph(DurableLoop):
             start, config, context=context, stream_mode=self._modes, subgraphs=True, durability="sync"
         )
         async for namespace, mode, content in events:
-            if mode == "messages" and isinstance(content[0], AIMessageChunk):
+            if mode == "messages" and isinstance(content[0], AIMessageChunk) and not is_in_hook(content[1]):
                 loop.stream(str(content[0].text))
             elif mode == "values" and not namespace:
                 output = content

@@ -113,8 +113,7 @@ class GraphLoop(Loop):
 
     def _may_discard_response(self) -> bool:
         """A guardrail of LangChain is a hook of a middleware, whose exception is a verdict on the response."""
-        node = (var_child_runnable_config.get() or {}).get("metadata", {}).get("langgraph_node", "")
-        return not node.endswith(HOOKS)
+        return not is_in_hook((var_child_runnable_config.get() or {}).get("metadata", {}))
 
     def _scope(self) -> str:
         config = var_child_runnable_config.get() or {}
@@ -132,6 +131,11 @@ class GraphLoop(Loop):
             return self.values.decode(recorded, _SERDE)
         choices, output = self.values.decode(recorded["response"], _SERDE)
         return LLMResult(generations=[[ChatGeneration(**each) for each in row] for row in choices], llm_output=output)
+
+
+def is_in_hook(metadata: dict[str, Any]) -> bool:
+    """Returns whether the metadata of a call are those of a middleware's hook, such as a guardrail."""
+    return str(metadata.get("langgraph_node", "")).endswith(HOOKS)
 
 
 @cache

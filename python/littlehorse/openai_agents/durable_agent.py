@@ -118,7 +118,8 @@ class DurableAgent(DurableLoop):
         context = loop.carried_context()
         context.restore(loop._carried.get("context", {}))
         recorded = RecordedAgents(loop)
-        recorded.shows_text = not any(each.output_guardrails for each in (self._config, *self._agents))
+        is_guarded = self._config.output_guardrails or any(each.output_guardrails for each in self._agents)
+        recorded.shows_text = not is_guarded
         agent = self._starting_agent(recorded, loop._carried.get("agent"))
         config = recorded.config(self._config)
         loop.messages.append({"role": "user", "content": prompt})

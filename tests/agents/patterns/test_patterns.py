@@ -26,6 +26,7 @@ DISTURBANCES = ("none", "429", "redeployment", "crashes")
 QUICK = (
     "openai_agents-customer_service none",
     "openai_agents-approvals_inside_agents_as_tools none",
+    "openai_agents-inner_agent_with_its_own_context crashes",
     "openai_agents-runner_inside_a_tool 429",
     "openai_agents-tool_guardrails crashes",
     "langgraph-interrupts_in_parallel_tools none",

@@ -300,3 +300,25 @@ def context_with_a_connection(ledger: Ledger) -> Built:
         return Store(object(), Cart())
 
     return built(agent("shop", add, function_tool(order, needs_approval=True)), connect(None), deps=connect)
+
+
+@pattern(
+    {"manager": [[call("delegate")]], "clerk": [[call("book", seat="4A")], [call("book", seat="4B")]]},
+    ["booked 4A", "booked 4B"],
+    delegating_tools=["delegate"],
+)
+def inner_agent_with_its_own_context(ledger: Ledger) -> Built:
+    """A tool creates the context of its agent, and reads what the agent's tools have put there."""
+    from agents import Runner
+
+    @with_context
+    async def book(context: Any, seat: str) -> str:
+        context.context.seats.append(seat)
+        return ledger.note(f"booked {seat}")
+
+    async def delegate() -> str:
+        trip = Trip("Ada")
+        await Runner.run(agent("clerk", book), "Book", context=trip)
+        return f"{trip.seats}"
+
+    return built(agent("manager", delegate))

@@ -166,3 +166,24 @@ def dependencies_with_a_connection(ledger: Ledger) -> Built:
 
     teller = agent("teller", quote, Tool(charge, requires_approval=True), deps_type=Bank)
     return built(teller, Bank(object()), deps=lambda _: Bank(object()))
+
+
+@pattern(
+    {"manager": [[call("delegate")]], "clerk": [[call("book", seat="4A")], [call("book", seat="4B")]]},
+    ["booked 4A", "booked 4B"],
+    delegating_tools=["delegate"],
+)
+def inner_agent_with_its_own_context(ledger: Ledger) -> Built:
+    """A tool creates the context of its agent, and reads what the agent's tools have put there."""
+    from pydantic_ai import RunContext
+
+    def book(ctx: RunContext[dict[str, list[str]]], seat: str) -> str:
+        ctx.deps["seats"].append(seat)
+        return ledger.note(f"booked {seat}")
+
+    async def delegate() -> str:
+        trip: dict[str, list[str]] = {"seats": []}
+        await agent("clerk", book, deps_type=dict).run("Book", deps=trip)
+        return f"{trip}"
+
+    return built(agent("manager", delegate))

@@ -1,0 +1,41 @@
+"""Restores what inner steps have changed in a context that is not the run's, so that they need not run again.
+
+A tool usually creates that context for its agent, and creates an equal one when it is called again. A change is
+therefore restored only to fields that have begun with the same value as before (11/E-6600).
+"""
+
+from __future__ import annotations
+
+from littlehorse.agents._built_deps import UNRECORDABLE, BuiltDeps, data_below
+from littlehorse.agents._paths import digest_of
+from littlehorse.agents.journal import Record
+from littlehorse.agents.state_changes import StateChanges, change_since
+
+_START = "start"
+"""The key of a digest of the values with which the changed fields have begun."""
+
+
+class InnerContext:
+    """The context of an inner agent during one attempt of the tool around it."""
+
+    def __init__(self, value: object) -> None:
+        self.state = BuiltDeps(value, None)
+        self._first = self.state.snapshot()
+        self._changes = StateChanges()
+
+    def change_since(self, before: dict[str, object]) -> Record:
+        """Returns how the context differs from a snapshot; empty if it does not."""
+        change = change_since(before, self.state)
+        return change and change | {"version": self._changes.next_version(), _START: self._start_of(change)}
+
+    def restore(self, change: Record) -> bool:
+        """Applies a change. Returns false, without an effect, if that is impossible."""
+        if _START not in change or change[_START] != self._start_of(change):
+            return False
+        if any(isinstance(value, dict) and UNRECORDABLE in value for value in change["set"].values()):
+            return False
+        self._changes.restore({"context": self.state}, {"context": change})
+        return True
+
+    def _start_of(self, change: Record) -> str:
+        return digest_of([data_below(self._first, path) for path in sorted([*change["set"], *change["deleted"]])])
