@@ -5,6 +5,7 @@
 | `inputs`, `result` | an object with the parameters, and the result |
 | `attributes` | for the Structs in the containers of the result: their attributes, by StructDef and field |
 | `variables` | the annotated locals, by name |
+| `shown` | the locals that a `shows=` names, with the defaults of their fields (06/E-6505) |
 | `tasks`, `children` | the `inputs` and the `result` that this version expects, by name; both may be `external` |
 | `application` | the application whose release number the version has |
 | `owner_options` in a task | the options that the version leaves to the application that owns the task |
@@ -85,6 +86,15 @@ def _schemas_in(spec: WfSpec | PutWfSpecRequest, thread_name: str) -> dict[str, 
     return schemas
 
 
+def shown_schema(schemas: Mapping[str, Any], variable: str) -> dict[str, Any]:
+    """Returns the schema of a variable that a signed form shows; an empty one if its type is unknown."""
+    inputs = schemas.get("inputs", {})
+    if variable in inputs.get("properties", {}):
+        return {**inputs["properties"][variable], "$defs": inputs.get("$defs", {})}
+    of_locals: dict[str, dict[str, Any]] = schemas.get("variables", {}) | schemas.get("shown", {})
+    return of_locals.get(variable, {})
+
+
 def has_present_rules(schemas: Mapping[str, object]) -> bool:
     """Returns whether these are the schemas of code that a release after 0.4.0 has first deployed (03/E-6450)."""
     return COMPILER_KEY in schemas
@@ -98,5 +108,5 @@ def external_children(spec: WfSpec) -> set[str]:
 def _definitions_in(schemas: dict[str, Any]) -> Iterator[dict[str, Any]]:
     functions = [schemas, *schemas.get("tasks", {}).values(), *schemas.get("children", {}).values()]
     roots = [each.get(part, {}) for each in functions for part in ("inputs", "result")]
-    roots += [each for part in ("variables", "events", "forms") for each in schemas.get(part, {}).values()]
+    roots += [each for part in ("variables", "shown", "events", "forms") for each in schemas.get(part, {}).values()]
     return (each["$defs"] for each in roots if "$defs" in each)

@@ -114,8 +114,10 @@ from littlehorse.durable.format.units import Entry
 from littlehorse.durable.machine import runtime
 from littlehorse.durable.options import RESULT
 from littlehorse.model.service_pb2 import PutWfSpecRequest
+from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.passing.annotations import has_plain_type
 from littlehorse.values.passing.conditions import has_own_code
+from littlehorse.values.schemas import schema_of
 from littlehorse.values.schemas.settings import stores_settings
 
 
@@ -505,7 +507,18 @@ def _complete_spec(
     stated = {name: analysis.stated_types[name] for name in written if name in analysis.stated_types}
     searchable = definition.options.searchable - parameters.keys()
     decimals = [name for name in searchable if analysis.guessed_types.get(name) is Decimal]
-    set_schemas(graph.request, interfaces.schemas(definition, stated, decimals))
+    schemas = interfaces.schemas(definition, stated, decimals)
+    if shown := _shown_schemas(analysis, written):
+        schemas["shown"] = shown
+    set_schemas(graph.request, schemas)
+
+
+def _shown_schemas(analysis: _Analysis, names: list[str]) -> dict[str, Schema]:
+    """Returns the schemas of the locals that forms show. No value is checked by them, so a guessed type will do."""
+    shown = {path.partition(".")[0] for call_site in analysis.call_sites.all for path in call_site.shows or ()}
+    types = {**analysis.guessed_types, **analysis.stated_types}
+    known = (name for name in names if analysis.variables[name] in shown and types.get(name, UNKNOWN) is not UNKNOWN)
+    return {name: schema for name in known if (schema := schema_of(types[name], is_stored=True))}
 
 
 def _declare_variables(

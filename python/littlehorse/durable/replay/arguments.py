@@ -122,9 +122,9 @@ def canonical(value: VariableValue) -> str:
     return json.dumps(data, sort_keys=True)
 
 
-def signed_hash(variable: ActivationVariable, replay: ReplayRequest) -> int:
-    """Returns the hash of the value of a variable that signed forms show, and 0 for any other variable."""
-    return hash(canonical(variable.value)) if variable.name in replay.signed_variables else 0
+def signed_text(variable: ActivationVariable, replay: ReplayRequest) -> str:
+    """Returns the `canonical` value of a variable that signed forms show, and nothing for any other variable."""
+    return canonical(variable.value) if variable.name in replay.signed_variables else ""
 
 
 def _number(text: str) -> float:

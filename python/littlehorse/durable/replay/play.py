@@ -49,7 +49,7 @@ from littlehorse.durable.memory.calls import OpenCall, value_of
 from littlehorse.durable.memory.run import MemoryRun
 from littlehorse.durable.migration.objects import CannotMove
 from littlehorse.durable.migration.rows import inputs_for, migrate
-from littlehorse.durable.replay.arguments import arguments_of, canonical, signed_hash
+from littlehorse.durable.replay.arguments import arguments_of, canonical, signed_text
 from littlehorse.durable.replay.matching import Matcher, PlayedCall
 from littlehorse.durable.replay.record import BEGINNING, Record, RecordedCall, StepKey, restart_arguments, step_key_of
 from littlehorse.model import VariableValue
@@ -106,8 +106,8 @@ class Moment:
     draws: Counter[str] = field(default_factory=Counter)
     assignments: dict[str, int] | None = None
     """How often the workflow function has assigned each variable; None unless it has run."""
-    written: dict[str, int] = field(default_factory=dict)
-    """The Variables that have changed. Those that signed forms show have the hash of their value, and the others 0."""
+    written: dict[str, str] = field(default_factory=dict)
+    """The Variables that have changed. Those that signed forms show have their value as JSON, the others no text."""
 
     @property
     def is_past(self) -> bool:
@@ -414,7 +414,7 @@ class Play(MemoryRun):
                 fields["assignments"] = earlier.assignments
         result = self.activate(self._now_ms, **fields)
         for variable in result.variables:
-            moment.written[variable.name] = signed_hash(variable, request.migration.replay)
+            moment.written[variable.name] = signed_text(variable, request.migration.replay)
             if moment.is_past and variable.name in corrected and canonical(variable.value) != corrected[variable.name]:
                 self.overwritten.append(variable.name)
         if self.is_new:

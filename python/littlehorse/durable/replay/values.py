@@ -17,10 +17,12 @@ from littlehorse.durable.activation.rendering import rendered
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import frames_of
 from littlehorse.durable.migration.versions import Version, is_hidden
-from littlehorse.durable.replay.arguments import canonical, signed_hash
+from littlehorse.durable.replay.arguments import canonical, signed_text
 from littlehorse.durable.replay.play import Play
 from littlehorse.durable.replay.record import WORK
 from littlehorse.values.notes.messages import data_of_message
+from littlehorse.values.schemas import schema_of
+from littlehorse.values.schemas._edits import is_same_value
 
 Values = Counter[tuple[str, str]]
 """A multiset of pairs: a name that people recognise, and the path and hash of one part of its value. Each field has a
@@ -62,17 +64,26 @@ def differing_names(one: Values, other: Values) -> list[str]:
 def changed_signed_variables(play: Play) -> list[str]:
     """Returns the variables of signed forms for which a play computes other values than the old code (06/E-5718)."""
     before, after = _signed_values(play.script.original or play), _signed_values(play)
-    return sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))
+    differing = (name for name in before.keys() | after.keys() if before.get(name) != after.get(name))
+    return sorted(name for name in differing if not _is_only_edited(play, name, before.get(name), after.get(name)))
 
 
-def _signed_values(play: Play) -> dict[str, int]:
-    """Returns the hashes of the variables that signed forms show, after the moments that the run has passed."""
+def _is_only_edited(play: Play, name: str, before: str | None, after: str | None) -> bool:
+    """Returns whether two values of a variable differ only by edits of their classes (06/E-6505)."""
+    variable = play.script.new.plan.variables.get(name)
+    if variable is None or before is None or after is None:
+        return False
+    return is_same_value(json.loads(before), json.loads(after), [schema_of(variable.annotation)])
+
+
+def _signed_values(play: Play) -> dict[str, str]:
+    """Returns the JSON of the variables that signed forms show, after the moments that the run has passed."""
     replay = play.script.request.migration.replay
-    hashes = {given.name: signed_hash(given, replay) for given in play.script.record.inputs or ()}
+    texts = {given.name: signed_text(given, replay) for given in play.script.record.inputs or ()}
     for moment in play.moments:
         if moment.is_past:
-            hashes |= moment.written
-    return {name: hashes[name] for name in replay.signed_variables if name in hashes}
+            texts |= moment.written
+    return {name: texts[name] for name in replay.signed_variables if name in texts}
 
 
 @functools.lru_cache(maxsize=4)

@@ -85,13 +85,15 @@ class SignatureReader:
         """Completes a signature whose NodeRun has existed until `last_ms`."""
         shown, schema = kept.signing.shown, json.loads(kept.form_schema or "{}")
         replaced = replaced_prefill(kept.prefill, kept.task.results, schema, is_masked=kept.has_masked_answer)
+        changes = self._changes(shard, kept, last_ms)
+        moved = functools.partial(self._tasks.moved_schemas, kept.wf_spec_name, changes)
         form = InboxTask(
             task=kept.task,
             wf_spec_name=kept.wf_spec_name,
             signature=kept.signing.signature,
             has_recorded_values=kept.signing.HasField("shown"),
             title_values=recorded_values(shown, kept.masked_variables),
-            changed_values=changed_values(shown, kept.last_values),
+            changed_values=changed_values(shown, kept.last_values, moved),
             replaced_prefill=replaced,
         )
         if kept.has_masked_answer:
@@ -101,7 +103,6 @@ class SignatureReader:
         form.task.ClearField("results")
         form.task.ClearField("events")
         origin = RerunOrigin(wf_run_id=kept.rerun_of) if kept.HasField("rerun_of") else None
-        changes = self._changes(shard, kept, last_ms)
         history = WfRunHistory(starter=kept.starter, origin=origin)
         return FoundSignature(
             form=form, answer=write_json(answer), history=history, changes=changes, is_refused=kept.is_refused

@@ -7,15 +7,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from typing import NamedTuple
 
 from littlehorse.connection._version_key import VersionKey
 from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, WfSpecSource
+from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange
 from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.definitions.signers import Restriction, SignedForm
-from littlehorse.definitions.spec_schemas import has_present_rules, schemas_of
+from littlehorse.definitions.spec_schemas import has_present_rules, schemas_of, shown_schema
 from littlehorse.model import (
     ASSIGNED,
     UNASSIGNED,
@@ -86,6 +87,7 @@ class TaskReader:
         self._tenant = tenant
         self._specs: dict[tuple[int, int], WfSpec] = {}
         self._schemas: dict[tuple[int, int], Mapping[str, Schema]] = {}
+        self._moved_schemas: dict[tuple[str, str], Mapping[str, Schema]] = {}
         self._titles: dict[tuple[int, int], list[str]] = {}
         self._forms: dict[tuple[str, int], UserTaskDef | None] = {}
         self._descriptions: dict[VersionKey, Mapping[str, str]] = {}
@@ -151,10 +153,10 @@ class TaskReader:
             task.title_values.extend(recorded_values(node.signing.shown, masked_variables(run)))
             task.has_recorded_values = True
         if with_schema and node.HasField("signing"):
-            task.changed_values.extend(
-                changed_values(node.signing.shown, present_values(node.signing.shown, run, keys))
-            )
             task.forced_changes.extend(operator_changes(run, partial(self.run_record, shard)))
+            moved = partial(self.moved_schemas, task.wf_spec_name, task.forced_changes)
+            present = present_values(node.signing.shown, run, keys)
+            task.changed_values.extend(changed_values(node.signing.shown, present, moved))
             if node.signing.HasField("signature") and schema is not None:
                 prefill, answer = (
                     first_prefill(run, node, partial(self.spilled_node, shard)),
@@ -174,6 +176,21 @@ class TaskReader:
             rules = {NAIVE_TIMES: True} if has_present_rules(schemas) else {}
             self._schemas[key] = {name: form | rules for name, form in schemas.get("forms", {}).items()}
         return self._schemas[key]
+
+    def moved_schemas(self, workflow: str, changes: Iterable[ForcedChange], variable: str) -> list[Schema]:
+        """Returns the schemas of a variable in the versions to which these changes have moved runs of a workflow."""
+        moves = (it for it in changes if it.kind == ForcedChange.MIGRATION and it.name == workflow)
+        versions = dict.fromkeys(move.value.str for move in moves)
+        return [shown_schema(self._version_schemas(workflow, version), variable) for version in versions]
+
+    def _version_schemas(self, workflow: str, version: str) -> Mapping[str, Schema]:
+        """Returns the schemas of a version such as `1.2`. A signature may outlive it, and then gets the latest ones."""
+        if (workflow, version) not in self._moved_schemas:
+            definitions = self._services.definitions
+            stored = definitions.get(Kind.WF_SPEC, self._tenant, workflow, *map(int, version.split(".")))
+            stored = stored or next(reversed(definitions.versions(Kind.WF_SPEC, self._tenant, workflow)), None)
+            self._moved_schemas[workflow, version] = schemas_of(WfSpec.FromString(stored.value if stored else b""))
+        return self._moved_schemas[workflow, version]
 
     def run_record(self, shard: int, id: WfRunId) -> RunRecord:
         """Returns the record of another run of the tree, which is empty if that run was deleted."""

@@ -6,7 +6,8 @@ when it opens, so that a later change can be shown next to what the signer saw.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+import json
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from littlehorse.connection.admin.admin_pb2 import InboxTask, TitleValue
 from littlehorse.connection.admin.run_title_pb2 import RunTitle, TitlePart
@@ -16,12 +17,20 @@ from littlehorse.runs.fallback.names import is_generated
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.record_pb2 import RunRecord, ShownValue, ShownValues
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.converter.json_schema import Schema
+from littlehorse.values.notes.messages import data_of_message, json_message
+from littlehorse.values.schemas._edits import field_at, is_same_value, renamed_path
 
 TITLE_VALUES_MAX = 4
 """Maximum number of title values, except on the page of a signed form. More do not fit into a row of a list."""
 MASK = VariableValue(str="*****")
 _OTHER_FILE = VariableValue(str="[another value with a file]")
 """Stands for the present value in place of one of `shows=` with a file, which a variable has only as base64."""
+_OMISSION_MARKS = (MASK.str, " bytes were cut out here]", " bytes was left out.")
+"""What the machine puts in place of a masked or a long part of a value. Such a part may hide a change."""
+
+MovedSchemas = Callable[[str], list[Schema]]
+"""Returns the schemas of a variable in the versions to which its run has moved; none if it has not moved."""
 
 
 def title_values(names: Sequence[str], values: Mapping[str, VariableValue], title: RunTitle) -> list[TitleValue]:
@@ -50,16 +59,35 @@ def present_values(shown: ShownValues, run: RunRecord, keys: KeyLayout) -> Shown
     return ShownValues.FromString(keys.present_values(shown.SerializeToString(), variables))
 
 
-def changed_values(shown: ShownValues, present: ShownValues) -> list[TitleValue]:
+def changed_values(shown: ShownValues, present: ShownValues, schemas_of: MovedSchemas) -> list[TitleValue]:
     """Returns the present values that differ from the recorded ones. A value that has gone is returned as null.
 
     A variable without a value, such as the receipt of a later payment, was not on the form, so its value is no change.
     """
-    return [
-        TitleValue(name=_name(now), value=_OTHER_FILE if _has_file(recorded) and now.digest else now.value)
-        for recorded, now in zip(shown.values, present.values, strict=True)
-        if recorded.digest and now.digest != recorded.digest and not is_generated(now.variable)
-    ]
+    whole_variables = {it.variable: it.value for it in present.values[len(shown.values) :]}
+    changed = []
+    for recorded, now in zip(shown.values, present.values, strict=False):
+        if not recorded.digest or now.digest == recorded.digest or is_generated(now.variable):
+            continue
+        value = now.value
+        if schemas := schemas_of(recorded.variable):
+            path = recorded.field.split(".") if recorded.field else []
+            if path and not now.digest and recorded.variable in whole_variables:
+                whole = data_of_message(whole_variables[recorded.variable])
+                value = json_message(field_at(whole, renamed_path(path, schemas)))
+            if _is_only_edited(recorded.value, value, schemas, path):
+                continue
+        is_other_file = _has_file(recorded) and value.WhichOneof("value")
+        changed.append(TitleValue(name=_name(now), value=_OTHER_FILE if is_other_file else value))
+    return changed
+
+
+def _is_only_edited(recorded: VariableValue, present: VariableValue, schemas: list[Schema], path: list[str]) -> bool:
+    """Returns whether it is certain that two values differ only by edits of their classes (06/E-6505)."""
+    before = data_of_message(recorded)
+    text = json.dumps(before)
+    is_whole = not any(mark in text for mark in _OMISSION_MARKS)
+    return is_whole and is_same_value(before, data_of_message(present), schemas, path)
 
 
 def _has_file(shown: ShownValue) -> bool:

@@ -4,6 +4,10 @@
 //! and fields as the title of the run (see `title.rs`), but none is left out, and optional inputs count too. Each has a
 //! digest of its whole content, which reveals a change even if the value is masked or shortened.
 
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE},
+};
 use prost::Message;
 use ring::digest::{SHA256, digest};
 use serde_json::Value as Json;
@@ -84,17 +88,69 @@ pub fn have_same_field(first: &VariableValue, second: &VariableValue, field: &st
 }
 
 /// Replaces the values in `shown` by the present ones. `variable_named` finds a variable of thread 0.
+///
+/// A reader must be able to tell a changed value from an edit of its class (06/E-6505). So in a value with another
+/// digest, the recorded files keep their recorded form. If a field has gone, its whole variable follows the entries.
 pub fn read<'a>(mut shown: ShownValues, variable_named: impl Fn(&str) -> Option<&'a pb::Variable>) -> ShownValues {
+    let recorded_json: String = shown.values.iter().filter_map(|it| json_text(it.value.as_ref()?)).collect();
     let mut total_bytes = 0;
-    for entry in &mut shown.values {
+    let mut position = 0;
+    let recorded_count = shown.values.len();
+    while let Some(entry) = shown.values.get_mut(position) {
         let found = variable_named(&entry.variable).and_then(|variable| value_and_digest(variable, &entry.field));
         let (value, digest) = found.unzip();
+        let digest = digest.unwrap_or_default();
+        let differs = position >= recorded_count || !entry.digest.is_empty() && entry.digest != digest;
+        let has_lost_field = differs && digest.is_empty() && !entry.field.is_empty();
+        let value = value.map(|value| if differs { with_recorded_files(value, &recorded_json) } else { value });
         let bytes_max = FORM_BYTES_MAX.saturating_sub(total_bytes).clamp(SHORT_VALUE_BYTES, LARGE_VALUE_BYTES);
         entry.value = value.and_then(|value| shortened(value, bytes_max));
-        entry.digest = digest.unwrap_or_default();
+        entry.digest = digest;
         total_bytes += entry.value.as_ref().map_or(0, Message::encoded_len);
+        let variable = entry.variable.clone();
+        if has_lost_field && shown.values[recorded_count..].iter().all(|added| added.variable != variable) {
+            shown.values.push(ShownValue { variable, ..Default::default() });
+        }
+        position += 1;
     }
     shown
+}
+
+fn json_text(value: &VariableValue) -> Option<&str> {
+    match value.value.as_ref()? {
+        Value::JsonObj(text) | Value::JsonArr(text) => Some(text),
+        _ => None,
+    }
+}
+
+/// Returns a record or a list with the size and the SHA-256 in place of each file whose hash is in `recorded_json`.
+fn with_recorded_files(value: VariableValue, recorded_json: &str) -> VariableValue {
+    if !recorded_json.contains("\"sha256\"") {
+        return value;
+    }
+    let Ok(Some(mut content)) = json::of_json_value(&value) else { return value };
+    replace_files(&mut content, recorded_json);
+    json::to_value(&content).unwrap_or(value)
+}
+
+fn replace_files(content: &mut Json, recorded_json: &str) {
+    match content {
+        Json::String(text) => {
+            // A Pydantic model stores a file as its text if that is UTF-8.
+            let readings = [STANDARD.decode(&*text).ok(), URL_SAFE.decode(&*text).ok(), Some(text.as_bytes().to_vec())];
+            let mut files = readings.into_iter().flatten().map(|file| (file.len(), sha256_text(&file)));
+            if let Some((size, sha256)) = files.find(|(size, hash)| *size > 0 && recorded_json.contains(hash)) {
+                *content = serde_json::json!({"size": size, "sha256": sha256});
+            }
+        }
+        Json::Array(items) => items.iter_mut().for_each(|item| replace_files(item, recorded_json)),
+        Json::Object(members) => members.values_mut().for_each(|member| replace_files(member, recorded_json)),
+        _ => {}
+    }
+}
+
+fn sha256_text(content: &[u8]) -> String {
+    digest(&SHA256, content).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Returns a variable or its field with masks, and the digest of its content without masks. Returns `None` for null.
@@ -163,8 +219,7 @@ fn omit_largest_fields(fields: &mut serde_json::Map<String, Json>, whole: &Json,
 
 /// Identifies content that is left out, so that an auditor can still compare it with a file or a JSON text.
 fn omission_note(content: &[u8]) -> String {
-    let hash: Vec<_> = digest(&SHA256, content).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("[A value of {} bytes was left out. SHA-256: {}]", content.len(), hash.concat())
+    format!("[A value of {} bytes was left out. SHA-256: {}]", content.len(), sha256_text(content))
 }
 
 fn shorten_texts(content: &mut Json) {
