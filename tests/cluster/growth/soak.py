@@ -36,19 +36,28 @@ SPARE_RATE = 100
 
 @dataclass(frozen=True)
 class Targets:
-    """The soak ends when it has reached all of the first nine numbers."""
+    """The soak ends when it has reached all of the first nine numbers.
+
+    A shard is lost only between splits, moves and kills, and moments during its outage are not restored.
+    """
 
     operations: int = 1_000_000
     splits: int = 50
     moves: int = 50
     kills: int = 50
     restores: int = 4
-    """Backups that are restored, and as many moments of the archive."""
+    """Backups that are restored, and as many random moments of the archive. The restored server must have everything
+    that was acknowledged before that time, and nothing that was sent later. Its runs get their events, and erased
+    values leave its files."""
     erasures: int = 2
+    """How often `lh erase` deletes one customer's runs. Exactly these must go, and the value must leave the files of
+    every server for good."""
     full_disks: int = 2
-    """More than 0 needs root."""
+    """How often one server's disk has no byte left. New runs must start, and the server must catch up afterwards.
+    More than 0 needs root."""
     losses: int = 2
-    """How often a shard loses two of its three servers for good."""
+    """How often a shard loses two of its three servers for good, and `lh cluster recover-shards` continues from the
+    third. Only calls to it after the announced time may be lost, and only its tasks of that time may be repeated."""
     total_losses: int = 2
     """How often a shard loses all three, so that it needs the archive."""
     minutes: float = math.inf
