@@ -208,3 +208,26 @@ def test_a_rescue_that_changes_a_value_of_an_edited_class_needs_the_right(staff:
     edits = ADDED | {"    await ask_signed": '    line.unit = "dozen"\n    await ask_signed'}
     with released(staff, shop, edits), pytest.raises(Conflict, match="changes line, which a signed form covers"):
         run.rescue(migrate=True)
+
+
+def test_the_dry_run_of_a_skip_predicts_its_refusal(
+    staff: Staff, shop: Shop, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """06/E-6513."""
+    run = failed_after_signature(staff, shop)
+    skip = "runs", "rescue", run.id, "--skip-origin", "--dry-run"
+    for flags, advice in (((), "or override the signatures"), (("--override-signatures",), "needs the right")):
+        assert staff.lh("ops", *skip, *flags) != 0
+        assert advice in capsys.readouterr().err
+    assert staff.lh("admin", *skip, "--override-signatures") == 0
+
+
+def test_a_file_is_shown_by_its_name_and_its_size(staff: Staff, shop: Shop, capsys: pytest.CaptureFixture[str]) -> None:
+    with released(staff, shop, {"main_N(request: Request)": "main_N(request: Request, scan: File)"}):
+        run = staff.client("ops").start(f"main-{shop.number}", inputs={"request": REQUEST, "scan": REQUEST["offer"]})
+        open_form(run, "a")
+    for words in (("runs", "describe"), ("variables", "list")):
+        assert staff.lh("ops", *words, run.id) == 0
+        shown = capsys.readouterr().out
+        assert "AAECAwQF" not in shown
+        assert f"offer.pdf ({len(PDF):,}" in shown

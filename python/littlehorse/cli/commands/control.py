@@ -12,6 +12,7 @@ from littlehorse._operations import schedules
 from littlehorse._operations import stop as stopping
 from littlehorse._operations.delete import delete_correlated_events, delete_run, delete_with_signatures
 from littlehorse._operations.rescue import execution, planning
+from littlehorse._operations.rescue.signed_skip import signature_refusal
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import schedule
@@ -242,6 +243,8 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     if plan.refusal:
         raise CliError(plan.refusal)
     if arguments.dry_run:
+        if refusal := signature_refusal(connection.call, plan):
+            raise CliError(refusal)
         skipped = skipped_steps(connection.call, plan)
         content = struct_of({"skipped_steps": list(skipped.titles)})
         return CommandResult(content, [], f"{skipped.sentence()}\nNothing has been changed.".lstrip())

@@ -34,6 +34,7 @@ from littlehorse.model import (
     WorkflowEvent,
 )
 from littlehorse.runs._step_order import nodes_in_order
+from littlehorse.runs.display._named_files import with_named_files
 from littlehorse.runs.display.spelling import is_current, newest_first, word
 from littlehorse.runs.display.terminal import truncate
 from littlehorse.runs.fallback.messages import titled
@@ -219,7 +220,8 @@ def variables(found: Iterable[Variable], program: Program | None = None) -> Tabl
     for variable in found:
         is_kept = is_node_name(variable.id.name) and not is_current()
         if (name := variable.id.name if is_kept else variable_title(program, variable.id.name)) is not None:
-            table.rows.append([str(variable.id.thread_run_number), name, _value(variable, program)])
+            value = with_named_files(readable(variable.value)) if program else variable.value
+            table.rows.append([str(variable.id.thread_run_number), name, value_text(value)])
     return table
 
 

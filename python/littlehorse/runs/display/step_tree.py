@@ -7,6 +7,7 @@ from collections.abc import Callable
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.model import VariableValue
+from littlehorse.runs.display._named_files import with_named_files
 from littlehorse.runs.display.terminal import faint, one_line, problem, status, visible
 from littlehorse.runs.display.tree import Branch
 from littlehorse.runs.display.user_task_log import entry_text
@@ -36,7 +37,7 @@ Clock = Callable[[Timestamp, Timestamp | None], str]
 
 def short_value(value: VariableValue) -> str:
     """Returns a value on one line, truncated if it is very long."""
-    text = value_text(value).replace("\n", "\\n")
+    text = value_text(with_named_files(value)).replace("\n", "\\n")
     return visible(text if len(text) <= VALUE_LENGTH_MAX else text[: VALUE_LENGTH_MAX - 1] + "…")
 
 

@@ -13,6 +13,7 @@ from starlette.responses import Response, StreamingResponse
 
 from littlehorse._operations import cancel
 from littlehorse._operations.rescue import execution, planning
+from littlehorse._operations.rescue.signed_skip import signature_refusal
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_end import read_at_end
@@ -146,6 +147,8 @@ async def _rescue(call: Call) -> Response:
     plan = await connection.fetch_with(partial(planning.plan, id=id, options=options))
     if plan.refusal:
         raise Conflict(plan.refusal)
+    if is_dry and (refusal := await connection.fetch_with(partial(signature_refusal, plan=plan))):
+        raise Conflict(refusal)
     skipped = {}
     if options.skip is not None:
         skipped["skipped_steps"] = list((await connection.fetch_with(partial(skipped_steps, plan=plan))).titles)

@@ -54,4 +54,21 @@ def branch_shares(passages: Sequence[Passage]) -> dict[str, dict[str, float]]:
         counts = takers.setdefault(decision.name, dict.fromkeys(decision.labels, 0))
         for label in decision.taken:
             counts[label] += 1
-    return {name: {label: it / deciders[name] for label, it in counts.items()} for name, counts in takers.items()}
+    return {name: _shares(counts, deciders[name]) for name, counts in takers.items()}
+
+
+def _shares(counts: dict[str, int], total: int) -> dict[str, float]:
+    """Returns the shares of links. If their whole percentages would not add up to 100, the largest takes the rest."""
+    shares = {label: count / total for label, count in counts.items()}
+    if sum(counts.values()) == total:  # otherwise a thread has taken several links, or none
+        largest = max(counts, key=counts.__getitem__)
+        rest = 100 - sum(_percentage(share) for label, share in shares.items() if label != largest)
+        if rest != _percentage(shares[largest]) and rest > 0:
+            shares[largest] = rest / 100
+    return shares
+
+
+def _percentage(share: float) -> int:
+    """Rounds as `percent` in web/src/text.ts does."""
+    whole = math.floor(100 * share + 0.5)
+    return min(99, max(1, whole)) if 0 < share < 1 else whole

@@ -16,6 +16,7 @@ from littlehorse.model import (
     SearchWfRunRequest,
     WfRun,
 )
+from littlehorse.runs.display._named_files import with_named_files
 from littlehorse.runs.display.call_tree import folded_tree
 from littlehorse.runs.display.run_tree import RunTree
 from littlehorse.runs.display.spelling import spelled
@@ -217,7 +218,10 @@ def _thread(thread: Thread, program: Program | None) -> dict[str, Any]:
 
 
 def _variable(variable: NamedValue) -> object:
-    shown = to_json_value(variable, DETAIL_TEXT_MAX)
+    named = with_named_files(variable.value)
+    shown = to_json_value(replace(variable, value=named), DETAIL_TEXT_MAX)
+    if named is not variable.value:
+        shown["value"]["isCut"] = True  # a correction must not begin with this text
     # An agent keeps a second copy of its earlier messages in `_history`.
     page = None if variable.name == "_history" else last_page(variable.value)
     return shown if page is None else shown | {"conversation": page}
