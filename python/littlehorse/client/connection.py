@@ -202,7 +202,7 @@ class AsyncConnection:
 
     async def call(self, rpc: Callable[..., Awaitable[T]], request: Any, seconds: float = CALL_SECONDS) -> T:
         """Calls an RPC; returns its response. Raises ClientError."""
-        address = self.config.bootstrap_server
+        address = self.address
         try:
             return await rpc(request, timeout=seconds)
         except grpc.RpcError as error:
