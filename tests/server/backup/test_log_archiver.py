@@ -13,7 +13,7 @@ import pytest
 from littlehorse.server._engine_values import Identity, LogExtent
 from littlehorse.server.backup.archive_directory import ArchivePart, parts_of
 from littlehorse.server.backup.archive_files import Manifest, segment_name
-from littlehorse.server.backup.archive_moments import listed_copies
+from littlehorse.server.backup.archive_moments import copies_at, listed_copies
 from littlehorse.server.backup.log_archiver import (
     COPY_INTERVAL_MS,
     STATE_FILE,
@@ -21,7 +21,9 @@ from littlehorse.server.backup.log_archiver import (
     LogArchiver,
     retained_from,
 )
+from littlehorse.server.backup.recovery.restored import _archived
 from littlehorse.server.backup.restore.single import restore
+from littlehorse.server.backup.restore.sources import ArchivedCopy
 from littlehorse.server.errors import CopyError
 from littlehorse.server.monitoring.metric_samples import Sample
 from tests.support.driver import eventually
@@ -353,3 +355,53 @@ def test_the_end_of_the_archive(fixture: Fixture) -> None:
     assert fixture.archiver.step() is None
     assert (fixture.log.retained, retained_from(fixture.data_dir), fixture.archiver.status()) == (None, None, None)
     assert json.loads((parts_of(fixture.archive)[0].path / "archive.json").read_text())["copies"]
+
+
+def set_clock_ahead_and_back(fixture: Fixture, *, restarts: bool) -> tuple[int, int]:
+    """Archives for a while before and after an hour's error of the clock; returns a moment of each period."""
+    fixture.await_copies(1)
+    before_ms = fixture.now_ms + 10_000
+    fixture.now_ms += 60_000 + HOUR_MS
+    fixture.archiver.step()
+    fixture.now_ms -= HOUR_MS
+    if restarts:
+        fixture.start()
+    fixture.archiver.step()
+    fixture.archiver.step()
+    fixture.await_copies(1)
+    fixture.now_ms += 60_000
+    fixture.archiver.step()
+    return before_ms, fixture.now_ms - 10_000
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_clock_that_is_set_back_begins_a_part(fixture: Fixture, restarts: bool) -> None:
+    """A replay ends at the first entry after its moment, so it would miss everything since the clock's error."""
+    before_ms, after_ms = set_clock_ahead_and_back(fixture, restarts=restarts)
+    earlier, later = parts_of(fixture.archive)
+    assert [part.name for part, _ in copies_at(fixture.archive, before_ms)] == [earlier.name]
+    assert [part.name for part, _ in copies_at(later.path, after_ms)] == [later.name]
+    assert [part.name for part, _ in copies_at(earlier.path, after_ms)] == [earlier.name]
+    assert fixture.archiver.lag_seconds() == 3
+    # The second moment is one that the later part lacks.
+    for moment_ms in (after_ms, fixture.now_ms + 60_000):
+        with pytest.raises(CopyError, match=f"clock of server 1 was set back.*{earlier.name}.*{later.name}"):
+            copies_at(fixture.archive, moment_ms)
+
+
+def test_a_lost_shard_comes_from_the_part_after_a_set_back(fixture: Fixture) -> None:
+    """The earlier part has later times, but the later part has more of the log."""
+    set_clock_ahead_and_back(fixture, restarts=False)
+    copies = [ArchivedCopy(part, copy) for part, copy in listed_copies(fixture.archive)]
+    origin = _archived(str(fixture.archive), b"c" * 16, copies, 0)
+    assert origin is not None
+    assert origin.sources[0] is copies[1]
+
+
+def test_a_small_correction_of_the_clock_continues_the_part(fixture: Fixture) -> None:
+    """Its manifest also remains readable for earlier releases, which refuse unknown fields."""
+    fixture.await_copies(1)
+    fixture.now_ms -= 9_000
+    fixture.archiver.step()
+    [part] = parts_of(fixture.archive)
+    assert "set_back_ms" not in json.loads((part.path / "archive.json").read_text())

@@ -20,7 +20,7 @@ import threading
 import zlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict, replace
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path, PurePosixPath
 
@@ -100,7 +100,7 @@ class BucketPart(Part):
         return self._size
 
     def _store(self, manifest: Manifest) -> None:
-        self._bucket.put(MANIFEST, seal(asdict(manifest)))
+        self._bucket.put(MANIFEST, seal(manifest.to_fields()))
         if not self._is_measured:
             self._size, self._is_measured = sum(self._bucket.sizes("").values()), True
 
@@ -246,7 +246,7 @@ class BucketPart(Part):
         The manifest first loses its list of copies, so that no restore chooses the part. It is deleted last, so that
         an interrupted deletion is noticed and continued.
         """
-        self._bucket.put(MANIFEST, seal(asdict(replace(self.manifest, copies=[]))))
+        self._bucket.put(MANIFEST, seal(replace(self.manifest, copies=[]).to_fields()))
         for name in sorted(self._bucket.sizes(""), key=MANIFEST.__eq__):
             self._bucket.delete(name)
 

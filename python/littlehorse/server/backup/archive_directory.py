@@ -7,7 +7,6 @@ import errno
 import json
 import os
 import shutil
-from dataclasses import asdict
 from pathlib import Path
 
 from littlehorse.server.backup.archive_files import (
@@ -85,7 +84,7 @@ class ArchivePart(Part):
     def _store(self, manifest: Manifest) -> None:
         unfinished = self.path / f"{MANIFEST}.unfinished"
         with unfinished.open("w", encoding="utf-8") as file:
-            json.dump(asdict(manifest), file)
+            json.dump(manifest.to_fields(), file)
             file.flush()
             sync_file(file.fileno())
         unfinished.rename(self.path / MANIFEST)

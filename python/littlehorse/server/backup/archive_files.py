@@ -11,6 +11,7 @@ ARCHIVE/
 
 A shard that a split adds needs no copy at first: `archive.json` names it as empty, and the log has all its entries.
 A server begins another part when its log has a gap: when it was copied from another server, for example.
+It also does so when its clock is set back, because a restore relies on the order of the times in a part.
 `archive_directory` stores these files in a directory, `archive_bucket` in a bucket.
 """
 
@@ -20,7 +21,7 @@ import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from copy import deepcopy
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Protocol
@@ -77,6 +78,12 @@ class Manifest:
     shards_ms: list[int] = field(default_factory=list)
     """Such a time for each shard, by position in `DataDir.stores`, also for shards that have left this server."""
     copies: list[StoresCopy] = field(default_factory=list)
+    set_back_ms: int | None = None
+    """The time to which the clock was set back, if the part has ended for that reason."""
+
+    def to_fields(self) -> dict[str, object]:
+        """Converts it for JSON. Earlier releases refuse `set_back_ms`, so it is omitted if possible."""
+        return {name: value for name, value in asdict(self).items() if value is not None}
 
     @classmethod
     def from_fields(cls, fields: Any, origin: str) -> Manifest:

@@ -67,11 +67,31 @@ def copies_at(archive: Path | str, until_ms: int) -> list[tuple[Part, StoresCopy
             f"It can restore any moment {text}." if (text := _describe(spans)) else "It cannot restore any moment yet."
         )
         raise CopyError(f"{archive} lacks {_text(until_ms)}. {known}")
+    for part, _ in usable:
+        _require_one_clock(archive, part, until_ms)
     _require_one_history(archive, [part for part, _ in usable], until_ms)
     usable.sort(
         key=lambda span: (span[1].empty_shard is None, span[1].first_ms, span[0].manifest.last_ms), reverse=True
     )
     return usable
+
+
+def _require_one_clock(archive: Path | str, part: Part, until_ms: int) -> None:
+    """Raises CopyError if a part has a moment that came again, in another part, after its clock was set back."""
+    manifest = part.manifest
+    if manifest.set_back_ms is None or until_ms < manifest.set_back_ms:
+        return
+    with as_copy_errors():
+        parts = open_archive(archive).parts()
+    owner = manifest.cluster, manifest.server
+    others = [it.address for it in parts if (it.manifest.cluster, it.manifest.server) == owner and it.name != part.name]
+    if others:
+        raise CopyError(
+            f"The clock of server {manifest.server} was set back from {_text(manifest.last_ms)} to "
+            f"{_text(manifest.set_back_ms)}, so {_text(until_ms)} is ambiguous. {part.address} has only what happened "
+            f"before the clock was set back. The server's other parts are: {', '.join(others)}. Use the address of the "
+            "part that you want, or move the others away."
+        )
 
 
 def _require_one_history(archive: Path | str, parts: list[Part], until_ms: int) -> None:

@@ -63,6 +63,8 @@ COPY_INTERVAL_MS = 24 * 3600 * 1000
 COPY_INTERVAL_MS_MIN = 60_000
 # Entries get their time before they are written, and the clocks of servers differ a little.
 CLOCK_MARGIN_MS = 1_000
+# A clock that goes back by more than this ends a part. After a smaller step, the times of entries do not go back.
+SET_BACK_MS_MIN = 10_000
 # A follower notices after two seconds that it gets nothing from its leader any more.
 ELECTION_MS = 2_000
 # Lag after which the archive is reported as a problem.
@@ -288,6 +290,9 @@ class LogArchiver:
             self._log_from = self._parts_read_ms = 0
         if part is None:
             return
+        if self._ends_by_clock(part):
+            self.end_part()
+            return
         self._add_shards(part)
         self._copy_log(part, CLOCK_MARGIN_MS + ELECTION_MS)
         self._copy_stores(part, settings)
@@ -298,6 +303,16 @@ class LogArchiver:
         if before_ms is not None or now_ms - self._parts_read_ms >= PARTS_INTERVAL_MS:
             self._visit_other_parts(archive, part, before_ms)
             self._parts_read_ms = now_ms
+
+    def _ends_by_clock(self, part: Part) -> bool:
+        """Returns whether the clock was set back to a time that the part has already, and notes that in the part."""
+        manifest, now_ms = part.manifest, self._clock_ms()
+        if manifest.set_back_ms is None and manifest.last_ms - now_ms > SET_BACK_MS_MIN:
+            logger.warning("the clock was set back, so the archive begins a new part")
+            manifest.set_back_ms = now_ms
+        if manifest.set_back_ms != part.written.set_back_ms:
+            part.write()
+        return manifest.set_back_ms is not None
 
     def _add_shards(self, part: Part) -> None:
         """Adds the shards that have come into use since the last step, which was after the part's last moment."""

@@ -50,9 +50,13 @@ def _archived(address: str, cluster: bytes, copies: list[ArchivedCopy], shard: i
     def last_ms(it: ArchivedCopy) -> int:
         return min(it.copy.ends.get(str(shard), END_OF_LOG_MS), *it.part.manifest.shards_ms[shard : shard + 1] or [0])
 
+    def reach_ms(it: ArchivedCopy) -> int:
+        # If the clock was set back, the part that continues the log has earlier times.
+        return min(last_ms(it), it.part.manifest.set_back_ms or END_OF_LOG_MS)
+
     usable = [it for it in copies if shard in it.shards() and it.copy.first_ms <= last_ms(it)]
     if not usable:
         return None
-    best = max(usable, key=lambda it: (last_ms(it), it.copy.empty_shard is None, it.copy.first_ms))
+    best = max(usable, key=lambda it: (reach_ms(it), it.copy.empty_shard is None, it.copy.first_ms))
     until_ms = best.copy.ends.get(str(shard), END_OF_LOG_MS)
     return Origin(address, cluster, cluster, best.part.manifest.run_shards, until_ms, {shard: best})
