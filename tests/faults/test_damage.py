@@ -12,7 +12,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse.server.storage.doctor import examine
+from littlehorse.server.storage.doctor import examine, problems
 from tests.cluster.growth.servers import status_at
 from tests.faults.backups import lh
 from tests.faults.data_dirs import (
@@ -111,6 +111,14 @@ def test_a_folder_without_segments_is_not_compared(data_dirs: DataDirs, tmp_path
     [finding] = examine(data_dirs["late"], mistyped)
     assert (finding.is_sound, finding.text) == (False, f"{mistyped} has no segments of a log (log-*.seg)")
     assert not mistyped.exists()
+
+
+def test_a_log_without_its_start_is_not_compared(data_dirs: DataDirs) -> None:
+    """A shard without entries in the remaining segments would seem to have records that the replay lacks."""
+    log = data_dirs["late"] / "log"
+    assert problems(examine(data_dirs["late"], log)) == [
+        f"whole log: {log} lacks the start of the log (log-0000000000000001.seg), so nothing was compared"
+    ]
 
 
 def test_rocksdbs_own_log_is_bounded(data_dirs: DataDirs) -> None:

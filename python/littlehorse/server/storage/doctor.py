@@ -17,6 +17,7 @@ CACHE_BYTES = 64 << 20
 # Prefix of lines that report a problem.
 PROBLEM = "BAD "
 SEGMENTS = "log-*.seg"
+FIRST_SEGMENT = "log-0000000000000001.seg"
 # Added to problems of files that do not match each other, if the files show that they were copied.
 COPIED_IN_USE = "This is probably a copy that was made while the server ran: make copies with `lh backups create`."
 
@@ -25,6 +26,15 @@ def examine(path: Path, whole_log: Path | None = None) -> list[Finding]:
     """Checks a data directory or backup without changing it. A part that cannot be read is reported as a finding."""
     if whole_log is not None and not any(whole_log.glob(SEGMENTS)):
         return [Finding(False, "whole log", f"{whole_log} has no segments of a log ({SEGMENTS})")]
+    findings = _examine(path, whole_log)
+    if whole_log is not None and problems(findings) and not (whole_log / FIRST_SEGMENT).exists():
+        # The replay of an incomplete log differs from sound stores.
+        text = f"{whole_log} lacks the start of the log ({FIRST_SEGMENT}), so nothing was compared"
+        return [*_examine(path, None), Finding(False, "whole log", text)]
+    return findings
+
+
+def _examine(path: Path, whole_log: Path | None) -> list[Finding]:
     try:
         if index := backup_pieces.read(path):
             pieces = [(piece.name, examine(path / piece.name)) for piece in index.pieces]
