@@ -206,7 +206,6 @@ struct StoreContent {
     reads: u64,
     read_calls: u64,
     read_delay: std::time::Duration,
-    write_delay: std::time::Duration,
     failure: Option<io::ErrorKind>,
 }
 
@@ -242,11 +241,6 @@ impl MemoryStore {
         self.0.lock().unwrap().read_delay = delay;
     }
 
-    /// Makes each write begin only after this time.
-    pub fn delay_writes(&self, delay: std::time::Duration) {
-        self.0.lock().unwrap().write_delay = delay;
-    }
-
     /// Makes all writes fail with this error from now on.
     pub fn fail(&self, failure: Option<io::ErrorKind>) {
         self.0.lock().unwrap().failure = failure;
@@ -271,8 +265,6 @@ impl Store for MemoryStore {
     }
 
     fn write(&self, writes: &Writes) -> io::Result<()> {
-        let delay = self.0.lock().unwrap().write_delay;
-        std::thread::sleep(delay);
         let mut stored = self.0.lock().unwrap();
         if let Some(failure) = stored.failure {
             return Err(failure.into());

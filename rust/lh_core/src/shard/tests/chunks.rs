@@ -4,12 +4,13 @@
 use std::sync::atomic::Ordering;
 
 use lh_machine::{
-    TaskDispatch,
-    internal::{FireTimer, command::Kind},
-    pb::{DeleteWfRunRequest, LhStatus, VariableValue, variable_value::Value},
+    MachineConfig, TaskDispatch,
+    internal::{FireTimer, RunWf, command::Kind},
+    pb::{LhStatus, ThreadVarDef, Variable, VariableDef, VariableValue, WfSpec, variable_value::Value},
 };
+use prost::Message;
 
-use super::server::{CHUNK_BYTES, Server, Setup, report, wf_run_id};
+use super::server::{CHUNK_BYTES, Server, Setup, definitions, report, run_wf, wf_run_id};
 use crate::{
     ports::{ShardError, Store},
     shard::limits,
@@ -37,13 +38,9 @@ fn output() -> String {
 }
 
 pub(super) fn large_report(task: &TaskDispatch) -> Kind {
-    report_with_log(task, output())
-}
-
-fn report_with_log(task: &TaskDispatch, log: String) -> Kind {
     let mut kind = report(task);
     if let Kind::ReportTask(report) = &mut kind {
-        report.log_output = Some(VariableValue { value: Some(Value::Str(log)), type_notes: Vec::new() });
+        report.log_output = Some(VariableValue { value: Some(Value::Str(output())), type_notes: Vec::new() });
     }
     kind
 }
@@ -104,28 +101,53 @@ async fn the_store_is_never_flushed_between_two_chunks() {
     assert!(has_output(&server).await);
 }
 
+/// Returns the definitions of the WfSpec `wide`, whose runs take much memory although their starts are small.
+fn wide_definitions(variables: usize) -> Kind {
+    let Kind::MetaWrite(mut meta) = definitions("wide", 1) else { unreachable!() };
+    let encoded = meta.writes.last_mut().unwrap().value.as_mut().unwrap();
+    let mut spec = WfSpec::decode(encoded.as_slice()).unwrap();
+    let variable = |number| {
+        let var_def = Some(VariableDef { name: format!("variable-{number}"), ..Default::default() });
+        ThreadVarDef { var_def, ..Default::default() }
+    };
+    spec.thread_specs.get_mut("entrypoint").unwrap().variable_defs = (0..variables).map(variable).collect();
+    *encoded = spec.encode_to_vec();
+    Kind::MetaWrite(meta)
+}
+
+/// Returns a start that can join a batch at once, because its id needs no look-up in the store.
+fn start_with_generated_id(spec: &str, id: &str) -> Kind {
+    let Kind::RunWf(start) = run_wf(spec, id) else { unreachable!() };
+    Kind::RunWf(RunWf { id_is_generated: true, ..start })
+}
+
 /// A flush ends only after the last chunk of a command, so the chunks must not wait for it, however full the memory is.
 #[tokio::test]
 async fn chunks_continue_while_other_commands_wait_for_a_flush() {
-    const LOG_BYTES: usize = 2 << 20;
+    const VARIABLES: usize = 1_000;
     let mut setup = Setup::new(1);
     setup.memory_bytes = 0;
-    setup.log.segment_bytes = 4 * LOG_BYTES as u64;
-    setup.log.persist_bytes = 16 * LOG_BYTES as u64;
+    setup.log.segment_bytes = 256 << 10;
     let server = setup.start();
     server.define("chain", 2).await.unwrap();
-    let mut tasks = Vec::new();
-    for number in 0..4 * limits::RUNS_BYTES_MIN / LOG_BYTES {
-        server.poll();
-        server.run("chain", &format!("run-{number}")).await.unwrap();
-        tasks.push(server.effects.task().await);
+    server.propose(MachineConfig::META_SHARD, wide_definitions(VARIABLES)).await.unwrap();
+    server.poll();
+    server.run("chain", "a").await.unwrap();
+    let task = server.effects.task().await;
+
+    // The shard finds all these messages in one turn, so it begins both the split and the flush. The starts then take
+    // the runs above twice their memory limit, long before the last chunk.
+    let runs = 3 * limits::RUNS_BYTES_MIN / (VARIABLES * size_of::<Variable>());
+    let start = |number| server.send_command(0, start_with_generated_id("wide", &format!("wide-{number}")));
+    let starts: Vec<_> = (0..runs).map(start).collect();
+    let report = server.send_command(0, large_report(&task));
+    server.flush(0).await;
+
+    report.await.unwrap().unwrap();
+    for start in starts {
+        start.await.unwrap().unwrap();
     }
-    server.setup.stores[0].delay_writes(std::time::Duration::from_secs(2));
-    for task in &tasks {
-        let bystander = Kind::DeleteWfRun(DeleteWfRunRequest { id: Some(wf_run_id("unknown")) });
-        let _reply = server.send_command(0, bystander);
-        server.propose(0, report_with_log(task, "x".repeat(LOG_BYTES))).await.unwrap();
-    }
+    assert!(has_output(&server).await);
 }
 
 /// The log fails between two chunks: the report was not acknowledged, the restarted server does not have it, and the
