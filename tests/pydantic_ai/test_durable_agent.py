@@ -26,7 +26,7 @@ from pydantic_ai.capabilities import BatchModelRequests, HandleDeferredToolCalls
 from pydantic_ai.models.test import TestModel
 
 from littlehorse.cli.main import main
-from littlehorse.client import AsyncClient, AsyncUserTask, Progress
+from littlehorse.client import AsyncClient, AsyncUserTask, InvalidRequest, Progress
 from littlehorse.model import ExponentialBackoffRetryPolicy
 from littlehorse.pydantic_ai import DurableAgent, StepOptions, worker_context
 from littlehorse.testing import Server, async_until
@@ -311,9 +311,8 @@ async def test_outputs_dependencies_and_conversations_are_typed() -> None:
         later = await client.start("support", inputs=more)
         assert await later.result(Reply, timeout=30) == Reply(text="bye", mood=3)
         assert (await later.variable("conversation"))["usage"]["requests"] == 3
-        wrong = await client.start("support", inputs={**HI, "deps": {"age": 7}})
-        assert await wrong.wait(timeout=30) == "ERROR"
-        assert "The input deps is invalid" in await wrong.explain()
+        with pytest.raises(InvalidRequest, match=r"deps\.name: it must be given"):
+            await client.start("support", inputs={**HI, "deps": {"age": 7}})
 
 
 @in_event_loop
