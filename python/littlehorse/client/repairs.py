@@ -12,6 +12,7 @@ from collections.abc import Callable
 from littlehorse._operations import cancel, replays, rerun
 from littlehorse._operations.cancel import pending_cleanup as pending_cleanup
 from littlehorse._operations.cancel import skipped_cleanup as skipped_cleanup
+from littlehorse._operations.correct.effects import warn
 from littlehorse._operations.migrate.stored_plans import put_plan as put_plan
 from littlehorse._operations.migrate.stored_plans import put_plans_of_failed_runs as put_plans_of_failed_runs
 from littlehorse._operations.rescue import execution, planning
@@ -121,6 +122,7 @@ def start_rerun(call: Call, request: RerunWfRunRequest, on_replay: replays.Liste
     outcome = rerun.execute(call, request)
     if outcome.replay_status is not None:
         on_replay(outcome.replay_status)
+    warn(outcome.run.id, outcome.warnings)
     return outcome.run
 
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from itertools import islice
 
-from google.protobuf.message import Message
-
+from littlehorse._operations.correct.kept_values import arguments_with, reads
+from littlehorse.connection.admin.admin_pb2 import VariableCorrection
 from littlehorse.model import (
     COMPLETED,
     EXCEPTION,
@@ -17,7 +18,12 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.runs.story.run_data import Call, find_run, list_node_runs
+from littlehorse.runs.story.resumable.step_context import context_of
+from littlehorse.runs.story.run_data import Call, fetch_program, find_run, list_node_runs
+from littlehorse.text.run_ids import run_name
+
+# Maximum number of copies of a variable that are named. A run may have thousands of child runs.
+COPIES_MAX = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,37 +32,50 @@ class Copy:
 
     wf_run_id: WfRunId
     thread: int
-    name: str
+    name: str | None
+    """None if a worker has computed the arguments of the child run, so that the WfSpec does not say which it is."""
 
 
-def open_copies(call: Call, run: WfRun, variable: str) -> Iterator[Copy]:
-    """Yields the copies of a variable in child runs and threads that can still continue."""
+def describe_copies(call: Call, run: WfRun, correction: VariableCorrection) -> list[str]:
+    """Returns a sentence, without a full stop, for each child run or thread that keeps the old value."""
+    copies = list(islice(_open_copies(call, run, correction), COPIES_MAX + 1))
+    sentences = []
+    for copy in copies[:COPIES_MAX]:
+        id = run_name(copy.wf_run_id)
+        holder, flag = (f"Thread {copy.thread}", f" --thread {copy.thread}") if copy.thread else (f"Child run {id}", "")
+        what = "an input" if copy.name is None else f"its {copy.name}"
+        sentences.append(
+            f"{holder} got {what} from {correction.name} at its start, and keeps it. "
+            f"To correct it: lh variables set {id} {copy.name or 'NAME'} VALUE{flag}"
+        )
+    return sentences + (["Further copies are not listed"] if len(copies) > COPIES_MAX else [])
+
+
+def _open_copies(call: Call, run: WfRun, correction: VariableCorrection) -> Iterator[Copy]:
+    """Yields the copies of the old value in child runs and threads that can still continue."""
     wf_spec: WfSpec = call("GetWfSpec", run.wf_spec_id)
-    passed = {
-        (thread_name, node_name): names
-        for thread_name, thread in wf_spec.thread_specs.items()
-        for node_name, node in thread.nodes.items()
-        if (names := sorted(name for name, source in _inputs(node).items() if reads(source, variable)))
-    }
+    program = fetch_program(call, run.wf_spec_id)
+    passed: dict[tuple[str, str], list[str | None]] = {}
+    for thread_name, thread_spec in wf_spec.thread_specs.items():
+        for node_name, node in thread_spec.nodes.items():
+            if names := sorted(name for name, source in _inputs(node).items() if reads(source, correction.name)):
+                passed[thread_name, node_name] = [*names]
+            elif program and node.HasField("run_child_wf") and arguments_with(program, node_name, correction.name):
+                passed[thread_name, node_name] = [None]
     for step in list_node_runs(call, run.id) if passed else ():
-        if copied := passed.get((step.thread_spec_name, step.node_name)):
+        if (copied := passed.get((step.thread_spec_name, step.node_name))) and _has_old_inputs(step, correction):
             for wf_run_id, thread in _open_children(call, run, step):
                 yield from (Copy(wf_run_id, thread, name) for name in copied)
 
 
+def _has_old_inputs(step: NodeRun, correction: VariableCorrection) -> bool:
+    """The first step of a rerun has the time of its corrections, and has old inputs only if a worker had chosen it."""
+    began, corrected = step.arrival_time.ToMilliseconds(), correction.time.ToMilliseconds()
+    return began < corrected or (began == corrected and bool(context_of(step).branch))
+
+
 def _inputs(node: Node) -> Mapping[str, VariableAssignment]:
     return node.run_child_wf.inputs or node.start_thread.variables or node.start_multiple_threads.variables
-
-
-def reads(part: object, variable: str) -> bool:
-    """Returns whether an assignment, or a part of it, reads the variable."""
-    if isinstance(part, VariableAssignment) and part.variable_name == variable:
-        return True
-    if isinstance(part, Message):
-        return any(reads(value, variable) for field, value in part.ListFields() if field.message_type is not None)
-    if isinstance(part, Mapping):
-        return any(reads(value, variable) for value in part.values())
-    return isinstance(part, Sequence) and not isinstance(part, (str, bytes)) and any(reads(it, variable) for it in part)
 
 
 def _open_children(call: Call, run: WfRun, step: NodeRun) -> list[tuple[WfRunId, int]]:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable
 
+from littlehorse._operations.correct.copies import describe_copies
 from littlehorse._operations.correct.kept_values import kept_values
 from littlehorse.connection.admin.admin_pb2 import CorrectedTask, VariableCorrection, WfRunHistory
+from littlehorse.connection.reads import ABSENT_CODES, ignoring
 from littlehorse.model import COMPLETED, NodeRun, NodeRunId, WfRun, WfRunId
 from littlehorse.runs.fallback.names import is_branch
 from littlehorse.runs.story.run_data import THREADS_MAX, Call
@@ -25,16 +27,17 @@ def latest_correction(call: Call, wf_run_id: WfRunId, name: str, thread: int = 0
 def report_correction(call: Call, wf_run_id: WfRunId, name: str) -> tuple[str, ...]:
     """Logs what the latest correction of a variable does not reach. Returns the running tasks with the old value."""
     correction = latest_correction(call, wf_run_id, name)
-    _warn(wf_run_id, unreached(wf_run_id, correction, call))
+    warn(wf_run_id, unreached(wf_run_id, correction, call))
     return tuple(task.task_def_name for task in correction.tasks if task.was_running)
 
 
 def report_rerun(call: Call, run: WfRun, names: Iterable[str]) -> None:
     """Logs what the new values of a rerun may not reach."""
-    _warn(run.id, (sentence for name in names for sentence in kept_values(call, run.wf_spec_id, name)))
+    warn(run.id, (sentence for name in names for sentence in kept_values(call, run.wf_spec_id, name)))
 
 
-def _warn(wf_run_id: WfRunId, sentences: Iterable[str]) -> None:
+def warn(wf_run_id: WfRunId, sentences: Iterable[str]) -> None:
+    """Logs sentences about a run for the user of a client."""
     for sentence in sentences:
         logging.getLogger("littlehorse.client").warning("Run %s: %s", run_name(wf_run_id), sentence)
 
@@ -65,6 +68,8 @@ def unreached(wf_run_id: WfRunId, correction: VariableCorrection, call: Call) ->
         if wait.HasField("correlation_key") and not node.HasField("end_time"):
             event = wait.external_event_def_id.name
             sentences.append(f"The wait for {event} keeps its key, even if that came from {name}. {rerun}")
+    with ignoring(*ABSENT_CODES):
+        sentences += describe_copies(call, run, correction)
     return list(dict.fromkeys(sentences))
 
 

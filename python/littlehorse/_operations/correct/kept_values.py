@@ -8,11 +8,13 @@ taken. This module searches the source for such lines, so that the operator can 
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 
-from littlehorse._operations.correct.copies import reads
+from google.protobuf.message import Message
+
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
-from littlehorse.model import WfSpec, WfSpecId
+from littlehorse.model import VariableAssignment, WfSpec, WfSpecId
+from littlehorse.runs.story.program import Program
 from littlehorse.runs.story.run_data import fetch_program
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
@@ -39,6 +41,28 @@ def kept_values(call: Call, id: WfSpecId, name: str) -> list[str]:
         return []
     places = f"line{'s' * (len(lines) > 1)} {', '.join(map(str, lines))} of {program.functions[0].file}"
     return [f"What has already been taken from {shown} in {places} keeps the old value, also in a rescued step"]
+
+
+def arguments_with(program: Program, step: str, name: str) -> list[ast.expr]:
+    """Returns the arguments of a step's call that mention a variable, if the call is in the workflow function."""
+    if (main := program.definition()) is None or (end := program.call_ends.get(step)) is None:
+        return []
+    shown = program.variables.get(name, name)
+    own = {it for each in ast.iter_child_nodes(main) for it in _mentions(each, shown)}
+    calls = (it for it in ast.walk(main) if isinstance(it, ast.Call) and (it.end_lineno, it.end_col_offset) == end)
+    arguments = (it for call in calls for it in (*call.args, *(keyword.value for keyword in call.keywords)))
+    return [it for it in arguments if own.intersection(ast.walk(it))]
+
+
+def reads(part: object, variable: str) -> bool:
+    """Returns whether an assignment, or a part of it, reads the variable."""
+    if isinstance(part, VariableAssignment) and part.variable_name == variable:
+        return True
+    if isinstance(part, Message):
+        return any(reads(value, variable) for field, value in part.ListFields() if field.message_type is not None)
+    if isinstance(part, Mapping):
+        return any(reads(value, variable) for value in part.values())
+    return isinstance(part, Sequence) and not isinstance(part, (str, bytes)) and any(reads(it, variable) for it in part)
 
 
 def _mentions(node: ast.AST, name: str) -> Iterator[ast.Name]:

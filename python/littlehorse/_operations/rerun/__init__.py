@@ -1,6 +1,7 @@
 """Starts a new run with the history of another one up to a step (03/E-755).
 
 `find_step` finds the step that a user names, and `repeated_steps` says what a rerun from there would execute again.
+`old_arguments` finds the steps that its new values would not reach.
 """
 
 from __future__ import annotations
@@ -11,12 +12,14 @@ from dataclasses import dataclass, field
 
 from littlehorse._operations import replays
 from littlehorse._operations.migrate import stored_plans
+from littlehorse._operations.refusal import OperationRefused
+from littlehorse._operations.rerun.old_arguments import OldArgument, old_arguments, refusal_of
 from littlehorse.connection.admin.admin_pb2 import (
     OutdatedRun,
     RerunWfRunRequest,
 )
 from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
-from littlehorse.connection.reads import Call
+from littlehorse.connection.reads import ABSENT_CODES, Call, ignoring
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     NodeRunId,
@@ -25,7 +28,7 @@ from littlehorse.model import (
     WfRunId,
     WfSpecId,
 )
-from littlehorse.runs.story.run_data import fetch_history
+from littlehorse.runs.story.run_data import fetch_history, fetch_program, list_node_runs
 from littlehorse.text.run_ids import run_name
 
 
@@ -36,7 +39,7 @@ class Options:
     variables: Mapping[str, VariableValue] = field(default_factory=dict)
     """New values, which apply from the first step on."""
     force: bool = False
-    """Reruns although that repeats other work, keeps work that was undone, or changes signed values."""
+    """Reruns although that repeats other work, keeps undone work or old arguments, or changes signed values."""
     override_signatures: bool = False
     """Changes signed values, and forces nothing else."""
     migrate: bool = False
@@ -49,6 +52,8 @@ class Outcome:
 
     run: WfRun
     replay_status: ReplayStatus | None
+    warnings: list[str]
+    """Sentences, without a full stop, about steps that may not get the new values."""
 
 
 def plan(id: WfRunId, step: NodeRunId, options: Options) -> RerunWfRunRequest:
@@ -71,13 +76,36 @@ def check(call: Call, request: RerunWfRunRequest) -> str:
     dry = copy.copy(request)
     dry.is_dry = True
     call("RerunWfRun", dry)
+    warnings = _check_arguments(call, request)
     if request.uses_latest:
-        return "A worker checks the new code only when the rerun starts, and may still refuse it."
-    return ""
+        warnings.append("A worker checks the new code only when the rerun starts, and may still refuse it.")
+    return "\n".join(warnings)
+
+
+def _check_arguments(call: Call, request: RerunWfRunRequest) -> list[str]:
+    """Returns warnings about steps that may keep old values. Raises OperationRefused if a child run surely would."""
+    found: list[OldArgument] = []
+    with ignoring(*ABSENT_CODES):
+        found = _old_arguments(call, request) if request.variables else []
+    if request.avoids_repeats and (refusal := refusal_of(found)):
+        raise OperationRefused(refusal)
+    return [it.sentence() for it in found]
+
+
+def _old_arguments(call: Call, request: RerunWfRunRequest) -> list[OldArgument]:
+    run: WfRun = call("GetWfRun", request.wf_run_id)
+    if (program := fetch_program(call, run.wf_spec_id)) is None:
+        return []
+    id = NodeRunId(wf_run_id=run.id, thread_run_number=request.thread_run_number, position=request.position)
+    return old_arguments(program, list_node_runs(call, run.id), call("GetNodeRun", id), request.variables)
 
 
 def execute(call: Call, request: RerunWfRunRequest) -> Outcome:
-    """Starts a rerun. Raises OperationRefused if it cannot use the latest version although it must."""
+    """Starts a rerun.
+
+    Raises OperationRefused if it cannot use the latest version although it must, or a child would get an old value.
+    """
+    warnings = _check_arguments(call, request)
     if request.uses_latest:
         replays.require_support(call, request.wf_run_id)
         own: WfSpecId = call("GetWfRun", request.wf_run_id).wf_spec_id
@@ -86,7 +114,7 @@ def execute(call: Call, request: RerunWfRunRequest) -> Outcome:
             stored_plans.put_plans(call, [OutdatedRun(wf_spec_id=own, latest=latest, is_resumable=True)])
     run: WfRun = call("RerunWfRun", request)
     if not request.uses_latest or not (status := replays.await_end(call, run.id)).number:
-        return Outcome(run, None)
+        return Outcome(run, None, warnings)
     advice = f"The rerun has executed nothing. To force it: lh runs rescue {run_name(run.id)} --migrate --force"
     replays.require_applied(status, [advice] if any(report.needs_force for report in status.reports) else [])
-    return Outcome(call("GetWfRun", run.id), status)
+    return Outcome(call("GetWfRun", run.id), status, warnings)

@@ -86,6 +86,7 @@ from littlehorse.server.jobs.reruns import (
     is_repetition,
     latest_step,
     new_run_id,
+    refuse_old_arguments,
     relatives_of,
     rerun_command,
     result_of_rerun,
@@ -433,7 +434,8 @@ class RepairRunner:
                 return replace(action, refusal="it no longer has the selected task")
             new_id = new_run_id(self._services.keys, index.tenant, repair.id, action.failure.run)
             rerun = rerun_command(run.id, new_id, repair, step)
-            if refusal := adapt_values(self._services, index.tenant, repair, run, rerun):
+            refusal = adapt_values(self._services, index.tenant, repair, run, rerun)
+            if refusal := refusal or refuse_old_arguments(self._services, index.tenant, run, rerun):
                 return replace(action, refusal=refusal)
             commands[RERUN] = {"rerun_wf_run": rerun}
             action = replace(action, note=step.node_name if step else "")

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 
 from google.protobuf.json_format import ParseDict
 
+from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     COMPLETED,
@@ -22,6 +23,7 @@ from littlehorse.model import (
     STARTING,
     LHStatus,
     NodeRun,
+    NodeRunId,
     VariableValue,
     WfRun,
     WfRunId,
@@ -34,6 +36,7 @@ from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.command_pb2 import Command, RerunWfRun
 from littlehorse.server.jobs.failures import FailurePoint, failure_of
 from littlehorse.server.jobs.repair_job import RepairJob
+from littlehorse.server.jobs.run_reads import RunReads
 from littlehorse.server.search.run_index import RunWithNodes
 from littlehorse.server.services import Services
 from littlehorse.values.notes.format import with_notes
@@ -108,6 +111,25 @@ def adapt_values(services: Services, tenant: str, repair: RepairJob, run: WfRun,
         if refusal := adapt_to_run(name, value, {}, present, latest, repair.migrates):
             return refusal
     return ""
+
+
+def refuse_old_arguments(services: Services, tenant: str, run: WfRun, command: RerunWfRun) -> str:
+    """Returns the refusal if a rerun would start a child run with an old value (03/E-1826)."""
+    if not command.variables or not command.avoids_repeats:
+        return ""
+    from littlehorse._operations.rerun.old_arguments import old_arguments, refusal_of
+    from littlehorse.runs.story.program import program_of  # these are slow to import
+
+    id = run.wf_spec_id
+    stored = services.definitions.get(Kind.WF_SPEC_SOURCE, tenant, id.name, id.major_version, id.revision)
+    if stored is None or (program := program_of(WfSpecSource.FromString(stored.value))) is None:
+        return ""
+    nodes = RunReads(services, tenant).node_runs(run.id)
+    step = NodeRunId(wf_run_id=run.id, thread_run_number=command.thread_run_number, position=command.position)
+    first = next((it for it in nodes if it.id == step), None)
+    if command.node_name:
+        first = latest_step(nodes, command.node_name)
+    return "" if first is None else refusal_of(old_arguments(program, nodes, first, command.variables))
 
 
 def latest_step(nodes: list[NodeRun], name: str) -> NodeRun | None:

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import argparse
-from itertools import islice
 
 from littlehorse._operations import correct
 from littlehorse._operations import rerun as reruns
-from littlehorse._operations.correct.copies import open_copies
 from littlehorse._operations.correct.effects import describe_tasks, latest_correction, unreached
 from littlehorse._operations.correct.kept_values import kept_values
 from littlehorse._operations.rerun.find_step import find_step
@@ -42,9 +40,6 @@ from littlehorse.runs.replays import lines_of
 from littlehorse.runs.story.run_data import fetch_program, list_node_runs
 from littlehorse.runs.versions import version_of_rerun
 from littlehorse.text.run_ids import run_name
-
-# Maximum number of copies of a variable that are named. A run may have thousands of child runs.
-COPIES_MAX = 5
 
 
 def add_set_variable_arguments(variable: argparse.ArgumentParser) -> None:
@@ -131,7 +126,7 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     return CommandResult(
         wf_run,
         run_status(connection, wf_run, arguments.output, obstacle(connection, wf_run, arguments)),
-        "\n".join([version, *kept, *repeats, note]).lstrip(),
+        "\n".join([version, *kept, *outcome.warnings, *repeats, note]).lstrip(),
     )
 
 
@@ -163,9 +158,8 @@ def set_variable(connection: Connection, arguments: argparse.Namespace) -> Comma
         note = f"Next: lh runs resume {arguments.wf_run}"
     correction = latest_correction(connection.call, wf_run.id, arguments.name, arguments.thread)
     tasks = describe_tasks(correction) + unreached(wf_run.id, correction, connection.call)
-    copies = if_permitted(lambda: _copies(connection, wf_run, arguments.name), otherwise=list[str]())
     if fetch_program(connection.call, wf_run.wf_spec_id) is not None:
-        copies.append(
+        tasks.append(
             f"Only code that reads {arguments.name} from now on gets the new value. A function that already has it as "
             "an argument, a `for` loop over it that has begun, and values computed from it keep the old one."
         )
@@ -173,22 +167,8 @@ def set_variable(connection: Connection, arguments: argparse.Namespace) -> Comma
     return CommandResult(
         variable,
         show.variable(variable, fetch_program(connection.call, variable.wf_spec_id)),
-        "\n".join([*tasks, *copies, note]),
+        "\n".join([*tasks, note]),
     )
-
-
-def _copies(connection: Connection, wf_run: WfRun, name: str) -> list[str]:
-    """Returns a sentence for each child run or thread that keeps a value from before the correction."""
-    copies = list(islice(open_copies(connection.call, wf_run, name), COPIES_MAX + 1))
-    sentences = []
-    for copy in copies[:COPIES_MAX]:
-        id = run_name(copy.wf_run_id)
-        holder, flag = (f"Thread {copy.thread}", f" --thread {copy.thread}") if copy.thread else (f"Child run {id}", "")
-        sentences.append(
-            f"{holder} got its {copy.name} from {name} at its start, and keeps it. "
-            f"To correct it: lh variables set {id} {copy.name} VALUE{flag}"
-        )
-    return sentences + (["Further copies are not listed"] if len(copies) > COPIES_MAX else [])
 
 
 def _value(connection: Connection, wf_run: WfRun, arguments: argparse.Namespace) -> VariableValue:

@@ -1,0 +1,65 @@
+"""Finds the steps that a rerun would repeat with old values (03/E-1826).
+
+The server repeats a step that a worker has chosen with its recorded arguments. Only those of a task are computed again.
+"""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import takewhile
+from typing import NamedTuple
+
+from littlehorse._operations.correct.kept_values import arguments_with
+from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
+from littlehorse.model import NodeRun, VariableValue
+from littlehorse.runs.fallback.names import node_title
+from littlehorse.runs.story.program import Program
+from littlehorse.runs.story.resumable.step_context import context_of
+
+
+class OldArgument(NamedTuple):
+    """A variable whose new value may not reach a step that reads it."""
+
+    step: str
+    variable: str
+    is_certain: bool
+    """Whether a child run got the variable itself, with another value. A field of it, say, may be unchanged."""
+
+    def sentence(self) -> str:
+        """Describes it, without a full stop."""
+        verb = "keeps" if self.is_certain else "may keep"
+        return f"The step {self.step} {verb} the arguments that it had, without the new {self.variable}"
+
+
+def old_arguments(
+    program: Program, nodes: list[NodeRun], first: NodeRun, variables: Mapping[str, VariableValue]
+) -> list[OldArgument]:
+    """Returns the new values that may not reach the first steps of a rerun. `nodes` are the steps of the old run."""
+    found = []
+    for step in _repeated_as_recorded(nodes, first):
+        for name, value in sorted(variables.items()):
+            arguments = arguments_with(program, step.node_name, name)
+            if arguments and value not in step.run_child_wf.inputs.values():
+                is_certain = step.HasField("run_child_wf") and any(isinstance(it, ast.Name) for it in arguments)
+                found.append(OldArgument(node_title(step.node_name), program.variables.get(name, name), is_certain))
+    return list(dict.fromkeys(found))
+
+
+def refusal_of(found: Iterable[OldArgument]) -> str:
+    """Returns why a rerun needs force; empty if it does not."""
+    advice = "Rerun from an earlier step, start a new run, or force the rerun."
+    return next((f"{it.sentence()}. {advice}" for it in found if it.is_certain), "")
+
+
+def _repeated_as_recorded(nodes: list[NodeRun], first: NodeRun) -> Iterator[NodeRun]:
+    """Yields the steps other than tasks that a worker has chosen, from the first one to the next activation."""
+    if first.HasField("wait_for_child_wf"):
+        child = first.wait_for_child_wf.child_wf_run_id
+        first = next((it for it in nodes if it.run_child_wf.child_wf_run_id == child), first)
+    arrival = context_of(first).arrival
+    later = sorted((it for it in nodes if context_of(it).arrival >= arrival), key=lambda it: context_of(it).arrival)
+    for node in takewhile(lambda it: it.node_name != ACTIVATION_NODE, later):
+        # A step has no branch if a shortcut has chosen it, and the server then evaluates its arguments again.
+        if context_of(node).branch and not node.HasField("task"):
+            yield node
