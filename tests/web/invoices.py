@@ -32,3 +32,8 @@ async def invoice(supplier: str, euros: int) -> str:
     booked = await book(euros)
     legal = await ask_signed(Approval, group="legal", exclude=requester, distinct="approvers", shows=SHOWN)
     return f"{booked} euros to {supplier}, signed by {finance.user} and {legal.user}"
+
+
+@workflow
+async def filing(report: File, scan: bytes, euros: int) -> bool:
+    return (await ask_signed(Approval, group="legal", shows=("euros",))).answer.approved

@@ -5,6 +5,7 @@ Between the signatures, two operators try every way of changing its amount. Only
 
 from __future__ import annotations
 
+import base64
 import csv
 import hashlib
 import json
@@ -221,6 +222,7 @@ def audit(office: Company, browser: Any, run: str) -> None:
     day = ann["time"][:10]
     audrey.goto(f"{office.url}#/signatures?from={day}&to={bob['time'][:10]}")
     audrey.get_by_role("list", name="Signatures of the period").get_by_text("Signed by bob").wait_for()
+    assert "An operator had changed euros" in audrey.get_by_role("listitem").filter(has_text="by bob").inner_text()
     assert fits_the_screen(audrey)
     period = json.loads(downloaded(audrey, "Download JSON").read_text())["signatures"]
     assert [signature for signature in period if signature["run"] == run] == signatures
@@ -254,3 +256,24 @@ def test_no_change_of_a_signed_amount_goes_unnoticed(tmp_path: Path) -> None:
         audit(office, browser, run)
         (tmp_path / "april.pdf").write_bytes(PDF)
         name_the_actor(office, browser, tmp_path / "april.pdf")
+
+
+def test_the_page_of_a_run_offers_its_files(tmp_path: Path) -> None:
+    """06/E-6502. Rolf may read runs, but not export signatures."""
+    report, scan = PDF + bytes(range(256)), PDF + bytes(200)
+    file = {"name": "März.pdf", "content": base64.b64encode(report).decode()}
+    inputs = tmp_path / "inputs.json"
+    inputs.write_text(json.dumps({"report": file, "scan": base64.b64encode(scan).decode(), "euros": 5}))
+    groups, rights = GROUPS | {"rolf": ["readers"]}, RIGHTS | {"readers": "workflow:read"}
+    program = Path(__file__).with_name("invoices.py")
+    with company(tmp_path, groups, rights) as office, office.working(program), chromium() as browser:
+        office.lh("admin", f"runs start filing --id may --input {inputs}")
+        form_address(office, "may", "legal")
+        office.lh("admin", "variables set may euros 6 --override-signatures")
+        rolf = office.sign_in(browser, "rolf", "run?id=may", **PHONE)
+        assert downloaded(rolf, "Download März.pdf", "März.pdf").read_bytes() == report
+        assert downloaded(rolf, re.compile("Download PDF"), ".pdf").read_bytes() == scan
+        assert fits_the_screen(rolf)
+        assert file["content"][:40] not in rolf.get_by_text("Started").first.inner_text()
+        rolf.get_by_role("alert").get_by_text("changed euros from 5 to 6").wait_for()
+        assert rolf.get_by_text("Export as").count() == 0

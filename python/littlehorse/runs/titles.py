@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable
 
 from littlehorse.connection.admin.run_title_pb2 import RunTitle, TitleFilter, TitlePart
@@ -13,12 +14,21 @@ _FIELD = 1260
 """The field that reads add to a WfRun (rust/lh_proto/build.rs)."""
 
 _LOWER_CASE = str.maketrans("ABCDEFGHIJKLMNOPQRSTUVWXYZ", "abcdefghijklmnopqrstuvwxyz")
+_CUT_CONTENT = re.compile(r"[A-Za-z0-9+/]{60,}…")
+"""The beginning of the content of a file, which the server takes for one more text in a record."""
 
 
 def stored_title(run: WfRun) -> RunTitle | None:
     """Returns the title that the server keeps; None if the run began before machine version 18."""
     serialized = added_field(run, _FIELD)
-    return RunTitle.FromString(serialized) if serialized else None
+    if not serialized:
+        return None
+    title = RunTitle.FromString(serialized)
+    for part in title.parts:
+        start, separator, last = part.text.rpartition(SEPARATOR)
+        if separator and _CUT_CONTENT.fullmatch(last):
+            part.text = start
+    return title
 
 
 def title_of(run: WfRun, variables: Iterable[Variable], wf_spec_of: Callable[[WfSpecId], WfSpec]) -> list[TitlePart]:

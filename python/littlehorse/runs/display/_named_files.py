@@ -32,7 +32,7 @@ def with_named_files(value: VariableValue) -> VariableValue:
 
 def _named(data: object) -> object:
     match data:
-        case {"name": str(name), "content": str(content), **others} if not others and _is_base64(content):
+        case {"name": str(name), "content": str(content), **others} if not others and is_file_content(content):
             return f"{name} ({len(content.rstrip('=')) * 3 // 4:,} bytes)"
         case dict():
             return {key: _named(item) for key, item in data.items()}
@@ -41,5 +41,6 @@ def _named(data: object) -> object:
     return data
 
 
-def _is_base64(text: str) -> bool:
+def is_file_content(text: str) -> bool:
+    """Returns whether a text is base64, and long enough to count as the content of a file."""
     return len(text) >= _BASE64_LENGTH_MIN and len(text) % 4 == 0 and bool(_BASE64.fullmatch(text))

@@ -105,9 +105,7 @@ def migrate_all(
             others = [it for it in others if not is_signed_refusal(it.text)]
             reasons = [f"{it.run}: {it.text or 'it moves later'}" for it in others[:_NAMED_MAX]]
             if repair.signed:
-                reasons.append(
-                    f"{repair.signed:,} signed ({', '.join(signed)}), which --override-signatures would move"
-                )
+                reasons.append(f"{repair.signed:,} signed ({', '.join(signed)}), which need --override-signatures")
             has_more = others[_NAMED_MAX:] or repair.signed > len(signed) or repair.state != "done"
             reasons += [f"see lh repairs show {repair.id}"] if has_more else []
             row["signed"] = repair.signed

@@ -15,6 +15,7 @@ from littlehorse.model import WfRunId
 from littlehorse.runs.story import fetch_run_data
 from littlehorse.text.csv_table import BYTE_ORDER_MARK
 from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard.downloads._run_file import download_run_file
 from littlehorse.web.dashboard.downloads.csv_table import Cell, csv_table
 from littlehorse.web.dashboard.downloads.form_file import download_form_file
 from littlehorse.web.dashboard.downloads.run_table import create_run_table
@@ -104,6 +105,7 @@ def _file(name: str, text: str) -> Response:
 DOWNLOADS: dict[str, Callable[[ServerClient, Query], Response]] = {
     "form-file": download_form_file,
     "run": download_run,
+    "run-file": download_run_file,
     "runs": download_runs,
     "numbers": download_numbers,
     "signatures.csv": download_signatures_csv,

@@ -36,8 +36,13 @@ def download_form_file(client: ServerClient, query: Query) -> Response:
         file = _shown_file(client, id, sha256)
     else:
         file = _answered_file(client, id, query.required_text("field"))
+    return file_response(file, id.wf_run_id.id)
+
+
+def file_response(file: FormFile, run: str) -> Response:
+    """Returns a file in such a way that a browser saves it, and never shows or executes it."""
     headers = {
-        "Content-Disposition": content_disposition(file, id.wf_run_id.id),
+        "Content-Disposition": content_disposition(file, run),
         "Content-Security-Policy": "default-src 'none'; frame-ancestors 'none'; sandbox allow-downloads",
     }
     return Response(200, "application/octet-stream", file.data, headers)

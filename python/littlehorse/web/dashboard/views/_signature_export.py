@@ -27,6 +27,8 @@ class SignatureRow(TypedDict):
     answer: str
     isRefused: bool
     isChanged: bool
+    changedBefore: list[str]
+    """The values that operators had changed before this signature. Its form may have shown the old ones."""
 
 
 def view(client: ServerClient, query: Query) -> dict[str, object]:
@@ -39,6 +41,7 @@ def _row(signature: ExportedSignature) -> SignatureRow:
     signer, actor = signature["signer"], signature["actor"]
     values = [row for name, content in (signature["values"] or {}).items() for row in rows_of(name, content)]
     answer = [row for name, content in (signature["answer"] or {}).items() for row in rows_of(name, content)]
+    earlier = (change["name"] for change in signature["changes"] or () if not change["is_after_signature"])
     return SignatureRow(
         time=round(datetime.fromisoformat(signature["time"]).timestamp() * 1000),
         signer=f"{actor} on behalf of {signer}" if actor else signer,
@@ -49,4 +52,5 @@ def _row(signature: ExportedSignature) -> SignatureRow:
         answer=truncate(" · ".join(f"{row.path}: {row.text}" for row in answer if row.text), LIST_TEXT_MAX),
         isRefused=bool(signature["is_refused"]),
         isChanged=bool(signature["is_changed_after_signature"]),
+        changedBefore=list(dict.fromkeys(earlier)),
     )

@@ -33,6 +33,7 @@ from littlehorse.runs.story.run_data import archived_thread, count_steps, with_p
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.conversation import last_page
+from littlehorse.web.dashboard.downloads._run_file import file_links
 from littlehorse.web.dashboard.gaps import first_results, note_gap, omitting
 from littlehorse.web.dashboard.graph import workflow
 from littlehorse.web.dashboard.json_view import (
@@ -222,6 +223,8 @@ def _variable(variable: NamedValue) -> object:
     shown = to_json_value(replace(variable, value=named), DETAIL_TEXT_MAX)
     if named is not variable.value:
         shown["value"]["isCut"] = True  # a correction must not begin with this text
+    if files := file_links(variable.name, variable.value):
+        shown["files"] = files
     # An agent keeps a second copy of its earlier messages in `_history`.
     page = None if variable.name == "_history" else last_page(variable.value)
     return shown if page is None else shown | {"conversation": page}

@@ -8,7 +8,7 @@ from littlehorse._operations.correct.effects import describe_tasks, unreached
 from littlehorse.client.catalog.signature_export import Selection, answer_texts, read_page
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
 from littlehorse.connection.admin.scheduled_time import origin_text
-from littlehorse.connection.reads import ABSENT_CODES, all_results, ignoring
+from littlehorse.connection.reads import NOT_FOUND, PERMISSION_DENIED, UNIMPLEMENTED, all_results, ignoring
 from littlehorse.model import ListUserTaskRunRequest, NodeRunId, UserTaskRun, VariableValue, WfRunId, WfSpecId
 from littlehorse.runs._declared.schemas import variable_schema
 from littlehorse.runs.failed_handlers import state_of
@@ -117,19 +117,23 @@ def view_signatures(client: ServerClient, query: Query) -> dict[str, object]:
         tasks = all_results(client.call, "ListUserTaskRuns", request)
     found = read_run_signatures(client.call, tasks, fetch_history(client.call, id))
     forced = [{"text": change_text(change), "time": change.time_ms} for change in found.changes]
+    exported = _count_exported(client, id, len(found.signatures) + 1)
     return {
         "signatures": [_signature(signature) for signature in found.signatures],
-        "hasMore": found.has_more or _exports_more(client, id, len(found.signatures)),
+        "hasMore": found.has_more or (exported or 0) > len(found.signatures),
+        "canExport": exported is not None,
         "warning": found.warning(),
         "changes": [*forced, *({"text": text, "time": None} for text in found.difference_texts())],
     }
 
 
-def _exports_more(client: ServerClient, id: WfRunId, shown: int) -> bool:
-    """Returns whether the export has more signatures. It includes those of child runs and of earlier generations."""
-    with ignoring(*ABSENT_CODES):
-        return len(read_page(client.call, Selection(run=id), limit=shown + 1).signatures) > shown
-    return False
+def _count_exported(client: ServerClient, id: WfRunId, most: int) -> int | None:
+    """Counts the export's signatures, with those of child runs and earlier generations; None if it is forbidden."""
+    with ignoring(PERMISSION_DENIED):
+        with ignoring(NOT_FOUND, UNIMPLEMENTED):
+            return len(read_page(client.call, Selection(run=id), limit=most).signatures)
+        return 0
+    return None
 
 
 def _signature(signature: Signature) -> dict[str, object]:

@@ -5,7 +5,7 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { read, to } from "./address";
 import { Icon, type IconName } from "./icons";
 import { LENGTH_MIN, LongValue } from "./long-value";
-import type { ApiError } from "./server";
+import { apiAddress, type ApiError } from "./server";
 import type { Named, Value } from "./shapes";
 import { clock, duration, zone } from "./text";
 
@@ -101,16 +101,19 @@ export function Short({ of }: { of: Value }) {
 }
 
 /** Complete values with their names. */
-export function Values({ of }: { of: Named[] }) {
+export function Values({ of, run }: { of: Named[]; run?: string }) {
   return (
     <dl class="values">
-      {of.map(({ name, value, conversation }) => (
+      {of.map(({ name, value, conversation, files }) => (
         <div key={name}>
           <dt><bdi>{name}</bdi></dt>
           <dd>
             {conversation ? <span class="soft">the conversation above</span> : value.type === "null" ? <span class="soft">nothing</span> : value.text.length >= LENGTH_MIN || value.text.includes("\n")
               ? <LongValue of={value} />
               : <bdi>{value.text || "“”"}</bdi>}
+            {run && files?.map((file, index) => (
+              <p key={index}><a href={apiAddress("download/run-file", { id: run, name: file.name, sha256: file.sha256 })} download>Download <bdi>{file.text}</bdi></a></p>
+            ))}
           </dd>
         </div>
       ))}

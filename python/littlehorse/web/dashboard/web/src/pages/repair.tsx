@@ -248,7 +248,7 @@ function RepairDetails({ id, all, hasAllResults }: { id: string; all: number; ha
       <h1>{heading}</h1>
       <p class="soft">
         {data.workflow ? <a href={to("workflow", { name: data.workflow })}><bdi>{data.workflow}</bdi></a> : "of several workflows"}
-        {data.step && <> · <bdi>{data.step}</bdi></>}{data.cause && <> · <bdi>{data.cause}</bdi></>}{data.skips && " · the failed step is skipped"}
+        {data.step && data.step !== data.workflow && <> · <bdi>{data.step}</bdi></>}{data.cause && <> · <bdi>{data.cause}</bdi></>}{data.skips && " · the failed step is skipped"}
         {data.choices.map((choice) => <span key={choice}> · <bdi>{choice}</bdi></span>)}
         {data.plan && <> · plan <bdi>{data.plan}</bdi></>}{data.from && <> · from <bdi>{data.from}</bdi></>}
         {data.variables.length > 0 && <> with a different <bdi>{data.variables.join(", ")}</bdi></>} · started <Ago at={data.created} />

@@ -79,7 +79,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       <Signatures run={data} />
       <Progress key={data.id} run={data} />
       <History run={data} thread={thread} position={position} fields={fields} />
-      {variables.length > 0 && <Section title="Variables"><Values of={withoutAgentState(variables)} /><Corrections run={data} /><Correction key={`${data.id} ${holder!.number}`} run={data} thread={holder!.number} variables={variables} /></Section>}
+      {variables.length > 0 && <Section title="Variables"><Values of={withoutAgentState(variables)} run={data.id} /><Corrections run={data} /><Correction key={`${data.id} ${holder!.number}`} run={data} thread={holder!.number} variables={variables} /></Section>}
       <Relatives run={data} />
       <p class="soft"><a href={apiAddress("download/run", { id: data.id })} download>Download the whole run</a>, with complete values</p>
     </>

@@ -6,7 +6,7 @@ import { Moment, Trouble, Waiting } from "../parts";
 import { apiAddress, useView } from "../server";
 import { count } from "../text";
 
-interface Row { time: number; signer: string; form: string; run: string; rerunOf: string; values: string; answer: string; isRefused: boolean; isChanged: boolean }
+interface Row { time: number; signer: string; form: string; run: string; rerunOf: string; values: string; answer: string; isRefused: boolean; isChanged: boolean; changedBefore: string[] }
 interface Period { from: string; to: string }
 
 // Each poll makes the server flush its stores, and past signatures rarely change.
@@ -61,6 +61,7 @@ function Rows({ rows, hasMore }: { rows: Row[]; hasMore: boolean }) {
             {row.values && <p><bdi>{row.values}</bdi></p>}
             {row.answer && <p><bdi>{row.answer}</bdi></p>}
             {row.isRefused && <p class="bad">The workflow has refused this answer.</p>}
+            {row.changedBefore.length > 0 && <p class="bad">An operator had changed <bdi>{row.changedBefore.join(", ")}</bdi> before this signature. The run has the details.</p>}
             {row.isChanged && <p class="bad">This signature does not cover the later changes.</p>}
           </li>
         ))}

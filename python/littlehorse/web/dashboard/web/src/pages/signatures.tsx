@@ -12,7 +12,7 @@ interface Signature {
   task: string; signer: string; group: string; time: number; values: ShownValue[]; answer: Named[]; isRefused: boolean; isChanged: boolean;
 }
 
-interface RunSignatures { signatures: Signature[]; hasMore: boolean; warning: string; changes: { text: string; time: number | null }[] }
+interface RunSignatures { signatures: Signature[]; hasMore: boolean; canExport: boolean; warning: string; changes: { text: string; time: number | null }[] }
 
 /** Says who has signed which values, and what has changed since. */
 export function Signatures({ run }: { run: Run }) {
@@ -24,7 +24,7 @@ export function Signatures({ run }: { run: Run }) {
   if (!data.signatures.length && !data.changes.length && !data.hasMore) return null;
   const download = (form: string) => <a href={apiAddress(`download/signatures.${form}`, { id: run.id })} download>{form.toUpperCase()}</a>;
   return (
-    <Section title="Signatures" aside={<span class="soft">Export as {download("csv")} or {download("json")}</span>}>
+    <Section title="Signatures" aside={data.canExport && <span class="soft">Export as {download("csv")} or {download("json")}</span>}>
       {data.warning && (
         <div class="signed-changes" role="alert">
           <strong>{data.warning}.</strong>
