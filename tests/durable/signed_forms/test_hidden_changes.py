@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from littlehorse.client import NotAllowed, Run, RunFailed, UserTask
-from littlehorse.client.catalog.signature_export import ExportedSignature, Selection, read_page
+from littlehorse.client.catalog.signature_export import ExportedSignature, Selection, read_pages
 from littlehorse.client.catalog.signed_forms import signer_warnings
 from littlehorse.durable import ask_signed, emit, receive, started_by, task, workflow
 from tests.durable.signed_forms.forms import open_form
@@ -99,7 +99,8 @@ def staff(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Staff]:
 
 
 def exported(staff: Staff, run: Run[Any]) -> list[ExportedSignature]:
-    return read_page(lambda rpc, request: staff.call("ops", rpc, request), Selection(run.wf_run_id)).signatures
+    pages = read_pages(lambda rpc, request: staff.call("ops", rpc, request), Selection(run.wf_run_id))
+    return [signature for page in pages for signature in page.signatures]
 
 
 def signed(staff: Staff, run: Run[Any], answer: object = YES) -> ExportedSignature:
