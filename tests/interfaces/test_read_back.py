@@ -1,5 +1,6 @@
 """A result from HTTP or `lh` is the same value when it is passed on, including files, NaN and infinities."""
 
+import asyncio
 import base64
 import json
 import math
@@ -7,14 +8,17 @@ from collections.abc import Iterator
 from decimal import Decimal
 from functools import partial
 from pathlib import Path
+from queue import SimpleQueue
 from typing import Any
 
 import httpx
+import mcp
 import pytest
 
 from littlehorse.cli.main import main
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
+from littlehorse.mcp_server.server import WorkflowServer
 from littlehorse.model import (
     JSON_OBJ,
     TASK_SUCCESS,
@@ -179,6 +183,14 @@ def test_a_dict_in_place_of_a_record_keeps_the_numbers_that_json_lacks(client: C
     assert run.result() == repr(programs.Sensor(math.nan, 2**70))
 
 
+async def explained_to_an_assistant(run: str) -> Any:
+    config = LHConfig()
+    async with mcp.Client(WorkflowServer(config, ["*"]), raise_exceptions=True) as assistant:
+        result = await assistant.call_tool("explain_run", {"run": run})
+    await config.aclose()
+    return result.structured_content
+
+
 def test_a_job_without_a_schema_shows_its_digits(
     client: Client, api: httpx.Client, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -189,11 +201,14 @@ def test_a_job_without_a_schema_shows_its_digits(
         stub = config.stub()
         stub.PutTaskDef(PutTaskDefRequest(name="add-up", return_type=result_type))
         job = client.run_task("add-up")
-        polls = stub.PollTask(iter([PollTaskRequest(task_def_id=TaskDefId(name="add-up"), client_id="java")]))
+        requests: SimpleQueue[PollTaskRequest | None] = SimpleQueue()
+        requests.put(PollTaskRequest(task_def_id=TaskDefId(name="add-up"), client_id="java"))
+        polls = stub.PollTask(iter(requests.get, None))  # the end of the requests would end the poll
         report = ReportTaskRun(task_run_id=next(polls).result.task_run_id, status=TASK_SUCCESS)
         report.time.GetCurrentTime()
         report.output.json_obj = written
         stub.ReportTask(report)
+        requests.put(None)
         polls.cancel()
 
     exact = partial(json.loads, parse_float=Decimal)
@@ -202,3 +217,4 @@ def test_a_job_without_a_schema_shows_its_digits(
     assert main(["runs", "result", job.id]) == 0
     assert exact(capsys.readouterr().out) == exact(written)
     assert exact(printed(capsys, "runs", "result", job.id, "--output", "json")["jsonObj"]) == exact(written)
+    assert asyncio.run(explained_to_an_assistant(job.id))["output"] == {"total": "1234567890123456.78", "rates": [0.5]}

@@ -47,6 +47,8 @@ class OutgoingEvent:
         self.id = event_id_in(event_id, key)
         self.correlation_key = correlation_key
         self.if_missing = if_missing
+        self.refuses_reuse = event_id is not None
+        """Whether another event with its id is an error. Released programs rely on `key` to send only the first."""
         self.has_ambiguous_key = key is not None and correlation_key is None
         """Whether the sender may have meant `key` as the key in `receive(name, key=...)`."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 
 from littlehorse.connection._start_fields import unknown_inputs_of
+from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.logs import Log
 from littlehorse.model import RunWfRequest, VariableValue, WfRun
 from littlehorse.values.notes._senders import unknown_fields_of
@@ -24,7 +25,10 @@ def log_unknown_content(event: str, stored: VariableValue) -> None:
     """Logs the ignored fields that the content in the response to an event lists."""
     if not isinstance(stored, VariableValue):  # the response of a mocked stub
         return
-    log_ignored_fields(event, unknown_fields_of(stored))
+    fields = unknown_fields_of(stored)
+    if event.startswith(REQUEST_PREFIX):  # the client has put the caller's content beside an id
+        fields = [it.removeprefix("content.") for it in fields if it != "content.id"]
+    log_ignored_fields(event, fields)
 
 
 def log_ignored_fields(event: str, fields: list[str]) -> None:

@@ -15,6 +15,7 @@ from littlehorse.client.catalog.descriptions import (
     summary,
     time_text,
 )
+from littlehorse.client.catalog.schemas import to_result_json
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.failures import failure_of
 from littlehorse.client.keys import user_task_id_of
@@ -24,6 +25,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.story import describe_run, wait_reasons
 from littlehorse.runs.story.run_data import fetch_failed_steps
+from littlehorse.text._digits import with_long_numbers_as_text
 
 WAIT_SECONDS = 30.0
 """How long a tool waits for the end of a run. Clients of the protocol often stop waiting after 60 seconds."""
@@ -68,7 +70,7 @@ async def describe(connection: AsyncConnection, run: AsyncRun) -> dict[str, Any]
     current = await connection.call(connection.rpcs.GetWfRun, run.wf_run_id)
     state = summary(current)
     if current.status == COMPLETED:
-        return {**state, **await outcome(connection, current)}
+        return {**state, **with_long_numbers_as_text(await outcome(connection, current, to_result_json))}
     story = describe_run(await connection.fetch_with(partial(fetch_failed_steps, run=current)))
     reasons = wait_reasons(story)
     state["reasons"] = [reason.sentence(time_text) for reason in reasons[:REASONS_MAX]]

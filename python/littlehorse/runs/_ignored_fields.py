@@ -1,13 +1,15 @@
-"""Finds the fields of an event with a correlation key that a run which has got it ignores (03/E-6311).
+"""Finds the fields of an event that a run which has got it ignores (03/E-6311).
 
 The server does not know the versions of the runs that wait for a key. So it lists only the fields that no version has.
+Its response to a start with an event lists none.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
 
-from littlehorse.model import CorrelatedEvent, WfRunId
+from littlehorse.model import CorrelatedEvent, VariableValue, WfRunId
 from littlehorse.runs.field_names import may_have_fields
 from littlehorse.values.converter.json_schema import UNCHECKED, Schema
 from littlehorse.values.notes._senders import unknown_fields_of
@@ -21,12 +23,25 @@ _LISTED_MAX = 10
 """Number of fields that a sender learns about, as in the server's own list."""
 
 
-def runs_to_inspect(event: CorrelatedEvent) -> list[WfRunId]:
-    """Returns the first runs that have got a new event; none if its content cannot have fields."""
-    return [id.wf_run_id for id in event.external_events[:_RUNS_MAX]] if may_have_fields(event.content) else []
+class ReceivedEvent(NamedTuple):
+    """A new event, and the runs that have got it."""
+
+    name: str
+    content: VariableValue
+    runs: Sequence[WfRunId]
+
+    def runs_to_inspect(self) -> Sequence[WfRunId]:
+        """Returns its first runs; none if its content cannot have fields."""
+        return self.runs[:_RUNS_MAX] if may_have_fields(self.content) else []
 
 
-def ignored_fields(event: CorrelatedEvent, schemas: Iterable[Schema]) -> list[str]:
+def receivers_of(event: CorrelatedEvent) -> ReceivedEvent:
+    """Returns a new event with a correlation key, with the runs that have got it."""
+    runs = [id.wf_run_id for id in event.external_events]
+    return ReceivedEvent(event.id.external_event_def_id.name, event.content, runs)
+
+
+def ignored_fields(event: ReceivedEvent, schemas: Iterable[Schema]) -> list[str]:
     """Returns the paths that the server has listed, and those that any of the schemas of the event lacks."""
     paths = unknown_fields_of(event.content)
     for schema in filter(None, schemas):

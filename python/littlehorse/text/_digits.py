@@ -42,3 +42,12 @@ def dump_with_digits(content: object, **options: Any) -> str:
 
     finite = json.loads(json.dumps(content, default=marked), parse_constant=str)
     return re.sub(f'"{mark}([^"]*)"', r"\1", json.dumps(finite, **options))
+
+
+def with_long_numbers_as_text(content: object) -> Any:
+    """Returns data from `read_with_digits` for any encoder. A number that a float would round becomes its text."""
+    if isinstance(content, dict):
+        return {key: with_long_numbers_as_text(item) for key, item in content.items()}
+    if isinstance(content, list):
+        return [with_long_numbers_as_text(item) for item in content]
+    return content.text if isinstance(content, _LongNumber) else content

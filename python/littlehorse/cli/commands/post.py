@@ -29,6 +29,7 @@ from littlehorse.model import (
     ExternalEvent,
     ExternalEventDef,
     ExternalEventDefId,
+    ExternalEventId,
     LHStatus,
     PutCorrelatedEventRequest,
     PutExternalEventRequest,
@@ -36,6 +37,7 @@ from littlehorse.model import (
     VariableType,
     VariableValue,
     WfRun,
+    WfRunId,
     WfSpec,
 )
 from littlehorse.runs._declared.schemas import (
@@ -111,9 +113,29 @@ def post_event(connection: Connection, arguments: argparse.Namespace) -> Command
     except grpc.RpcError as error:  # only a duplicate id has this status (05/E-13)
         if arguments.event_id is None or error.code() is not grpc.StatusCode.ALREADY_EXISTS:
             raise
-        return CommandResult(Empty(), [], "An event with this id was sent before. Nothing has changed.")
+        return CommandResult(Empty(), [], _repetition_note(connection, request, arguments.correlation_key, error))
     note = "" if arguments.output == "json" else if_permitted(lambda: _event_state(connection, reply), otherwise="")
     return CommandResult(reply, show.external_event(reply), note)
+
+
+def _repetition_note(
+    connection: Connection, request: PutExternalEventRequest, correlation_key: str | None, refusal: grpc.RpcError
+) -> str:
+    """Describes an event whose id was used before. Raises CliError if that was certainly another event."""
+    from littlehorse.client._repetitions import fetch_difference  # slow to import
+
+    run = refusal_reason(refusal).parameters.get("run")  # an earlier run of the key (03/E-1810)
+    id = ExternalEventId(
+        wf_run_id=WfRunId(id=run) if run else request.wf_run_id,
+        external_event_def_id=request.external_event_def_id,
+        guid=request.guid,
+    )
+    earlier = if_permitted(lambda: find(connection, "GetExternalEvent", id), otherwise=None)
+    difference = earlier and fetch_difference(connection.call, earlier, request.content, correlation_key)
+    if difference and difference.is_certain:
+        raise CliError(f"This id has already sent an event with {difference.text}.")
+    doubt = f", possibly with {difference.text}" if difference else ""
+    return f"An event with this id was sent before{doubt}. Nothing has changed."
 
 
 def _event_id(arguments: argparse.Namespace) -> str | None:
@@ -154,16 +176,18 @@ def post_correlated_event(connection: Connection, arguments: argparse.Namespace)
             raise
         return CommandResult(Empty(), [], f"{SENT_BEFORE} Nothing has changed.")
     note = "" if reply.external_events else "No run is waiting for this key. The event is kept until one is."
-    _note_ignored_fields(connection, reply)
+    runs = [id.wf_run_id for id in reply.external_events]
+    note_ignored_fields(connection, arguments.event, reply.content, runs)
     return CommandResult(reply, show.correlated_event(reply), note)
 
 
-def _note_ignored_fields(connection: Connection, event: CorrelatedEvent) -> None:
-    from littlehorse.runs._ignored_fields import ignored_fields, runs_to_inspect  # slow to import
+def note_ignored_fields(connection: Connection, name: str, content: VariableValue, runs: list[WfRunId]) -> None:
+    """Prints the fields of a new event that the runs which have got it ignore."""
+    from littlehorse.runs._ignored_fields import ReceivedEvent, ignored_fields  # slow to import
 
-    name, schemas = event.id.external_event_def_id.name, []
+    event, schemas = ReceivedEvent(name, content, runs), []
     try:
-        for run in runs_to_inspect(event):
+        for run in event.runs_to_inspect():
             schemas.append(event_schema_in(fetch_version(connection.call, run), name) or {})
     except grpc.RpcError as error:  # a failure would make the caller send the event again
         print(f"Whether the runs know all fields of the event is unknown: {error.details()}", file=sys.stderr)

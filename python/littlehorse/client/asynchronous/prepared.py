@@ -21,7 +21,7 @@ from littlehorse.client.asynchronous.named_inputs import unambiguous
 from littlehorse.client.asynchronous.run import AsyncRun, R
 from littlehorse.client.asynchronous.run_end import start_and_read_at_end
 from littlehorse.client.asynchronous.run_of_key import find_after_outage, latest_of_key
-from littlehorse.client.asynchronous.sending import follow_event, receiver_in, warn_if_lost
+from littlehorse.client.asynchronous.sending import follow_event, log_fields_ignored_by_runs, receiver_in, warn_if_lost
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, Unreachable
 from littlehorse.client.events import SentEvent
@@ -45,6 +45,7 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
+from littlehorse.runs._ignored_fields import ReceivedEvent
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.text.definition_names import definition_name, event_name
 
@@ -130,6 +131,8 @@ class AsyncPreparedStart(ABC, Generic[R]):
 
         response = await self._attempt(send)
         id = ExternalEventId(wf_run_id=response.wf_run_id, external_event_def_id=definition, guid=guid)
+        if not response.is_repeated and not record_type(content):  # a record was checked before
+            await log_fields_ignored_by_runs(connection, ReceivedEvent(name, value, [response.wf_run_id]))
         event = ExternalEvent(id=id, claimed=response.is_event_taken) if response.HasField("is_event_taken") else None
         sent = SentEvent.to_run(event, not response.is_repeated, response.is_event_lost)
         if wait and not (sent.is_taken or sent.is_lost):

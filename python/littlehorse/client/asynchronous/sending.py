@@ -12,9 +12,10 @@ from typing import Any, NamedTuple
 
 from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
 from littlehorse.client._outgoing_events import MISSING_RUN, OutgoingEvent, Recipient, warn_of_ambiguous_key
+from littlehorse.client._repetitions import fetch_difference
 from littlehorse.client._unknown_fields import log_ignored_fields, log_unknown_content
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, ignoring_status
+from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.events import SentEvent, repeated_event
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text
 from littlehorse.client.other_versions import Receiver, record_type
@@ -42,7 +43,7 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.runs._declared.schemas import event_waits
-from littlehorse.runs._ignored_fields import ignored_fields, runs_to_inspect
+from littlehorse.runs._ignored_fields import ReceivedEvent, ignored_fields, receivers_of
 from littlehorse.runs.fallback._closed_handlers import is_closed, may_close_handlers
 from littlehorse.runs.story.run_data import without_rescue
 from littlehorse.text.definition_names import event_name
@@ -73,11 +74,13 @@ async def post_to_run(
     key: Key | None,
     by_key: bool = False,
     correlation_key: Key | None = None,
+    refuses_reuse: bool = False,
 ) -> tuple[ExternalEvent | None, bool]:
     """Sends an event to a run. Returns the stored event, if it can be read, and whether it is new.
 
     `record` is the `record_type` of the content, and `key` identifies the event. With `by_key`, the event also counts
-    as a repetition if another run with the same run key has received it.
+    as a repetition if another run with the same run key has received it. Another event that has used the
+    id is logged, or raises InvalidRequest with `refuses_reuse`.
     """
     name = event_name(name)
     rpcs, definition, value = connection.rpcs, ExternalEventDefId(name=name), to_request_value(content, name)
@@ -92,9 +95,30 @@ async def post_to_run(
     try:
         stored = await _send(connection, put)
     except Conflict as conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
-        return await connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict)), False
+        earlier = await connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict))
+        if isinstance(earlier, ExternalEvent):  # a stub may be a mock
+            await _check_repetition(connection, earlier, value, waited_key, refuses_reuse)
+        return earlier, False
     log_unknown_content(name, stored.content)
     return stored, True
+
+
+async def _check_repetition(
+    connection: AsyncConnection, earlier: ExternalEvent, content: VariableValue, key: str | None, refuses_reuse: bool
+) -> None:
+    compare = partial(fetch_difference, earlier=earlier, content=content, correlation_key=key)
+    difference = await connection.fetch_with(compare)
+    if difference is None:
+        return
+    if difference.is_certain and refuses_reuse:
+        raise InvalidRequest(f"This id has already sent an event with {difference.text}.")
+    _log.warning(
+        "The event %s was not sent to run %s, because its id was used before, %swith %s",
+        earlier.id.external_event_def_id.name,
+        run_name(earlier.id.wf_run_id),
+        "" if difference.is_certain else "possibly ",
+        difference.text,
+    )
 
 
 async def _send(connection: AsyncConnection, put: EventCall) -> Any:
@@ -131,7 +155,15 @@ async def send_to_run(connection: AsyncConnection, to: Recipient, event: Outgoin
         warn_of_ambiguous_key(event.name)
     record = record_type(event.content)
     stored, is_new = await post_to_run(
-        connection, to.id, event.name, event.content, record, event.id, to.is_of_key, event.correlation_key
+        connection,
+        to.id,
+        event.name,
+        event.content,
+        record,
+        event.id,
+        to.is_of_key,
+        event.correlation_key,
+        event.refuses_reuse,
     )
     sent = await follow_event(connection, stored, is_new, wait)
     may_be_early = is_new and sent.is_lost is None and not sent.is_taken and event.if_missing is None
@@ -279,21 +311,26 @@ async def send_to_key(
     if record or not isinstance(stored, CorrelatedEvent):  # a record was checked above, and a stub may be a mock
         log_unknown_content(definition.name, stored.content)
     else:
-        read_schemas = partial(_event_schemas, connection)
-        log_ignored_fields(definition.name, await fields_ignored_by_runs(connection, stored, read_schemas))
+        await log_fields_ignored_by_runs(connection, receivers_of(stored))
     return SentEvent.to_key(stored, is_new=True)
 
 
+async def log_fields_ignored_by_runs(connection: AsyncConnection, event: ReceivedEvent) -> None:
+    """Logs the `ignored_fields` of a new event."""
+    ignored = await fields_ignored_by_runs(connection, event, partial(_event_schemas, connection))
+    log_ignored_fields(event.name, ignored)
+
+
 async def fields_ignored_by_runs(
-    connection: AsyncConnection, event: CorrelatedEvent, read_schemas: Callable[[WfSpecId], Any]
+    connection: AsyncConnection, event: ReceivedEvent, read_schemas: Callable[[WfSpecId], Any]
 ) -> list[str]:
     """Returns the `ignored_fields` of a new event. `read_schemas` reads the schemas of a version's events by name."""
     schemas: list[Schema] = []
     try:
-        for id in runs_to_inspect(event):
+        for id in event.runs_to_inspect():
             if run := await connection.read(connection.rpcs.GetWfRun, id):
                 by_name = await read_schemas(run.wf_spec_id)
-                schemas.append(by_name.get(event.id.external_event_def_id.name, {}))
+                schemas.append(by_name.get(event.name, {}))
     except ClientError as error:  # an exception would make the caller send the event again
         _log.warning("An event was sent, but whether its runs know all its fields is unknown: %s", error)
     return ignored_fields(event, schemas)

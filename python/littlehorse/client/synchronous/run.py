@@ -261,7 +261,8 @@ class Run(Generic[R]):
 
         The result is false if an event with this id has been sent before; the call then has no effect. Its attribute
         `is_taken` says whether the run has taken the event, and `is_lost` whether it has ended without, which is also
-        logged. Raises InvalidRequest for a value in a field that the run's version of the content's class lacks.
+        logged. Raises InvalidRequest for a value in a field that the run's version of the content's class lacks, and
+        for an `event_id` that was used for other content or another correlation key.
 
         Args:
             name: Name of the event, as in `receive(name)`, `@on(name)` or `thread.wait_for_event(name)`.

@@ -15,9 +15,10 @@ from typing import Any, NamedTuple
 
 from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
 from littlehorse.client._outgoing_events import MISSING_RUN, OutgoingEvent, Recipient, warn_of_ambiguous_key
+from littlehorse.client._repetitions import fetch_difference
 from littlehorse.client._unknown_fields import log_ignored_fields, log_unknown_content
 from littlehorse.client.connection import Connection
-from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, ignoring_status
+from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.events import SentEvent, repeated_event
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text
 from littlehorse.client.other_versions import Receiver, record_type
@@ -45,7 +46,7 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.runs._declared.schemas import event_waits
-from littlehorse.runs._ignored_fields import ignored_fields, runs_to_inspect
+from littlehorse.runs._ignored_fields import ReceivedEvent, ignored_fields, receivers_of
 from littlehorse.runs.fallback._closed_handlers import is_closed, may_close_handlers
 from littlehorse.runs.story.run_data import without_rescue
 from littlehorse.text.definition_names import event_name
@@ -76,11 +77,13 @@ def post_to_run(
     key: Key | None,
     by_key: bool = False,
     correlation_key: Key | None = None,
+    refuses_reuse: bool = False,
 ) -> tuple[ExternalEvent | None, bool]:
     """Sends an event to a run. Returns the stored event, if it can be read, and whether it is new.
 
     `record` is the `record_type` of the content, and `key` identifies the event. With `by_key`, the event also counts
-    as a repetition if another run with the same run key has received it.
+    as a repetition if another run with the same run key has received it. Another event that has used the
+    id is logged, or raises InvalidRequest with `refuses_reuse`.
     """
     name = event_name(name)
     rpcs, definition, value = connection.rpcs, ExternalEventDefId(name=name), to_request_value(content, name)
@@ -95,9 +98,30 @@ def post_to_run(
     try:
         stored = _send(connection, put)
     except Conflict as conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
-        return connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict)), False
+        earlier = connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict))
+        if isinstance(earlier, ExternalEvent):  # a stub may be a mock
+            _check_repetition(connection, earlier, value, waited_key, refuses_reuse)
+        return earlier, False
     log_unknown_content(name, stored.content)
     return stored, True
+
+
+def _check_repetition(
+    connection: Connection, earlier: ExternalEvent, content: VariableValue, key: str | None, refuses_reuse: bool
+) -> None:
+    compare = partial(fetch_difference, earlier=earlier, content=content, correlation_key=key)
+    difference = connection.fetch_with(compare)
+    if difference is None:
+        return
+    if difference.is_certain and refuses_reuse:
+        raise InvalidRequest(f"This id has already sent an event with {difference.text}.")
+    _log.warning(
+        "The event %s was not sent to run %s, because its id was used before, %swith %s",
+        earlier.id.external_event_def_id.name,
+        run_name(earlier.id.wf_run_id),
+        "" if difference.is_certain else "possibly ",
+        difference.text,
+    )
 
 
 def _send(connection: Connection, put: EventCall) -> Any:
@@ -134,7 +158,15 @@ def send_to_run(connection: Connection, to: Recipient, event: OutgoingEvent, wai
         warn_of_ambiguous_key(event.name)
     record = record_type(event.content)
     stored, is_new = post_to_run(
-        connection, to.id, event.name, event.content, record, event.id, to.is_of_key, event.correlation_key
+        connection,
+        to.id,
+        event.name,
+        event.content,
+        record,
+        event.id,
+        to.is_of_key,
+        event.correlation_key,
+        event.refuses_reuse,
     )
     sent = follow_event(connection, stored, is_new, wait)
     may_be_early = is_new and sent.is_lost is None and not sent.is_taken and event.if_missing is None
@@ -280,21 +312,26 @@ def send_to_key(
     if record or not isinstance(stored, CorrelatedEvent):  # a record was checked above, and a stub may be a mock
         log_unknown_content(definition.name, stored.content)
     else:
-        read_schemas = partial(_event_schemas, connection)
-        log_ignored_fields(definition.name, fields_ignored_by_runs(connection, stored, read_schemas))
+        log_fields_ignored_by_runs(connection, receivers_of(stored))
     return SentEvent.to_key(stored, is_new=True)
 
 
+def log_fields_ignored_by_runs(connection: Connection, event: ReceivedEvent) -> None:
+    """Logs the `ignored_fields` of a new event."""
+    ignored = fields_ignored_by_runs(connection, event, partial(_event_schemas, connection))
+    log_ignored_fields(event.name, ignored)
+
+
 def fields_ignored_by_runs(
-    connection: Connection, event: CorrelatedEvent, read_schemas: Callable[[WfSpecId], Any]
+    connection: Connection, event: ReceivedEvent, read_schemas: Callable[[WfSpecId], Any]
 ) -> list[str]:
     """Returns the `ignored_fields` of a new event. `read_schemas` reads the schemas of a version's events by name."""
     schemas: list[Schema] = []
     try:
-        for id in runs_to_inspect(event):
+        for id in event.runs_to_inspect():
             if run := connection.read(connection.rpcs.GetWfRun, id):
                 by_name = read_schemas(run.wf_spec_id)
-                schemas.append(by_name.get(event.id.external_event_def_id.name, {}))
+                schemas.append(by_name.get(event.name, {}))
     except ClientError as error:  # an exception would make the caller send the event again
         _log.warning("An event was sent, but whether its runs know all its fields is unknown: %s", error)
     return ignored_fields(event, schemas)

@@ -56,3 +56,8 @@ def in_current_words(message: str, status_word: Callable[[str], str]) -> str:
     """Replaces the contract's words for runs and their statuses in a refusal by those of `lh`."""
     message = re.sub(r"^WfRun ", "Run ", message.replace("a thread in ERROR", "a failed thread"))
     return _STATUS.sub(lambda status: status_word(status[0]), message)
+
+
+def is_full_disk(details: str) -> bool:
+    """Returns whether the text of RESOURCE_EXHAUSTED names a full disk, rather than a value that is too large."""
+    return details.startswith("the disk of the server is ")

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from starlette.responses import Response
 
 from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
+from littlehorse.client._repetitions import OTHER_CONTENT, differs, fetch_difference
 from littlehorse.client._starts.start_options import with_options
 from littlehorse.client.asynchronous.sending import fields_ignored_by_runs, follow_event
 from littlehorse.client.catalog.descriptions import time_text
@@ -19,7 +20,6 @@ from littlehorse.client.keys import id_of_key, new_id
 from littlehorse.connection._start_fields import with_key
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunResponse
 from littlehorse.definitions._event_types import EventTypes
-from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     CorrelatedEvent,
     CorrelatedEventId,
@@ -31,9 +31,9 @@ from littlehorse.model import (
     PutExternalEventRequest,
     RunWfRequest,
     VariableValue,
-    WfSpec,
     WfSpecId,
 )
+from littlehorse.runs._ignored_fields import ReceivedEvent, receivers_of
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.text.keys import key_text
 from littlehorse.values.converter.json_schema import Schema, record_schema
@@ -43,7 +43,6 @@ from littlehorse.web.api.bodies import process
 from littlehorse.web.api.connection import CallerConnection
 from littlehorse.web.api.interfaces import EventInterface, WorkflowInterface
 from littlehorse.web.api.operation import KEY_HEADER, Call, Operation
-from littlehorse.web.api.repetitions import differs, differs_by_schema
 from littlehorse.web.api.responses import Problem, json_response, mismatches_in, refusals_at
 from littlehorse.web.api.starts import START_QUERY, options_in, start_with_options
 
@@ -143,7 +142,7 @@ async def _post_to_key(call: Call) -> Response:
         raise Problem(409, f"This key already has an event {name} with other content, which remains")
     if stored is None:
         return _response(sent)
-    ignored = await fields_ignored_by_runs(call.connection, stored, partial(_event_schemas, call))
+    ignored = await fields_ignored_by_runs(call.connection, receivers_of(stored), partial(_event_schemas, call))
     return _response(sent, **schemas.unknown_fields(ignored))
 
 
@@ -165,8 +164,8 @@ async def _post_to_run(call: Call) -> Response:
         except Conflict as conflict:  # only a duplicate guid has this status (05/E-13)
             id = repeated_event(request, conflict)
             earlier = await connection.read(rpcs.GetExternalEvent, id)
-        if earlier is not None and await _differs_for_run(connection, id, content, earlier.content):
-            raise Problem(422, f"This {KEY_HEADER} has already sent an event with other content")
+        if earlier is not None:
+            await _require_repetition(connection, earlier, content, key)
         return earlier, False
 
     stored, is_new = await call.services.events.use(connection, definition.name, send)
@@ -176,10 +175,22 @@ async def _post_to_run(call: Call) -> Response:
     )
 
 
+async def _require_repetition(
+    connection: CallerConnection, earlier: ExternalEvent, content: VariableValue, key: str | None
+) -> None:
+    """Raises Problem unless an event repeats the one with its id. An unknown correlation key counts as the same."""
+    compare = partial(fetch_difference, earlier=earlier, content=content, correlation_key=key)
+    difference = await connection.fetch_with(compare)
+    if difference is not None and (difference.is_certain or difference.text == OTHER_CONTENT):
+        raise Problem(422, f"This {KEY_HEADER} has already sent an event with {difference.text}")
+
+
 async def _post_with_start(call: Call) -> Response:
     connection, fields = call.connection, await call.fields()
     key = key_text(fields["key"])
     id = ExternalEventId(external_event_def_id=ExternalEventDefId(name=call.path["event"]), guid=new_id(call.key_id))
+
+    content = VariableValue()
 
     async def start(workflow: WorkflowInterface) -> StartWfRunResponse:
         with mismatches_in("inputs"):
@@ -189,7 +200,8 @@ async def _post_with_start(call: Call) -> Response:
         request.event.external_event_def_id.name, request.event.guid = call.path["event"], id.guid
 
         async def send(event: EventInterface) -> StartWfRunResponse:
-            request.event.content.CopyFrom(await _content(call, event.for_version(workflow.event_types), fields))
+            content.CopyFrom(await _content(call, event.for_version(workflow.event_types), fields))
+            request.event.content.CopyFrom(content)
             return await start_with_options(call, request)
 
         return await call.services.events.use(connection, call.path["event"], send)
@@ -200,19 +212,9 @@ async def _post_with_start(call: Call) -> Response:
     sent = SentEvent.to_run(stored, not response.is_repeated, response.is_event_lost)
     if "wait" in call.query and not (sent.is_taken or sent.is_lost):
         sent = await follow_event(connection, stored, bool(sent), call.query["wait"])
-    return _response(sent, is_lost=sent.is_lost, run=response.wf_run_id.id, is_new_run=response.is_new)
-
-
-async def _differs_for_run(
-    connection: CallerConnection, id: ExternalEventId, sent: VariableValue, stored: VariableValue
-) -> bool:
-    """Returns whether a repeated event has other content, allowing for the conversion by the run's schema."""
-    if not differs(sent, stored):
-        return False
-    run = await connection.read(connection.rpcs.GetWfRun, id.wf_run_id)
-    wf_spec = None if run is None else await connection.read(connection.rpcs.GetWfSpec, run.wf_spec_id)
-    schema = schemas_of(wf_spec or WfSpec()).get("events", {}).get(id.external_event_def_id.name)
-    return not schema or differs_by_schema(sent, stored, schema)
+    received = ReceivedEvent(call.path["event"], content, [response.wf_run_id] if sent else [])
+    unknown = schemas.unknown_fields(await fields_ignored_by_runs(connection, received, partial(_event_schemas, call)))
+    return _response(sent, is_lost=sent.is_lost, run=response.wf_run_id.id, is_new_run=response.is_new, **unknown)
 
 
 async def _list_thrown(call: Call) -> Response:
@@ -248,7 +250,11 @@ _SENT = schemas.object_of(
     {"is_lost": {"type": ["boolean", "null"], "description": "Whether its one run has ended without taking it"}}
     | schemas.UNKNOWN_FIELDS,
 )
-_SENT_WITH_START = schemas.object_of(_SENT["properties"] | {"run": schemas.TEXT, "is_new_run": schemas.BOOLEAN})
+_SENT_WITH_START = schemas.object_of(
+    {name: it for name, it in _SENT["properties"].items() if name not in schemas.UNKNOWN_FIELDS}
+    | {"run": schemas.TEXT, "is_new_run": schemas.BOOLEAN},
+    schemas.UNKNOWN_FIELDS,
+)
 _CORRELATION_KEY = _KEY | {"description": "Sends it only to the wait that has this key"}
 _WAIT = {"wait": schemas.described(schemas.WAIT["wait"], "Seconds to wait until the event is taken or lost")}
 _RESPONSES = {201: ("The event is stored", _SENT), 200: ("The event was sent before", _SENT)}

@@ -11,6 +11,7 @@ from decimal import Decimal
 from functools import cached_property, partial
 from typing import Any, Generic, TypeVar
 
+from littlehorse.client._repetitions import differs, differs_by_schema
 from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.catalog.expected import ExpectedValue
 from littlehorse.client.catalog.readers import Reader, reader_of
@@ -40,7 +41,6 @@ from littlehorse.values.readers.schema_values import allows_null, screened
 from littlehorse.values.readers.schema_values import is_wrapper as is_wrapper
 from littlehorse.values.readers.schema_values import unwrapped as unwrapped
 from littlehorse.web.api.connection import CallerConnection, Metadata
-from littlehorse.web.api.repetitions import differs, differs_by_schema
 from littlehorse.web.api.responses import mismatches_in
 
 CACHE_SECONDS = 1.0

@@ -15,7 +15,7 @@ from starlette.responses import Response
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound
 from littlehorse.client_interceptors import retry_delay_seconds
 from littlehorse.connection.trouble import is_connection_failure
-from littlehorse.runs.fallback.refusals import refused_value
+from littlehorse.runs.fallback.refusals import is_full_disk, refused_value
 from littlehorse.text._digits import dump_with_digits
 from littlehorse.values.converter import ValueMismatch
 
@@ -86,6 +86,10 @@ def mismatches_in(name: str) -> Iterator[None]:
         raise mismatch.inside(name) from None
 
 
+_FULL_DISK_RETRY_SECONDS = 60
+"""An operator has to free space, so an earlier attempt would be in vain."""
+
+
 def problem_of(error: ClientError) -> Problem:
     """Converts an error of the server or of the client."""
     cause = error.__cause__
@@ -94,6 +98,8 @@ def problem_of(error: ClientError) -> Problem:
     details = (cause.details() or "").strip().rstrip(".")
     if cause.code() is grpc.StatusCode.RESOURCE_EXHAUSTED:
         delay = retry_delay_seconds(cause)
+        if delay is None and is_full_disk(details):  # a sender would not repeat a request after 413
+            return Problem(503, details, {"Retry-After": str(_FULL_DISK_RETRY_SECONDS)})
         if delay is None:  # a message or a record is too large
             return Problem(413, details)
         return Problem(429, details, {"Retry-After": str(max(math.ceil(delay), 1))})

@@ -6,11 +6,15 @@ import ast
 import json
 from collections.abc import Iterable, Sequence
 
+from littlehorse.connection.admin.run_query_pb2 import RunSummary
 from littlehorse.model import Variable, VariableValue, WfSpec
 from littlehorse.runs.fallback.titles import text_in_title
 from littlehorse.runs.search.declared import DeclaredValue, declared_values
 from littlehorse.runs.story.program import Program
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, truncate, value_text
+
+_OMISSION_END = " bytes was left out.]"
+"""Ends the text that a row of the server has in place of a large value."""
 
 
 def in_declared_order(wf_spec: WfSpec, program: Program | None) -> list[DeclaredValue]:
@@ -40,18 +44,40 @@ def cells_of(
     return {it.name: _cell(values[it.variable], it, text_max) for it in columns if it.variable in values}
 
 
+def is_left_out(value: VariableValue) -> bool:
+    """Returns whether a row has only a note in place of a large value, such as a record with a file."""
+    return value.str.endswith(_OMISSION_END)
+
+
+def summary_cells(summary: RunSummary, text_max: int = LIST_TEXT_MAX) -> dict[str, dict[str, object]]:
+    """Returns the searchable values of a run by column, also under the names of the latest version (07/E-6313)."""
+    return {it.name: _summary_cell(it.value, text_max) for it in summary.values}
+
+
+def _summary_cell(value: VariableValue, text_max: int) -> dict[str, object]:
+    return _field_cell(value, (), text_max) if _is_composite(value) else dict(to_json_value(value, text_max))
+
+
+def _is_composite(value: VariableValue) -> bool:
+    return value.WhichOneof("value") in ("json_obj", "json_arr", "struct", "array", "map")
+
+
 def _cell(value: VariableValue, column: DeclaredValue, text_max: int) -> dict[str, object]:
-    kind = value.WhichOneof("value")
-    is_composite = kind in ("json_obj", "json_arr", "struct", "array", "map")
-    if not is_composite:  # also the mask of a whole record
+    if is_left_out(value):
+        return {"type": "str", "text": value.str, "isPart": True}
+    if not _is_composite(value):  # also the mask of a whole record
         return dict(to_json_value(value, text_max))
     if not column.keys and not column.is_wrapped:
-        return {"type": kind, "text": text_in_title(value), "isPart": True}
+        return {"type": value.WhichOneof("value"), "text": text_in_title(value), "isPart": True}
+    return _field_cell(value, ("value", *column.keys) if column.is_wrapped else column.keys, text_max)
+
+
+def _field_cell(value: VariableValue, keys: Sequence[str], text_max: int) -> dict[str, object]:
     try:
         content = json.loads(value_text(value), parse_int=str, parse_float=str)
     except (ValueError, RecursionError):  # the server does not validate the JSON of a builder's variable
         content = None
-    leaves = _leaves(content, ("value", *column.keys) if column.is_wrapped else column.keys)
+    leaves = _leaves(content, keys)
     text = ", ".join(it if isinstance(it, str) else json.dumps(it, ensure_ascii=False) for it in leaves)
     is_part = len(leaves) > 1 or len(text) > text_max or any(isinstance(it, dict) for it in leaves)
     return {"type": "str" if leaves else "null", "text": truncate(text, text_max), "isPart": is_part}

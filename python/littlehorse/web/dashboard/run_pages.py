@@ -9,13 +9,18 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+import grpc
+
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, ListWfRunsResponse, WfRunRow
-from littlehorse.connection.admin.run_query_pb2 import RunSummary
+from littlehorse.connection.admin.run_query_pb2 import RunQuery, RunSummary
 from littlehorse.model import GetLatestWfSpecRequest, LHStatus, SearchWfRunRequest, WfSpec, WfSpecId
-from littlehorse.runs.search.query import EARLIER_SERVER, extension_of, is_misunderstood
+from littlehorse.runs.fallback.refusals import is_full_disk
+from littlehorse.runs.search.declared import DeclaredValue
+from littlehorse.runs.search.query import EARLIER_SERVER, extension_of, is_misunderstood, with_query
 from littlehorse.runs.story import RunData, fetch_permit_waits
 from littlehorse.runs.titles import has_title, title_in, title_of
-from littlehorse.web.dashboard._columns import cells_of
+from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard._columns import cells_of, is_left_out, summary_cells
 from littlehorse.web.dashboard.gaps import note_unexamined
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.web.dashboard.response import RequestError
@@ -34,6 +39,8 @@ class ListedRun:
     found: WfRunRow
     with_limits: bool
     _waits: list[dict[str, Any]] | None = None
+    summary: RunSummary | None = None
+    """It has the searchable values that the row lacks, if the page needs any."""
 
     def waits(self) -> list[dict[str, Any]]:
         """Returns what the run waits for, or the failure that ended it."""
@@ -44,10 +51,21 @@ class ListedRun:
             self._waits = fetch_waits(self.client, data)
         return self._waits
 
+    def cells(self, columns: Sequence[DeclaredValue], text_max: int = LIST_TEXT_MAX) -> dict[str, dict[str, object]]:
+        """Returns the `cells_of` these columns of its own version, and whatever only its summary has."""
+        cells = cells_of(self.found.variables, columns, text_max)
+        if self.summary is None:
+            return cells
+        left_out = {it.id.name for it in self.found.variables if is_left_out(it.value)}
+        declared = self.client.declared_values(self.found.wf_run.wf_spec_id)
+        in_row = {it.name for it in declared if not (it.keys and it.variable in left_out)}
+        return cells | {name: it for name, it in summary_cells(self.summary, text_max).items() if name not in in_row}
+
     def row(self, columns: Sequence[str] = ()) -> dict[str, Any]:
         """Returns the row of the run, with the values of the variables and searchable fields `columns`."""
         declared = self.client.declared_values(self.found.wf_run.wf_spec_id) if columns else []
-        values = cells_of(self.found.variables, [it for it in declared if it.name in columns])
+        values = self.cells([it for it in declared if it.name in columns])
+        values = {name: cell for name, cell in values.items() if name in columns}
         return row_of(self.client, self.found.wf_run, self.found.variables, self.waits()) | {"values": values}
 
 
@@ -125,6 +143,51 @@ def fetch_page(
     place = base64.urlsafe_b64encode(found.bookmark).decode()
     result = extension_of(found).result
     return RunPage(runs, place, found.looked_at, found.until_ms, result.summaries, result.lenient_filters)
+
+
+def fetch_pages_with_values(
+    client: ServerClient, search: SearchWfRunRequest, size: int, bookmark: str = ""
+) -> Iterator[RunPage]:
+    """Like `fetch_pages`, but a run has its summary if the rows of its page lack searchable values (07/E-6313).
+
+    Summaries cause work for the shards, so an open page asks for them only then.
+    """
+    while True:
+        page = fetch_page(client, search, size, bookmark)
+        if _lacks_values(client, page.runs):
+            page = _with_summaries(client, search, size, bookmark) or page
+        yield page
+        if not (bookmark := page.bookmark):
+            return
+
+
+def _lacks_values(client: ServerClient, runs: Sequence[ListedRun]) -> bool:
+    """Returns whether a record with searchable fields is left out, or the versions of a workflow have other ones."""
+    names_by_workflow: dict[str, set[str]] = {}
+    for run in runs:
+        id = run.found.wf_run.wf_spec_id
+        searchable = [it for it in client.declared_values(id) if it.is_searchable]
+        left_out = {it.id.name for it in run.found.variables if is_left_out(it.value)}
+        names = {it.name for it in searchable}
+        if names_by_workflow.setdefault(id.name, names) != names:
+            return True
+        if any(it.keys and it.variable in left_out for it in searchable):
+            return True
+    return False
+
+
+def _with_summaries(client: ServerClient, search: SearchWfRunRequest, size: int, bookmark: str) -> RunPage | None:
+    """Fetches a page whose runs have their summaries; None if a full disk allows only rows."""
+    try:
+        page = fetch_page(client, with_query(search, RunQuery(with_summaries=True)), size, bookmark)
+    except grpc.RpcError as error:
+        if is_full_disk(error.details() or ""):
+            return None
+        raise
+    summaries = {run_name(it.wf_run.id): it for it in page.summaries}
+    for run in page.runs:
+        run.summary = summaries.get(run_name(run.found.wf_run.id))
+    return page
 
 
 def fetch_pages(client: ServerClient, search: SearchWfRunRequest, size: int, bookmark: str = "") -> Iterator[RunPage]:

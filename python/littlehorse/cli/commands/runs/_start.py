@@ -15,7 +15,7 @@ import grpc
 from littlehorse.cli import grammar
 from littlehorse.cli.access.command_config import CommandConfig
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.post import event_content
+from littlehorse.cli.commands.post import event_content, note_ignored_fields
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.display.run_status import run_status
@@ -222,11 +222,13 @@ def _start_with_options(
         name = event_name(name)
         typed = argparse.Namespace(event=name, value=value if mark else None, type=None)
         request.event.external_event_def_id.name, request.event.guid = name, request.request_id
-        request.event.content.CopyFrom(event_content(connection, typed))
+        request.event.content.CopyFrom(typed_by_person(event_content(connection, typed)))
     response = connection.call("StartWfRun", request)
     id = response.wf_run_id
     if response.is_event_lost:
         raise CliError(f"Run {run_name(id)} has ended, so it will never take the event.")
+    if request.HasField("event") and not response.is_repeated:
+        note_ignored_fields(connection, request.event.external_event_def_id.name, request.event.content, [id])
     if response.HasField("wf_run"):
         return response.wf_run, True
     unread = WfRun(id=id, wf_spec_id=WfSpecId(name=run.wf_spec_name))

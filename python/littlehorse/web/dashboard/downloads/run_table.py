@@ -8,15 +8,13 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.connection.admin.admin_pb2 import WfRunRow
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, VariableValue
 from littlehorse.text.csv_table import Cell, csv_table
 from littlehorse.text.run_ids import run_name
-from littlehorse.web.dashboard._columns import cells_of
 from littlehorse.web.dashboard.json_view import FORM_TEXT_MAX, to_milliseconds, value_text, version
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rows import title_variables, wait_reason_rows
-from littlehorse.web.dashboard.run_pages import fetch_pages, run_data_of
+from littlehorse.web.dashboard.run_pages import ListedRun, fetch_pages_with_values, run_data_of
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views.runs import passes, request_of
 
@@ -37,11 +35,11 @@ def create_run_table(client: ServerClient, query: Query) -> str:
     rows: list[dict[str, Cell]] = []
     deadline = time.monotonic() + SECONDS_MAX
     is_complete = True
-    for row in (run.found for page in fetch_pages(client, search, _PAGE) for run in page.runs):
+    for listed in (run for page in fetch_pages_with_values(client, search, _PAGE) for run in page.runs):
         if len(rows) == ROWS_MAX or time.monotonic() > deadline:
             is_complete = False
             break
-        cells = _cells(client, row, query, names)
+        cells = _cells(client, listed, query, names)
         if cells is not None:
             rows.append(cells)
     head = list(dict.fromkeys([*_HEAD, *(name for cells in rows for name in cells)]))
@@ -53,8 +51,9 @@ def create_run_table(client: ServerClient, query: Query) -> str:
     return csv_table(head, table)
 
 
-def _cells(client: ServerClient, row: WfRunRow, query: Query, names: list[str]) -> dict[str, Cell] | None:
+def _cells(client: ServerClient, listed: ListedRun, query: Query, names: list[str]) -> dict[str, Cell] | None:
     """Returns the cells of a run by the name of their column; None if it does not match the filters."""
+    row = listed.found
     run = row.wf_run
     failure: dict[str, Any] = {}
     if run.status in (ERROR, EXCEPTION):
@@ -78,8 +77,8 @@ def _cells(client: ServerClient, row: WfRunRow, query: Query, names: list[str]) 
     values = {variable.id.name: variable.value for variable in row.variables if variable.id.thread_run_number == 0}
     cells |= {_column(name): _value(values[name]) for name in dict.fromkeys([*titles, *names]) if name in values}
     fields = [it for it in client.declared_values(run.wf_spec_id) if it.keys]
-    found = cells_of(row.variables, fields, FORM_TEXT_MAX)
-    return cells | {name: None if it["type"] == "null" else str(it["text"]) for name, it in found.items()}
+    found = listed.cells(fields, FORM_TEXT_MAX)
+    return cells | {_column(name): None if it["type"] == "null" else str(it["text"]) for name, it in found.items()}
 
 
 def _column(name: str) -> str:

@@ -7,7 +7,15 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from littlehorse.values.converter.json_schema import BOUNDS, FORMAT_BOUNDS, INTEGER, MULTILINE, Schema, may_lack_zone
+from littlehorse.values.converter.json_schema import (
+    BASE64,
+    BOUNDS,
+    FORMAT_BOUNDS,
+    INTEGER,
+    MULTILINE,
+    Schema,
+    may_lack_zone,
+)
 from littlehorse.values.readers.schema_values import json_types, members_of
 
 ABSENT: Final = object()
@@ -164,6 +172,8 @@ class _FieldBuilder:
             return replace(found, type="LOCAL_TIME", help="A date and a time without a zone, e.g. 2026-12-20 14:30.")
         if self._keeps_naive_times and may_lack_zone(schema):
             return replace(found, type="WRITTEN_TIME", help="It has a zone only if you add one, such as +01:00.")
+        if kind == "string" and schema.items() >= BASE64.items():
+            return replace(found, type="BYTES")
         if kind == "string":
             is_line = "pattern" in schema or schema.get("maxLength", _LINE_LENGTH_MAX + 1) <= _LINE_LENGTH_MAX
             text = "LINES" if is_multiline or schema.get(MULTILINE) else "LINE" if is_line else "STR"

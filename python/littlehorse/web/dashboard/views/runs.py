@@ -24,7 +24,7 @@ from littlehorse.web.dashboard.rows import row
 from littlehorse.web.dashboard.run_pages import (
     ListedRun,
     chosen_version,
-    fetch_pages,
+    fetch_pages_with_values,
     run_counts,
     status_named,
     version_named,
@@ -57,7 +57,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     search = request_of(client, query)
     runs: list[ListedRun] = []
     examined = 0
-    for page in fetch_pages(client, search, ROWS, query.text("before")):
+    for page in fetch_pages_with_values(client, search, ROWS, query.text("before")):
         examined += page.examined
         runs += matching(page.runs, query)
         if _fill_a_page(runs, query) or examined >= LOOKED_AT_MAX:

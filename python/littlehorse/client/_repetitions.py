@@ -6,18 +6,71 @@ converts and masks values before it stores them, so these functions only report 
 
 from __future__ import annotations
 
+import copy
+import json
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.client.catalog.readers import _comparing_reader_of
 from littlehorse.client.catalog.schemas import jsonable
 from littlehorse.client.values import read
-from littlehorse.model import VariableValue
+from littlehorse.connection.reads import ABSENT_CODES, find
+from littlehorse.model import ExternalEvent, NodeRun, NodeRunId, VariableValue
+from littlehorse.runs._declared.schemas import event_schema_in, fetch_version
+from littlehorse.runs.story.run_data import Call
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import WRAPPED, Schema
 from littlehorse.values.readers.schema_values import unwrapped
 
+OTHER_CONTENT = "other content"
+
 _MASK = VariableValue(str="*****")
+
+
+class Difference(NamedTuple):
+    """What distinguishes an event from the one that has used its id."""
+
+    text: str
+    """Completes "an event with", such as `other content`."""
+    is_certain: bool
+
+
+def fetch_difference(
+    call: Call, earlier: ExternalEvent, content: VariableValue, correlation_key: str | None
+) -> Difference | None:
+    """Compares an event for a run with the earlier one that has its id; None for a repetition (09/E-6314)."""
+    sent, stored = _without_notes(content), _without_notes(earlier.content)
+    if differs(sent, stored):
+        schema = event_schema_in(fetch_version(call, earlier.id.wf_run_id), earlier.id.external_event_def_id.name)
+        if not schema or differs_by_schema(sent, stored, schema):
+            # The server may have converted the content by a schema that the sender cannot read, or masked a field.
+            is_masked = _MASK.str.encode() in stored.SerializeToString()
+            return Difference(OTHER_CONTENT, is_certain=schema is not None and not is_masked)
+    if correlation_key is None:
+        return None
+    waited_key = _fetch_waited_key(call, earlier)
+    if waited_key == correlation_key:
+        return None
+    return Difference("another correlation key", is_certain=waited_key is not None)
+
+
+def _without_notes(value: VariableValue) -> VariableValue:
+    """Returns a copy without type notes, which the server does not show for every stored value."""
+    plain = copy.deepcopy(value)
+    plain.DiscardUnknownFields()
+    return plain
+
+
+def _fetch_waited_key(call: Call, event: ExternalEvent) -> str | None:
+    """Returns the key of the wait that has taken an event, if it is known. The event does not show its own key."""
+    if not event.claimed:
+        return None
+    id = NodeRunId(
+        wf_run_id=event.id.wf_run_id, thread_run_number=event.thread_run_number, position=event.node_run_position
+    )
+    wait = (find(call, "GetNodeRun", id, *ABSENT_CODES) or NodeRun()).external_event
+    is_known = wait.external_event_id == event.id and wait.correlation_key and not wait.mask_correlation_key
+    return wait.correlation_key if is_known else None
 
 
 def differs(sent: VariableValue, stored: VariableValue) -> bool:
@@ -66,4 +119,4 @@ def _entries(value: VariableValue) -> dict[object, VariableValue]:
 
 def _content(value: VariableValue) -> Any:
     """Returns the JSON of a value. Every time gets a zone, because the reader of a schema refuses others."""
-    return jsonable(read(value))
+    return json.loads(json.dumps(jsonable(read(value))), parse_constant=str)  # NaN differs from itself
