@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, field_validator
 from pydantic_ai import (
     Agent,
     ApprovalRequired,
@@ -313,6 +313,26 @@ async def test_outputs_dependencies_and_conversations_are_typed() -> None:
         assert (await later.variable("conversation"))["usage"]["requests"] == 3
         with pytest.raises(InvalidRequest, match=r"deps\.name: it must be given"):
             await client.start("support", inputs={**HI, "deps": {"age": 7}})
+
+
+class Adult(BaseModel):
+    age: int
+
+    @field_validator("age")
+    @classmethod
+    def require_adult(cls, age: int) -> int:
+        if age < 18:
+            raise ValueError("too young")
+        return age
+
+
+@in_event_loop
+async def test_the_worker_applies_the_validators_of_dependencies() -> None:
+    """The server knows only their schema."""
+    async with serving(DurableAgent(Agent(TestModel(), name="bar", deps_type=Adult))) as client:
+        run = await client.start("bar", inputs={**HI, "deps": {"age": 7}})
+        assert await run.wait(timeout=30) == "ERROR"
+        assert "The input deps is invalid" in await run.explain()
 
 
 @in_event_loop
