@@ -138,6 +138,36 @@ async def test_a_lost_change_fails_before_the_next_effect(change: Callable[[Serv
     assert shop.effects == []
 
 
+@pytest.mark.parametrize("use", ["read", "shared", "cell", "column", "label"])
+@in_event_loop
+async def test_a_change_inside_a_table_fails_the_replay(use: str) -> None:
+    """11/E-6601: unless all runs share the table."""
+    import pandas
+
+    shared = pandas.DataFrame({"item": ["tea"], "price": [1]})
+
+    def change(table: Any) -> None:
+        if use == "read":
+            table.groupby("item").sum()
+        elif use == "label":
+            table.index = [7]
+        else:
+            table.loc[0, "tax" if use == "column" else "price"] = 2
+
+    async def work(loop: Loop, prompt: str) -> str:
+        await loop.tool("edit", {}, partial(change, loop.deps["table"]))
+        await loop.approve("order", {})
+        return "ordered"
+
+    create = partial(DurableLoop, work, deps=lambda _: {"table": shared if use == "shared" else shared.copy()})
+    async with started(create) as run:
+        await answer(run, {"approved": True})
+        if use in ("read", "shared"):
+            assert await run.result() == "ordered"
+        else:
+            assert "has changed table in the dependencies" in await failure(run)
+
+
 async def turn(create: Any, **inputs: object) -> tuple[object, Any]:
     """Returns the result of a run or its failure, and its conversation."""
     async with started(create, **inputs) as run:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection
+from functools import partial
 from typing import Any
 
 import pytest
@@ -152,3 +153,52 @@ async def test_followers_of_a_graph_do_not_see_its_judge(provider: Provider, mon
         result = await run.result(timeout=90)
         text = "".join([news.value async for news in run.follow() if isinstance(news, Progress)])
     assert (text, len(provider.requests)) == (result, 2)
+
+
+async def followed(create: Any) -> tuple[object, str]:
+    """Returns the result of a run, and what its followers read."""
+    async with started(create) as run:
+        result = await run.result(timeout=90)
+        return result, "".join([news.value async for news in run.follow() if isinstance(news, Progress)])
+
+
+@pytest.mark.parametrize("library", ["pydantic_ai", "langgraph"])
+@in_event_loop
+async def test_followers_miss_a_replaced_text(
+    library: str, provider: Provider, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """11/E-6608."""
+    from langchain.agents import create_agent
+    from langchain.agents.middleware import PIIMiddleware
+    from pydantic_ai import Agent
+
+    from littlehorse.langgraph import DurableGraph
+    from littlehorse.pydantic_ai import DurableAgent
+
+    monkeypatch.setattr("littlehorse.worker.settings.PROGRESS_FLUSH_SECONDS", 60)
+    provider.script = []
+    agent = Agent("openai-chat:fake", name="support")
+    agent.output_validator(lambda text: text.replace("tea", "[REDACTED_DRINK]"))
+    redaction = PIIMiddleware("drink", detector="tea", apply_to_input=False, apply_to_output=True)
+    graph = create_agent("openai:fake", middleware=[redaction], name="support")
+    create = partial(DurableGraph, graph) if library == "langgraph" else partial(DurableAgent, agent)
+    assert await followed(create) == 2 * ("Done: Where is my [REDACTED_DRINK]?",)
+
+
+@in_event_loop
+async def test_followers_read_parallel_responses_one_by_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    """11/E-6608: the letters of two models arrive in turns."""
+    from langchain_core.language_models import FakeListChatModel
+    from langgraph.graph import MessagesState, StateGraph
+
+    from littlehorse.langgraph import DurableGraph
+
+    async def write(letter: str, _: object) -> object:
+        return {"messages": [await FakeListChatModel(responses=[20 * letter], sleep=0.01).ainvoke(letter)]}
+
+    monkeypatch.setattr("littlehorse.worker.settings.PROGRESS_FLUSH_SECONDS", 60)
+    builder = StateGraph(MessagesState)
+    for letter in "ab":
+        builder.add_node(letter, partial(write, letter)).set_entry_point(letter)
+    _, text = await followed(partial(DurableGraph, builder.compile(), name="support"))
+    assert text in (20 * "a" + 20 * "b", 20 * "b" + 20 * "a")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import subprocess
 import sys
 from collections.abc import Awaitable, Callable
@@ -11,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from littlehorse.agents import DurableLoop, Loop
+from littlehorse.agents import DurableLoop, Loop, worker_context
 from littlehorse.agents.definition import AgentDefinition
 from tests.agents.libraries import Shop
 from tests.agents.patterns import with_langgraph, with_openai_agents, with_pydantic_ai
 from tests.agents.patterns.pattern import Actors, Ledger, call
 from tests.agents.provider import Provider
-from tests.agents.runs import PATIENT, in_event_loop, started
+from tests.agents.runs import PATIENT, failure, in_event_loop, started
 from tests.support.variants import variants
 
 Delegate = Callable[[], Awaitable[str]]
@@ -161,3 +162,33 @@ print(asyncio.run(DurableLoop(work).function("Pay")))
 def test_a_library_that_a_tool_imports_gets_its_adapter(inner: str, repository: Path) -> None:
     command = sys.executable, "-c", FRESH_PROCESS, inner
     assert subprocess.run(command, cwd=repository, stdout=subprocess.PIPE, text=True, check=True).stdout == "2\n"
+
+
+@pytest.mark.usefixtures("lh_server")
+@in_event_loop
+async def test_an_unsupported_sdk_gives_no_shared_key(provider: Provider, monkeypatch: pytest.MonkeyPatch) -> None:
+    """11/E-6612: the run fails before the first payment."""
+    import agents
+
+    import littlehorse.agents._libraries as libraries
+
+    libraries.adapt_libraries()
+    for name in ("run", "run_sync", "run_streamed"):
+        monkeypatch.setattr(agents.Runner, name, classmethod(inspect.unwrap(getattr(agents.Runner, name).__func__)))
+    monkeypatch.setitem(sys.modules, "littlehorse.openai_agents", None)
+    libraries._adapt(agents)
+    provider.script, keys = [[("pay", {})]], []
+
+    @agents.function_tool
+    def pay() -> None:
+        keys.append(worker_context().unique_idempotency_key)
+
+    async def delegate() -> None:
+        await agents.Runner.run(agents.Agent(name="clerk", model="fake", tools=[pay]), "Pay")
+
+    async def manage(loop: Loop, prompt: str) -> None:
+        await loop.tool("delegate", {}, delegate)
+
+    async with started(partial(DurableLoop, manage)) as run:
+        assert "share one idempotency key" in await failure(run)
+    assert keys == []

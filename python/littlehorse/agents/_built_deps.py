@@ -7,6 +7,7 @@ token from other data, so the journal keeps all these changes as secrets.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import sys
 from collections import deque
@@ -40,6 +41,7 @@ _HOLDER = "holder"
 _ENCODING_ERRORS = (TypeError, ValueError, RuntimeError)  # the last also if another thread changes a shared object
 _COLLECTIONS = (list, set, dict, deque)
 _FUNCTIONS = (MethodType, BuiltinFunctionType)
+_TABLE_LIBRARIES = ("numpy", "pandas")
 _RESOURCE = object()
 
 _DOT = "\0"
@@ -149,7 +151,7 @@ class BuiltDeps:
     def _is_same(self, value: object, other: object) -> bool:
         """Returns whether two runs have the same mutable object, or their own lists of such objects."""
         if value is other and not isinstance(value, tuple):
-            return isinstance(value, _COLLECTIONS) or self._has_fields(value)
+            return isinstance(value, _COLLECTIONS) or self._has_fields(value) or _is_table(value)
         if not (isinstance(value, (*_COLLECTIONS, tuple)) and type(other) is type(value)):
             return False
         items, others = _items_of(value), _items_of(other)
@@ -158,7 +160,7 @@ class BuiltDeps:
     def _walk(self, holder: object, prefix: str, depth: int) -> Iterator[tuple[str, object]]:
         for name, value in self._own_fields(holder).items():
             path = prefix + name.replace(".", _DOT)
-            if path in (self._ignored or ()):
+            if path in (self._ignored or ()) or (_is_table(value) and not self.is_own(path)):
                 continue
             if depth and (self._has_fields(value) or self._is_record(value)):
                 yield path, {_HOLDER: id(value)}
@@ -188,7 +190,7 @@ class BuiltDeps:
             parts = [self._data_of(item, depth - 1) for item in self._own_fields(value).values()]
             has_data = _is_applications(type(value))
         else:  # a table or an image is compared by its content, and a client by its identity
-            parts = [id(value)]
+            parts = [id(value), _digest_of_table(value) if _is_table(value) else None]
             has_data = type(value).__eq__ is not object.__eq__ and not isinstance(value, _FUNCTIONS)
         return {UNRECORDABLE: [None if part is _RESOURCE else part for part in parts]} if has_data else _RESOURCE
 
@@ -214,6 +216,21 @@ def _has_only_key(data: object, *keys: str) -> bool:
 def _is_applications(kind: type) -> bool:
     file = getattr(sys.modules.get(kind.__module__), "__file__", None)
     return kind.__module__ == "__main__" or (file is not None and not is_in_library_folder(file))
+
+
+def _is_table(value: object) -> bool:
+    """Returns whether a value is an array or a data frame in memory. Those of other libraries may be lazy."""
+    is_known = any(kind.__module__.partition(".")[0] in _TABLE_LIBRARIES for kind in type(value).__mro__)
+    return is_known and hasattr(type(value), "__array__") and hasattr(type(value), "__setitem__")
+
+
+def _digest_of_table(table: Any) -> str:
+    """Returns what shows a change of a cell or a label."""
+    digest = hashlib.sha256(repr(list(getattr(table, "columns", ()))).encode())
+    for part in (table, *getattr(table, "axes", ())):
+        cells = part.__array__()
+        digest.update(repr(cells.tolist()).encode() if cells.dtype.hasobject else cells.tobytes())
+    return digest.hexdigest()
 
 
 def _can_be_closed(value: object) -> bool:

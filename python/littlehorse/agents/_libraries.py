@@ -8,12 +8,17 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Sequence
-from functools import cache
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import cache, partial, wraps
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any, NamedTuple
+
+from littlehorse.agents._paths import EnclosingStep, enclosing_step
+from littlehorse.agents.failures import Unsupported
+from littlehorse.agents.step_context import refuse_shared_key
 
 _log = logging.getLogger("littlehorse.worker")
 
@@ -49,6 +54,39 @@ def _adapt(package: ModuleType) -> None:
     except ImportError as error:
         text = "If a tool runs an agent of %s, all tools of that agent share one idempotency key, because: %s"
         _log.warning(text, package.__name__, error)
+        if package.__name__ == "agents":
+            _guard_runner(package.Runner, text % (package.__name__, error))
+
+
+def _guard_runner(runner: Any, problem: str) -> None:
+    """Fails a run once a tool of an unrecorded agent reads the shared key, which a bank would take for a repetition."""
+
+    def refuse(outer: EnclosingStep) -> None:
+        if enclosing_step.get() is outer:  # a step inside that tool has its own key
+            error = Unsupported(problem)
+            # The SDK hands the exception of a tool to its model.
+            outer.recorder._event_loop.call_soon_threadsafe(outer.recorder._steps.cancel_loop, error)
+            raise error
+
+    @contextmanager
+    def guarding() -> Iterator[None]:
+        outer = enclosing_step.get()
+        token = refuse_shared_key.set(refuse_shared_key.get() if outer is None else partial(refuse, outer))
+        try:
+            yield
+        finally:
+            refuse_shared_key.reset(token)
+
+    run: Callable[..., Any] = runner.run
+
+    @wraps(run)
+    async def run_async(*arguments: object, **options: object) -> object:
+        with guarding():
+            return await run(*arguments, **options)
+
+    runner.run = staticmethod(run_async)
+    for name in ("run_sync", "run_streamed"):
+        setattr(runner, name, staticmethod(guarding()(getattr(runner, name))))
 
 
 class _AdaptingFinder:

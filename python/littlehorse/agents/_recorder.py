@@ -37,6 +37,7 @@ from pydantic_core import to_jsonable_python
 from littlehorse.agents._built_deps import BuiltDeps
 from littlehorse.agents._inner_contexts import InnerContext
 from littlehorse.agents._paths import Call, EnclosingStep, Positions, digest_of, enclosing_step, scope_of
+from littlehorse.agents._renamed_fields import Renamed
 from littlehorse.agents.agent_workflow import AgentOptions
 from littlehorse.agents.failures import (
     NEVER_RETRIED,
@@ -361,7 +362,7 @@ class StepRecorder:
     async def _restore(self, record: Record) -> None:
         try:
             self._changes.restore({"deps": self._deps_state}, record)
-        except Unsupported as error:
+        except (Unsupported, Renamed) as error:
             await self._steps.interrupt(error)
 
     def _inner_context(self, step: Step, call: Call) -> InnerContext:

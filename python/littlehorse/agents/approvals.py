@@ -44,6 +44,8 @@ class Review(TypedDict):
     """The name of the tool. The review of a question has no tool."""
     digest: NotRequired[str]
     """A hash of the call, so that an approval counts only for the arguments that the approver has seen."""
+    parameters: NotRequired[list[str]]
+    """The parameters that the tool had, so that an approved argument is not lost if a release renames it."""
     decision: NotRequired[FormAnswers]
     edited_turn: NotRequired[int]
     """Replaces `turn` after the approver has changed arguments, so that a worker that would ignore the change fails."""

@@ -16,6 +16,7 @@ from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 from pydantic_core import to_jsonable_python
 
 from littlehorse.agents._built_deps import BuiltDeps
+from littlehorse.agents._renamed_fields import with_present_names
 from littlehorse.agents.recorded_values import SECRETS, attributes_of
 from littlehorse.client.values import read
 from littlehorse.exceptions import SerdeException
@@ -89,7 +90,7 @@ def _validate(deps_type: object, adapter: TypeAdapter[Any], value: Any) -> Any:
     if isinstance(value, VariableValue):  # it has files (`_files.py`)
         text, deps = value.json_obj, _read(value, deps_type)
     else:
-        text = json.dumps(value)
+        text = json.dumps(with_present_names(value, deps_type))
         deps = adapter.validate_json(text, by_alias=True, by_name=True)
     if _ASTERISKS in text and _has_lost_secret(deps, set()):
         raise InvalidDeps(

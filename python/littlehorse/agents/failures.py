@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 import littlehorse.worker.settings as settings
 from littlehorse.agents._paths import is_inner, is_inside
+from littlehorse.agents._renamed_fields import Renamed
 from littlehorse.agents._schemas import UnfitOutput
 from littlehorse.agents.agent_workflow import AgentOptions, StepOptions
 from littlehorse.agents.dependencies import InvalidDeps
@@ -46,7 +47,7 @@ class RetryDue(Exception):
     """Ends a pass, so that the next one tries a step again. Its cause is the exception of that step."""
 
 
-NEVER_RETRIED = (ConversationTooLarge, InvalidDeps, UnfitOutput, Diverged, Unsupported, PromptChanged)
+NEVER_RETRIED = (ConversationTooLarge, InvalidDeps, UnfitOutput, Diverged, Unsupported, PromptChanged, Renamed)
 
 
 async def after_crash(journal: Journal, options: AgentOptions) -> None:

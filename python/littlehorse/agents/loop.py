@@ -7,14 +7,15 @@ approval or a question returns its recorded answer. Without a valid answer, it w
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
 from dataclasses import replace
 from typing import Any, TypeVar, overload
 
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._paths import digest_of, enclosing_step, recorder_of_node
+from littlehorse.agents._paths import Call, digest_of, enclosing_step, recorder_of_node
 from littlehorse.agents._recorder import WHOLE_LOOP, StepRecorder
+from littlehorse.agents._renamed_fields import Renamed, require_no_rename
 from littlehorse.agents.agent_workflow import AgentOptions
 from littlehorse.agents.approvals import (
     Decision,
@@ -111,6 +112,18 @@ class Loop(StepRecorder):
 
     def _take_answers(self, reviews: list[Review]) -> None:
         self._answers = {id: review["decision"] for (_, id), review in latest_reviews(reviews).items()}
+        self._parameters = {(each["tool"], *each["parameters"]) for each in reviews if "parameters" in each}
+
+    async def _require_same_parameters(
+        self, call: Call, tool: str, arguments: Collection[str], parameters: Collection[str]
+    ) -> None:
+        """Fails the run if a library would drop an argument whose parameter was renamed while its form was open."""
+        for name, *earlier in self._parameters:
+            if name == tool and not self._was_begun(call.content):
+                try:
+                    require_no_rename(f"the tool {tool}", arguments, earlier, parameters, "Restore the old name")
+                except Renamed as error:
+                    await self._steps.interrupt(error)
 
     async def _approve(
         self,
@@ -120,6 +133,7 @@ class Loop(StepRecorder):
         remark: str,
         convert: Callable[[Decision], Result],
         check: CheckEdit,
+        parameters: Collection[str] = (),
     ) -> Result:
         """Asks until neither `check` nor `convert` raises InvalidAnswer."""
         shown = to_jsonable_python(arguments)
@@ -131,9 +145,13 @@ class Loop(StepRecorder):
             unchanged = {key: arguments[key] for key, value in shown.items() if decision.arguments[key] is value}
             return convert(replace(decision, arguments={**decision.arguments, **unchanged}))
 
-        return await self._review(
-            lambda problem: Review(turn=0, id=key, tool=name, text=approval_notes(name, shown, remark, problem)), read
-        )
+        def describe(problem: str) -> Review:
+            review = Review(turn=0, id=key, tool=name, text=approval_notes(name, shown, remark, problem))
+            if parameters:
+                review["parameters"] = list(parameters)
+            return review
+
+        return await self._review(describe, read)
 
     def _take_edit(
         self, name: str, arguments: Mapping[str, object], id: str, check: CheckEdit

@@ -22,6 +22,9 @@ from typing import Any
 from pydantic import BaseModel, PydanticUserError, Secret, SecretBytes, SecretStr, TypeAdapter, ValidationError
 from pydantic_core import PydanticCustomError, PydanticSerializationError, to_json, to_jsonable_python
 
+from littlehorse.agents._renamed_fields import require_same_fields
+from littlehorse.values.classes import former_names
+
 _COLLECTIONS: dict[str, Any] = {"tuple": tuple, "set": set, "frozenset": frozenset}
 
 _TOOL_RETURN = "pydantic_ai.messages:ToolReturn"
@@ -167,6 +170,7 @@ def _decode_instance(name: str, state: dict[str, Any]) -> Any:
     """Creates a model or a dataclass without its validators. Fields that a release has added get their defaults."""
     kind = _class_named(name)
     if kind is not None and issubclass(kind, BaseModel) and "__dict__" in state:
+        state = state | {"__dict__": _renamed(kind, state["__dict__"])}
         model = kind.__new__(kind)
         added = {
             key: field.get_default(call_default_factory=True, validated_data=state["__dict__"])
@@ -177,7 +181,7 @@ def _decode_instance(name: str, state: dict[str, Any]) -> Any:
         return model
     if kind is None or not is_dataclass(kind):
         return state.get("__dict__", state)
-    value = object.__new__(kind)
+    value, state = object.__new__(kind), _renamed(kind, state)
     for field in fields(kind):
         if field.name in state or hasattr(value, field.name):
             continue
@@ -189,6 +193,22 @@ def _decode_instance(name: str, state: dict[str, Any]) -> Any:
         if hasattr(value, "__dict__") or hasattr(kind, key):  # a release may have removed a slot
             object.__setattr__(value, key, item)
     return value
+
+
+def _renamed(kind: type, attributes: dict[str, Any]) -> dict[str, Any]:
+    present = former_names(kind)
+    return {present.get(name, name): value for name, value in attributes.items()}
+
+
+def require_whole_instances(encoded: object) -> None:
+    """Raises Renamed if `decode` would replace a field of a model or a dataclass with the default of another."""
+    match encoded:
+        case {"instance": [name, {"dict": pairs}]} if kind := _class_named(name):
+            state = dict(pairs)
+            names = dict(state["__dict__"]["dict"]) if "__dict__" in state else state
+            require_same_fields(kind, names, names)
+    for part in encoded.values() if isinstance(encoded, dict) else encoded if isinstance(encoded, list) else ():
+        require_whole_instances(part)
 
 
 def _encode_or_describe(value: Any) -> Any:

@@ -11,9 +11,10 @@ from pydantic import BaseModel
 from pydantic_core import PydanticSerializationError
 
 from littlehorse.agents._built_deps import UNRECORDABLE, BuiltDeps
+from littlehorse.agents._renamed_fields import layout_of, present_path
 from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.journal import IS_SECRET, Record
-from littlehorse.agents.recorded_values import attributes_of, decode, encode, encode_state
+from littlehorse.agents.recorded_values import attributes_of, decode, encode, encode_state, require_whole_instances
 
 _UNRECORDABLE = (PydanticSerializationError, ValueError, RecursionError)
 
@@ -63,6 +64,7 @@ class StateChanges:
                 "A step has changed the dependencies, and the server gives these changes only to the run that made "
                 "them. Start a new run. If this is no rerun, upgrade the servers and rescue it"
             )
+        change = _with_present_names(target, change)
         for key in [*change["set"], *change["deleted"]]:
             if not self.advance(name, key, change["version"]):
                 continue
@@ -78,11 +80,23 @@ def change_since(old: Mapping[str, object], target: object) -> Record:
     """Returns how a value differs from an earlier snapshot; empty if it does not."""
     if isinstance(target, BuiltDeps):
         changed, deleted = target.change_since(old)
-        return {"set": changed, "deleted": deleted, IS_SECRET: True} if changed or deleted else {}
+        return _change(target.value, changed, deleted) | {IS_SECRET: True} if changed or deleted else {}
     new = snapshot(target)
     changed = {key: value for key, value in new.items() if key not in old or old[key] != value}
     deleted = sorted(old.keys() - new.keys())
-    return {"set": changed, "deleted": deleted} if changed or deleted else {}
+    return _change(target, changed, deleted) if changed or deleted else {}
+
+
+def _change(root: object, changed: Mapping[str, object], deleted: list[str]) -> Record:
+    layout = layout_of(root, changed)
+    return {"set": changed, "deleted": deleted} | ({"declared": layout} if layout else {})
+
+
+def _with_present_names(target: object, change: Record) -> Record:
+    """Raises Renamed if a release has renamed a changed field without an alias."""
+    root, layout = target.value if isinstance(target, BuiltDeps) else target, change.get("declared", {})
+    require_whole_instances(list(change["set"].values()))
+    return change | {"set": {present_path(root, path, layout): value for path, value in change["set"].items()}}
 
 
 def _restore_built(deps: BuiltDeps, path: str, change: Record) -> None:

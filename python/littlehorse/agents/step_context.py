@@ -19,6 +19,9 @@ current_context: ContextVar[WorkerContext] = ContextVar("context")
 context_of_node: ContextVar[Callable[[], WorkerContext | None]] = ContextVar("context_of_node", default=lambda: None)
 """Finds the context of a graph's node, which is not a step, unless a tool is running within that node."""
 
+refuse_shared_key: ContextVar[Callable[[], None]] = ContextVar("refuse_shared_key", default=lambda: None)
+"""Fails the run if the caller is the tool of an inner agent that has no adapter (`_libraries.py`)."""
+
 
 def worker_context() -> WorkerContext:
     """Returns the context of the tool call that is running. Raises LookupError outside of the tools of durable agents.
@@ -46,6 +49,7 @@ class StepContext(WorkerContext):
     @property
     def idempotency_key(self) -> str:
         """Identical for all attempts of this tool call, also after a rescue."""
+        refuse_shared_key.get()()
         run_id = self._steps.journal.records["run"]["id"]
         return hashlib.sha256(f"{run_id}/{self._identity}".encode(errors="replace")).hexdigest()[:20]
 

@@ -19,6 +19,7 @@ from langgraph.checkpoint.base import CheckpointTuple, empty_checkpoint
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 from pydantic import BaseModel
 
+from littlehorse.agents._renamed_fields import require_no_rename
 from littlehorse.agents.failures import Unsupported
 from littlehorse.langgraph.checkpointer import JournalCheckpointer
 from littlehorse.langgraph.recorded_calls import GraphLoop
@@ -30,6 +31,9 @@ STATE_BYTES_MAX = STORED_VALUE_MAX_BYTES // 6
 
 _PREVIOUS = "__previous__"
 """The channel in which a function with `@entrypoint` keeps its state."""
+
+_DECLARED = "declared"
+"""The key of the names of all fields, in the journal and in the conversation."""
 
 _STRUCTURED_RESPONSE = "structured_response"
 """The result of an agent. If it were carried, a run without one would return that of the run before."""
@@ -51,6 +55,18 @@ class CarriedState:
         channels = [channel for graph in graphs for channel in getattr(graph, "channels", {}).values()]
         declared = _classes_in(getattr(channel, "typ", None) for channel in channels)
         self._serde = JsonPlusSerializer(allowed_msgpack_modules=None).with_msgpack_allowlist(declared)
+        names = {name for graph in graphs for name in getattr(graph, "channels", {})}
+        self._names = sorted(name for name in names if not (":" in name or name.startswith("__")))
+
+    def require_same_fields(self, loop: GraphLoop, checkpointer: JournalCheckpointer) -> None:
+        """Raises Renamed if a release may have renamed a field with a value, which LangGraph would drop (11/E-6613)."""
+        journal = loop._steps.journal
+        noted = journal.records.get(_DECLARED, {}).get("names")
+        carried = [name for fields in loop._carried.get("fields", {}).values() for name in fields]
+        used, earlier = [*carried, *checkpointer.written_channels()], noted or loop._carried.get(_DECLARED, ())
+        require_no_rename("the state of the graph", used, earlier, self._names, "Declare the old field again")
+        if noted != self._names:
+            journal.note(_DECLARED, {"names": self._names})
 
     def keep(self, loop: GraphLoop, checkpointer: JournalCheckpointer, config: RunnableConfig, values: object) -> None:
         """Puts the final state into the conversation. A field that another run could not read is listed as lost."""
@@ -66,7 +82,7 @@ class CarriedState:
                 else:
                     kept.setdefault(namespace, {})[name] = text
                     space -= len(json.dumps(text))
-        loop._carried = ({"fields": kept} if kept else {}) | ({"lost": lost} if lost else {})
+        loop._carried = ({"fields": kept, _DECLARED: self._names} if kept else {}) | ({"lost": lost} if lost else {})
 
     async def restore(
         self, loop: GraphLoop, checkpointer: JournalCheckpointer, config: RunnableConfig, *, has_messages: bool

@@ -102,6 +102,10 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         """Returns the graph and the subgraphs that keep their state from one call to the next."""
         return [name for name, known in self._checkpoints.items() if known and _keeps_state(name)]
 
+    def written_channels(self) -> set[str]:
+        """Returns the names of the fields to which a node has given a value."""
+        return {channel for writes in self._writes.values() for channel, _ in writes.values()}
+
     def _latest_id(self, config: RunnableConfig) -> str:
         """Returns the id of the checkpoint from which a graph continues; empty if there is none.
 

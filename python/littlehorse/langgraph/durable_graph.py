@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Unpack
 
-from langchain_core.messages import AIMessageChunk, BaseMessage
+from langchain_core.messages import AIMessage, AIMessageChunk, BaseMessage
 from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.serde.types import ERROR, INTERRUPT
 from langgraph.errors import is_invalid_resume
@@ -18,6 +18,7 @@ from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Diverged, Unsupported
 from littlehorse.agents.step_context import context_of_node
 from littlehorse.langgraph._carried_state import CarriedState, is_carried
+from littlehorse.langgraph._followed_text import FollowedText, may_change_text
 from littlehorse.langgraph._plain_middleware import wrap_nodes
 from littlehorse.langgraph.checkpointer import JournalCheckpointer
 from littlehorse.langgraph.interrupts import answer
@@ -37,7 +38,7 @@ class DurableGraph(DurableLoop):
         input: Builds the input of the graph from the prompt and the dependencies. The result of the run is then the
             whole output of the graph. By default, the prompt is appended to `messages`, and the result is the
             structured response or the text of the last message.
-        streams: Whether followers of a run see the model's text as it arrives.
+        streams: Whether followers of a run see the model's text as it arrives, or once middleware has checked it.
         options: The options of `littlehorse.agents.DurableLoop`.
     """
 
@@ -65,6 +66,7 @@ class DurableGraph(DurableLoop):
         self._graph = graph
         self._input = input
         self._modes: Any = ["values", "messages"] if streams else ["values"]
+        self._holds_text = streams and any(map(may_change_text, graphs))
         nodes = [node.bound for each in graphs for node in getattr(each, "nodes", {}).values()]
         self._tools = {name: tool for node in nodes for name, tool in getattr(node, "tools_by_name", {}).items()}
         self._state = CarriedState(graphs)
@@ -79,6 +81,7 @@ class DurableGraph(DurableLoop):
         loop.tools = self._tools
         await loop.restore_context()
         checkpointer = JournalCheckpointer(loop)
+        self._state.require_same_fields(loop, checkpointer)
         graph = self._graph.copy({"checkpointer": checkpointer})
         config: RunnableConfig = {"configurable": {"thread_id": loop._steps.journal.records["run"]["id"]}}
         messages = [*loop.messages, {"role": "user", "content": prompt}]
@@ -96,6 +99,8 @@ class DurableGraph(DurableLoop):
                 if not state.tasks and has_run:
                     self._state.keep(loop, checkpointer, config, state.values)
                     output = state.values if output is None else output
+                    if self._holds_text and loop.messages and isinstance(loop.messages[-1], AIMessage):
+                        loop.stream(str(loop.messages[-1].text))
                     return _declared_output(graph, output) if self._input else _final_answer(output)
                 waiting = [each for each in state.interrupts if each.id not in checkpointer.used_answers]
                 if has_run and not waiting:
@@ -120,12 +125,16 @@ class DurableGraph(DurableLoop):
         events: Any = graph.astream(
             start, config, context=context, stream_mode=self._modes, subgraphs=True, durability="sync"
         )
+        text = FollowedText(loop.stream)
         async for namespace, mode, content in events:
-            if mode == "messages" and isinstance(content[0], AIMessageChunk) and not is_in_hook(content[1]):
-                loop.stream(str(content[0].text))
+            if mode == "messages" and isinstance(content[0], AIMessageChunk):
+                if not (self._holds_text or is_in_hook(content[1])):
+                    text.add(content[0])
             elif mode == "values" and not namespace:
+                text.flush()
                 output = content
                 _keep_messages(loop, output)
+        text.flush()
         return output
 
 

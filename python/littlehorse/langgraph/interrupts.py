@@ -72,4 +72,5 @@ async def _review(loop: GraphLoop, action: Action, id: str, allowed: Collection[
 
     description = action.get("description", "")
     remark = "" if description.startswith(_DEFAULT_DESCRIPTION) else description
-    return await loop._approve(action["name"], action["args"], id, remark, convert, check)
+    parameters = getattr(loop.tools.get(action["name"]), "args", ())
+    return await loop._approve(action["name"], action["args"], id, remark, convert, check, parameters)

@@ -190,9 +190,12 @@ async def _tool_call(
 ) -> object:
     arguments = arguments_of(tool, tool_input)
     # A release may have dropped the approval while its form was open. A call that was refused or edited must not run.
-    same_calls = (it for it in loop.decided_calls if (it.tool, it.arguments) == (tool.name, arguments))
+    same_tool = (it for it in loop.decided_calls if it.tool == tool.name)
+    same_calls = (it for it in same_tool if arguments_of(tool, it.arguments) == arguments)
     if {it.is_approved for it in same_calls} == {False}:
         await loop._steps.interrupt(Diverged(f"it calls {tool.name} with arguments that an approver has not accepted"))
     function = loop.tool_paths.isolate(call)
     step = loop._tool_call(tool.name, arguments, function, str(options.get("tool_call_id") or ""))
+    if isinstance(tool_input, dict):
+        await loop._require_same_parameters(step, tool.name, tool_input, tool.args)
     return await loop._step(replace(step, is_retried_first=True))

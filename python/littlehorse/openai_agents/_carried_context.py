@@ -18,6 +18,7 @@ from pydantic import BaseModel, PydanticUserError, TypeAdapter
 
 from littlehorse.agents._built_deps import BuiltDeps, Part, data_below
 from littlehorse.agents._paths import digest_of
+from littlehorse.agents._renamed_fields import Layout, present_path, with_present_names
 from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.recorded_values import SECRETS, attributes_of
 
@@ -39,10 +40,12 @@ class CarriedContext:
         self._given = context.snapshot()
         self._shows_digests = shows_digests
 
-    def restore(self, fields: Mapping[str, CarriedField]) -> None:
-        """Repeats the changes of earlier runs. Raises Unsupported if one of them is lost."""
-        for path, field in fields.items():
-            is_replaced = "given" in field and field["given"] != digest_of(data_below(self._given, path))
+    def restore(self, fields: Mapping[str, CarriedField], layout: Layout) -> None:
+        """Repeats the changes of earlier runs. Raises Unsupported or Renamed if one of them is lost."""
+        for old_path, field in fields.items():
+            path = present_path(self._context.value, old_path, layout)
+            given = {old_path + each.removeprefix(path): data for each, data in data_below(self._given, path).items()}
+            is_replaced = "given" in field and field["given"] != digest_of(given)
             part = self._context.find(path)
             if part is None or is_replaced or not self._context.is_own(path):
                 continue
@@ -53,7 +56,8 @@ class CarriedContext:
                     "other text. Remove that field from the conversation's `state` to go on without it"
                 )
             if "json" in field:
-                part.assign(_adapter_of(part).validate_json(field["json"], by_name=True))
+                data = with_present_names(json.loads(field["json"]), _annotation_of(part))
+                part.assign(TypeAdapter[Any](_annotation_of(part)).validate_json(json.dumps(data), by_name=True))
             else:
                 part.delete()
 
@@ -88,7 +92,7 @@ def texts_in(value: object) -> Iterator[str]:
 
 def _field_of(part: Part) -> CarriedField:
     try:
-        adapter = _adapter_of(part)
+        adapter = TypeAdapter[Any](_annotation_of(part))
         # As text, so that the server changes no number.
         text = json.dumps(adapter.dump_python(part.value, mode="json", round_trip=True, warnings=False))
         is_exact = adapter.validate_json(text, by_name=True) == part.value
@@ -97,8 +101,8 @@ def _field_of(part: Part) -> CarriedField:
     return CarriedField(json=text) if is_exact else CarriedField(is_lost=True)
 
 
-def _adapter_of(part: Part) -> TypeAdapter[Any]:
+def _annotation_of(part: Part) -> Any:
     try:
-        return TypeAdapter(get_type_hints(type(part.holder)).get(part.name, Any))
+        return get_type_hints(type(part.holder)).get(part.name, Any)
     except NameError:  # a name that is imported for type checkers only
-        return TypeAdapter(Any)
+        return Any

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Unpack
 
@@ -13,6 +13,7 @@ from agents.result import RunResult, RunResultStreaming
 from pydantic_core import to_jsonable_python
 
 from littlehorse.agents._built_deps import BuiltDeps
+from littlehorse.agents._renamed_fields import layout_of, present_path
 from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.journal import Record
@@ -25,6 +26,7 @@ from littlehorse.openai_agents._originals import original_of
 from littlehorse.openai_agents.recorded_agents import (
     RecordedAgents,
     current_agent_tool,
+    parameters_of,
     parse_arguments,
     run_of,
     supported_agents,
@@ -44,6 +46,22 @@ class AgentLoop(Loop):
         agents.MaxTurnsExceeded,
     )
     _answer_errors = (agents.ModelBehaviorError,)
+    _has_earlier_deps = False
+
+    def restore_context(self, context: CarriedContext) -> None:
+        """Continues with the context of the conversation. Raises Renamed or Unsupported."""
+        layout = self._carried.get("declared", {})
+        for name in self._given_names() if self._has_earlier_deps else ():
+            present_path(self.deps, name, layout)
+        context.restore(self._carried.get("context", {}), layout)
+
+    def declared_fields(self, changed: Iterable[str]) -> dict[str, list[str]]:
+        """Returns what lets the next run notice that a field of the context was renamed."""
+        return layout_of(self.deps, [*changed, *self._given_names()])
+
+    def _given_names(self) -> list[str]:
+        given = self._carried.get("deps")
+        return list(given) if self._owns_deps and isinstance(given, dict) else []
 
     def carried_context(self) -> CarriedContext:
         """Returns the part of the context that the conversation carries."""
@@ -60,6 +78,7 @@ class AgentLoop(Loop):
     def _choose_deps(self, given: object) -> object:
         """A run without `deps` has those of the conversation."""
         chosen = self._carried.get("deps", given) if given in ({}, None) else given
+        self._has_earlier_deps = chosen is not given
         self._carried.pop("deps", None)
         if chosen not in ({}, None) and not (self._has_masked_input() or isinstance(chosen, VariableValue)):
             self._carried["deps"] = chosen
@@ -116,7 +135,7 @@ class DurableAgent(DurableLoop):
     async def _run_agent(self, loop: AgentLoop, prompt: str) -> object:
         current_agent_tool.set(None)  # a tool of another agent may call this agent directly
         context = loop.carried_context()
-        context.restore(loop._carried.get("context", {}))
+        loop.restore_context(context)
         recorded = RecordedAgents(loop)
         is_guarded = self._config.output_guardrails or any(each.output_guardrails for each in self._agents)
         recorded.shows_text = not is_guarded
@@ -133,7 +152,8 @@ class DurableAgent(DurableLoop):
             result = await self._continue(loop, agent, state, config, None)
             loop.messages = result.to_input_list()
         changes = context.changes(loop.shown_texts())
-        state_parts = {"agent": self._name_of(original_of(result.last_agent)), "context": changes}
+        last_agent = self._name_of(original_of(result.last_agent))
+        state_parts = {"agent": last_agent, "context": changes, "declared": loop.declared_fields(changes)}
         loop._carried = {key: part for key, part in (loop._carried | state_parts).items() if part or key == "deps"}
         if self._streams and not recorded.shows_text:  # the guardrails have now accepted it
             loop.stream(ItemHelpers.text_message_outputs(result.new_items))
@@ -183,7 +203,9 @@ async def _decide(loop: Loop, recorded: RecordedAgents, state: RunState[Any], ca
         state.approve(call)
         return
     name, arguments = call.name or "", parse_arguments(call.arguments or "")
-    decision = await loop._approve(name, arguments, id, "", lambda it: it, partial(recorded.check_edit, name))
+    parameters = parameters_of(next((tool for tool in call.agent.tools if tool.name == name), None))
+    check = partial(recorded.check_edit, name)
+    decision = await loop._approve(name, arguments, id, "", lambda it: it, check, parameters)
     if decision.is_edited:
         raise Unsupported(f"The call of {call.name} is not in the model's response, so its arguments cannot be changed")
     if decision.approved:

@@ -84,6 +84,11 @@ def parse_arguments(text: str) -> dict[str, object]:
     return arguments if isinstance(arguments, dict) else {"invalid_json": text}
 
 
+def parameters_of(tool: object) -> list[str]:
+    """Returns the names of the arguments that a tool reads."""
+    return list(tool.params_json_schema.get("properties", ())) if isinstance(tool, FunctionTool) else []
+
+
 def _next_agents(agent: Agent[Any], with_tools: bool) -> list[Agent[Any]]:
     targets = [each if isinstance(each, Agent) else _target_of(each) for each in agent.handoffs]
     called = [_agent_of(tool) for tool in agent.tools if with_tools]
@@ -293,6 +298,9 @@ class RecordedAgents:
 
             id = self.unique_id(getattr(context, "tool_call_id", ""))
             step = self.recorder._tool_call(tool.name, parse_arguments(arguments), call, id)
+            if isinstance(self.recorder, Loop):
+                given = parse_arguments(arguments)
+                await self.recorder._require_same_parameters(step, tool.name, given, parameters_of(tool))
             if agent is None or not has_function_tools(agent) or self.recorder._was_begun(step.content):
                 options = {"has_effects": agent is None, "context": context.context}
                 return await self._step(step, is_retried_first=True, **options)

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pydantic_ai import Conversation, ModelRequest, RunContext, UsageLimits
-from pydantic_ai.agent import AbstractAgent
+from pydantic_ai.agent import AbstractAgent, WrapperAgent
 from pydantic_ai.capabilities import AbstractCapability
 from pydantic_ai.conversation import ConversationTypeAdapter
 from pydantic_ai.durable_exec import conversation_id_from_run_id
@@ -66,6 +66,7 @@ class AgentPass(LoopPass):
         self._settings = settings
         self._decisions = Decisions(reviews)
         self._latest: Conversation | None = None
+        self._holds_text = _has_validators(settings.agent)
 
     def take_answers(self, reviews: list[Review]) -> None:
         """See `LoopPass`."""
@@ -93,6 +94,8 @@ class AgentPass(LoopPass):
             capabilities=capabilities,
         )
         self._latest = result.conversation
+        if settings.streams and self._holds_text:  # the validators have now accepted it
+            self.steps.stream(result.output if isinstance(result.output, str) else result.response.text or "")
         return result.output
 
     async def _import_provider(self) -> None:
@@ -107,7 +110,7 @@ class AgentPass(LoopPass):
         return await after_error(self.steps, error, self._settings.options)
 
     def _stream(self, text: str) -> None:
-        if self.steps.is_streaming:
+        if self.steps.is_streaming and not self._holds_text:
             self.steps.stream(text)
 
     def _on_turn(self, ctx: RunContext[Any], *requests: ModelRequest) -> None:
@@ -123,3 +126,9 @@ class AgentPass(LoopPass):
             return self._history
         stored: StoredConversation = ConversationTypeAdapter.dump_python(self._latest, mode="json")
         return stored
+
+
+def _has_validators(agent: AbstractAgent[Any, Any]) -> bool:
+    if isinstance(agent, WrapperAgent):
+        return _has_validators(agent.wrapped)
+    return bool(getattr(agent, "_output_validators", ()))

@@ -62,7 +62,7 @@ class DurableAgent(AgentDefinition):
         deps: Converts the input `deps` of a run to the dependencies of the agent. By default, Pydantic converts it to
             the `deps_type` of the agent.
         usage_limits: Limits for the whole conversation. By default, each run may make 50 requests.
-        streams: Whether followers of a run see the model's text as it arrives.
+        streams: Whether followers of a run see the model's text as it arrives, or once output validators accept it.
     """
 
     def __init__(
