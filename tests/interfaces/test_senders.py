@@ -262,7 +262,7 @@ def test_a_path_may_have_a_key_with_a_slash_but_no_other_path(client: Client, ap
     assert ok(api.get("/runs/key:2026%2F001"))["run"] == run.id
     assert "normal form" in problem(api.get("/runs/key:a%2F..%2F..%2Fwebhooks"), 400)
     assert "normal form" in problem(api.get("/runs/key:a/events%2Fpaid"), 400)
-    assert "base64" in problem(api.get("/runs/key64:_w"), 400)
+    assert "base64" in problem(api.get("/runs/key64:_w"), 404)
 
 
 @pytest.mark.parametrize("options", [{}, {"time_zone": "Europe/Berlin"}])

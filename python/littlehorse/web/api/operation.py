@@ -193,7 +193,7 @@ class Call:
             return base64.b64decode(digits + "=" * (-len(digits) % 4), altchars=b"-_", validate=True).decode()
         except ValueError as error:
             raise Problem(
-                400, f"{ENCODED_KEY_PREFIX} must be followed by the key's UTF-8 in URL-safe base64"
+                404, f"{ENCODED_KEY_PREFIX} must be followed by the key's UTF-8 in URL-safe base64"
             ) from error
 
     @property
