@@ -42,7 +42,8 @@ fn planted_charges_of_outages_are_found() {
         (Mutant::RefusalCharged, OutageCause::Refusal),
         (Mutant::ClockStepCharged, OutageCause::ClockStep),
     ] {
-        let mut seeds = (1..=20).filter(|seed| OutageCause::of_seed(*seed) == cause);
+        // An attempt must be running when the outage begins, which about one seed in ten has for a full disk.
+        let mut seeds = (1..=400).filter(|seed| OutageCause::of_seed(*seed) == cause);
         let is_found = |seed| run::run_mutant(seed, mutant).violations.iter().any(|it| it.rule == "I29");
         assert!(seeds.any(is_found), "{mutant:?} is not found");
     }

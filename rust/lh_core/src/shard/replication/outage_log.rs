@@ -64,10 +64,14 @@ impl ShardCondition {
         let elapsed_ms = (self.instant - previous.instant).as_millis() as i64;
         let step_ms = (self.now_ms - previous.now_ms) - (self.monotonic_ms - previous.monotonic_ms);
         let has_refused = self.refusals != previous.refusals && !mutants::is_on(Mutant::RefusalCharged);
+        let was_refusing = self.is_refusing || previous.is_refusing;
+        if was_refusing && mutants::is_on(Mutant::FullDiskCharged) {
+            return None; // a full disk also stalls the log, which would hide the planted bug
+        }
         let causes = [
             (elapsed_ms >= DELAY_MIN_MS, elapsed_ms),
             (self.term != previous.term || has_refused, elapsed_ms + NOTICE_DELAY_MS),
-            ((self.is_refusing || previous.is_refusing) && !mutants::is_on(Mutant::FullDiskCharged), elapsed_ms),
+            (was_refusing, elapsed_ms),
             (self.stalled_ms >= DELAY_MIN_MS, self.stalled_ms),
             (step_ms >= CLOCK_STEP_MIN_MS && !mutants::is_on(Mutant::ClockStepCharged), elapsed_ms + step_ms),
         ];
