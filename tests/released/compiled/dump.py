@@ -1,16 +1,18 @@
 """Prints what this build compiles from the programs in the current folder.
 
-    python dump.py [--whole] [--forms] PATH...
+    python dump.py [--whole] [--forms] [--earlier-rules] PATH...
 
 A path is a module's file, or the folder of a project whose module is `flows`. Each workflow gets a line with the
 digests of its parts; with `--whole`, the parts themselves follow, for a comparison with `diff`. This file imports
 nothing of `tests`, because the programs have a package of that name.
 
 The parts are those of the oldest variant. With `--forms`, they are those that a deployment stores, and the line also
-has `form=CODE/DATA` for every variant that a worker accepts as its own.
+has `form=CODE/DATA` for every variant that a worker accepts as its own. With `--earlier-rules`, the deployment
+finds the same code from a release up to 0.4.0, and keeps its rules (03/E-6450).
 """
 
 import argparse
+import copy
 import hashlib
 import importlib
 import json
@@ -49,6 +51,18 @@ def oldest_variant(definition: WorkflowDefinition[..., object]) -> "CompiledWork
     return compiled
 
 
+def with_earlier_rules(compiled: "CompiledWorkflow") -> "CompiledWorkflow":
+    """Returns a workflow with the schemas that a deployment stores if a release up to 0.4.0 has deployed its code."""
+    from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
+    from littlehorse.durable.deploying.registration import keep_earlier_rules
+
+    request = copy.deepcopy(compiled.request)
+    schemas = schemas_of(request)
+    keep_earlier_rules(schemas)
+    set_schemas(request, schemas)
+    return replace(compiled, request=request)
+
+
 def served_variants(compiled: "CompiledWorkflow") -> list[str]:
     """Returns the digests of the versions that a worker without a key executes."""
     assert compiled.code is not None
@@ -84,6 +98,8 @@ def lines_of(path: str, module: ModuleType, options: argparse.Namespace) -> Iter
             compiled = definition.compile() if options.forms else oldest_variant(definition)
         except CompileError:  # no run depends on it, and a later release may accept it
             continue
+        if options.earlier_rules:
+            compiled = with_earlier_rules(compiled)
         texts = {part: json.dumps(value, indent=1, sort_keys=True) for part, value in parts_of(compiled).items()}
         if options.forms:
             del texts["lines"]  # no digest covers them
@@ -118,6 +134,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     parser.add_argument("--whole", action="store_true")
     parser.add_argument("--forms", action="store_true")
+    parser.add_argument("--earlier-rules", action="store_true")
     parser.add_argument("paths", nargs="+")
     arguments = parser.parse_args()
     for program in arguments.paths:

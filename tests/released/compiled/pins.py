@@ -32,6 +32,12 @@ def forms_file(commit: str) -> Path:
     return FOLDER / f"forms-{commit}.txt"
 
 
+def rules_of(commit: str) -> list[str]:
+    """Returns the options with which this build's `dump.py` prints a deployment over that of a release."""
+    has_earlier_rules = commit in copies.PINNED_RELEASES.values() and commit not in copies.releases_since("0.5.0")
+    return ["--earlier-rules"] if has_earlier_rules else []
+
+
 def dumped(programs: Path, arguments: Iterable[str], python: str | Path = sys.executable) -> list[str]:
     """Returns the lines that `dump.py` prints in the folder of the programs."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("LHC_")}
@@ -51,7 +57,7 @@ def main(older: str, commit: str, *paths: str) -> None:
     with tempfile.TemporaryDirectory() as name:
         programs = copies.unpack(programs_file(commit), Path(name))
         before = dumped(programs, [*options, *paths], Path(older).absolute().with_name("python"))
-        after = dumped(programs, [*options, *paths])
+        after = dumped(programs, [*options, *rules_of(commit), *paths])
     print(*difflib.unified_diff(before, after, "older", "this", n=8, lineterm=""), sep="\n")
 
 

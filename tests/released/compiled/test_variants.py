@@ -40,7 +40,7 @@ def test_every_variant_is_unchanged(commit: str, group: str, tmp_path: Path) -> 
     pinned = pinned_groups(commit)[group]
     paths = dict.fromkeys(name.partition(":")[0] for name in pinned)
     programs = copies.unpack(pins.programs_file(commit), tmp_path)
-    compiled = pins.by_workflow(pins.dumped(programs, ["--forms", *paths]))
+    compiled = pins.by_workflow(pins.dumped(programs, ["--forms", *pins.rules_of(commit), *paths]))
     missing = [(name, digest) for name in pinned for digest in pinned[name] if digest not in compiled.get(name, ())]
     lost_forms = [(name, digest) for name, digest in missing if digest.startswith("form=")]
     assert lost_forms == [], "workers without a key would decline the open runs of these forms"

@@ -120,8 +120,7 @@ class Registration(Workflow):
         if self.event_types is not None:
             schemas[EVENT_TYPES] = self.event_types
         if self._compiler == _UNRECORDED_COMPILER:
-            for name, schema in schemas.get("events", {}).items():
-                schemas["events"][name] = _with_zone(schema)
+            keep_earlier_rules(schemas)
         elif self._compiler is not None:
             schemas[COMPILER_KEY] = self._compiler
         if self.exceptions:
@@ -304,6 +303,12 @@ class Registration(Workflow):
         number = f"{stored.id.major_version}.{stored.id.revision}"
         self.warn(f"Workflow {self.name}: version {number} stays in force, because {reason}")
         return True
+
+
+def keep_earlier_rules(schemas: dict[str, Schema]) -> None:
+    """Changes the compiler's schemas to those of code that a release up to 0.4.0 has deployed (03/E-6450)."""
+    for name, schema in schemas.get("events", {}).items():
+        schemas["events"][name] = _with_zone(schema)
 
 
 def _with_zone(event: Schema) -> Schema:
