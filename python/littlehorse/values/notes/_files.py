@@ -8,6 +8,7 @@ earlier release, the line is an ordinary note, which replaces the fields afterwa
 from __future__ import annotations
 
 import base64
+from collections import deque
 from collections.abc import Mapping
 from typing import Any
 
@@ -19,7 +20,7 @@ FILES = "files"
 _BYTES = "bytes"
 _ROOT = "root"
 _ENCODING_OPTIONS = {"val_json_bytes", "ser_json_bytes"}
-_CONTAINERS = (list, tuple, set, frozenset)
+_CONTAINERS = (list, tuple, set, frozenset, deque)
 
 
 class Base64Text(str):

@@ -26,7 +26,7 @@ import math
 from collections import abc
 from datetime import UTC, datetime, time
 from decimal import Decimal
-from enum import Enum
+from enum import Enum, auto
 from types import NoneType
 from typing import Any
 
@@ -39,6 +39,7 @@ from littlehorse.values.classes import (
     attributes_of,
     declared_fields,
     is_row_class,
+    is_validated,
     origin_of,
 )
 from littlehorse.values.converter import TypeCodec, UnsupportedAnnotation
@@ -71,6 +72,15 @@ from littlehorse.values.registry.standard import DICT_SUBCLASSES, is_plain_zone,
 _SCALARS = (NoneType, bool, int, float, str)
 _JSON_CLASSES = (bool, int, float, str, list, dict)
 _KINDS = list(Kind)
+
+
+class _Reader(Enum):
+    """What has read a part from the JSON."""
+
+    OUTSIDE_MODEL = auto()
+    PYDANTIC = auto()
+    CODEC_IN_MODEL = auto()
+    """The part is in a model, but a note makes the receiver read it again, with the codec of its annotation."""
 
 
 class _NotInJson(Unpassable):
@@ -159,6 +169,7 @@ class Describer:
     def __init__(self, gives_hints: bool = False) -> None:
         self._gives_hints = gives_hints
         self._rows: RowNumbers | None = None
+        self._reader = _Reader.OUTSIDE_MODEL
         self.kind = Kind.UNSET_FIELDS
         """How much the value depends on the notes that have been found so far."""
         self.encrypted_columns: set[str] = set()
@@ -196,6 +207,12 @@ class Describer:
         The order of the tests matters, because a value can pass several. A member of a `StrEnum` is also a `str`, and
         an `OrderedDict` is also a mapping. So the general tests for scalars, mappings and items come last.
         """
+        if part.current is MISSING and self._reader is _Reader.PYDANTIC:
+            self._reader = _Reader.CODEC_IN_MODEL
+            try:
+                return self.describe(value, part)
+            finally:
+                self._reader = _Reader.PYDANTIC
         part = part.read()
         cls = type(value)
         if cls in _SCALARS:
@@ -225,6 +242,14 @@ class Describer:
         if accepts_objects.get():
             return self.describe(stand_ins.object_stand_in(value), part)
         return json_data(value)  # type: ignore[no-any-return]  # raises the error for its class
+
+    def _must_note_files(self, value: object, part: Part) -> bool:
+        """Returns whether the `bytes` in a value need notes even if they arrive without them.
+
+        A codec reads them as base64. The server takes those of a model for UTF-8 unless they have a note, and would
+        encode them a second time (03/E-6303).
+        """
+        return self._reader is _Reader.CODEC_IN_MODEL and part.data is not MISSING and contains_bytes(value)
 
     def _embedded(self, value: object, codec: TypeCodec = ANYTHING) -> list[object]:
         """Returns a value in the way that a note embeds it: its JSON data, followed by its own note if it needs one."""
@@ -310,7 +335,8 @@ class Describer:
             return self.describe(simpler_value(encoding, value), part)
         if encoding is EXCEPTION_ENCODING and part.data is MISSING and isinstance(part.current, BaseException):
             return None  # it is only being compared, and may arrive as a stand-in for its class
-        if _is_same_when_encoded(encoding, value, part.current) or _is_conversion(value, part):
+        has_arrived = _is_same_when_encoded(encoding, value, part.current) or _is_conversion(value, part)
+        if has_arrived and not self._must_note_files(value, part):
             return None
         # A registered container may be converted to another declared container, such as a deque to a `list[int]`.
         is_container = isinstance(value, (dict, abc.MutableSequence)) and type(part.current) in (dict, list)
@@ -421,7 +447,7 @@ class Describer:
         if name is None and isinstance(part.current, (set, frozenset)):
             arrived = {item: item for item in part.current}
             codec = part.items(1)[0].codec
-            if all(
+            if not self._must_note_files(value, part) and all(
                 isinstance(item, abc.Hashable) and is_kept(item, arrived.get(item, MISSING), codec) for item in value
             ):
                 return None
@@ -517,7 +543,15 @@ class Describer:
         if is_raw or not (is_read or is_hint):
             self._depends()
         note: dict[str, Any] = {"class": None if is_read else name_of_class(cls), "raw": is_raw}
-        note |= self._fields(record, whole, None if is_raw else records.fields_of(whole.current))
+        outer_reader = self._reader
+        if is_validated(cls):
+            self._reader = _Reader.PYDANTIC
+        elif outer_reader is _Reader.PYDANTIC and not is_read:
+            self._reader = _Reader.CODEC_IN_MODEL
+        try:
+            note |= self._fields(record, whole, None if is_raw else records.fields_of(whole.current))
+        finally:
+            self._reader = outer_reader
         arrived = None if is_raw else whole.current
         if is_pydantic_model(cls):
             unset = records.unset_fields(record)

@@ -110,3 +110,44 @@ async def archive(scan: Scan) -> str: ...
     present, *earlier = (variant.bundle.code for variant in code.variants)
     assert "encodes_files" in present
     assert {key: part for key, part in present.items() if key != "encodes_files"} in earlier
+
+
+FILES = r"""
+from collections import OrderedDict, defaultdict, deque
+@dataclass
+class Page:
+    scan: bytes
+@dataclass
+class Cover(Page):
+    pass
+class Folder(BaseModel):
+    ordered: OrderedDict[str, Page]
+    queued: deque[bytes]
+    grouped: defaultdict[str, list[bytes]]
+    nested: OrderedDict[str, deque[frozenset[bytes]]]
+    derived: Page
+def folder(scan):
+    return Folder(
+        ordered={"a": Page(scan)},
+        queued=[scan, b"test"],
+        grouped={"a": [scan]},
+        nested={"a": [{scan}]},
+        derived=Cover(scan),
+    )
+"""
+
+
+@pytest.mark.anyio
+@pytest.mark.usefixtures("lh_server")
+@pytest.mark.parametrize("scan", [b"\xff", b"test"])
+async def test_the_files_in_a_result_are_encoded_once(scan: bytes, tmp_path: Path) -> None:
+    """03/E-6303"""
+    module = module_of(FILES + main_with("return given", "given: Folder", "Folder"), tmp_path)
+    assert await result_of(module.main, module.folder(scan)) == module.folder(scan)
+
+
+def test_an_external_task_gets_the_files_in_a_deque_as_base64(tmp_path: Path) -> None:
+    """03/E-6303"""
+    module = module_of(FILES, tmp_path)
+    written = converter_for(module.Folder).plain_writer(None, True)(module.folder(b"test"))
+    assert json.loads(VariableValue.FromString(written).json_obj)["queued"] == ["dGVzdA==", "dGVzdA=="]
