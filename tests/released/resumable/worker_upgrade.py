@@ -36,7 +36,7 @@ from tests.support.driver import ROOT, ServerProcess
 
 TURN_SECONDS = 0.5
 # In how many runs both builds must have executed activations. Together, the server decides which one does.
-SHARED_RUNS_MIN = {"rollback": 20, "in-turn": 15, "together": 1}
+SHARED_RUNS_MIN = {"rollback": 20, "in-turn": 15, "together": 10}
 
 
 class Build:
@@ -100,7 +100,12 @@ class Rollout:
         return self._working(stage, self._older if stage == "complete" else self._newer)
 
     def together(self, stage: str) -> AbstractAsyncContextManager[None]:
-        """Lets both builds execute everything during the block."""
+        """Lets both builds execute everything during the block.
+
+        The build that polls first gets a run (04/TW-21) and keeps it (04/E-2001). They swap places for the last stage.
+        """
+        if stage == "complete":
+            return self._working(stage, self._newer, self._older)
         return self._working(stage, self._older, self._newer)
 
     @asynccontextmanager
