@@ -38,7 +38,7 @@ class Copy:
 
 def describe_copies(call: Call, run: WfRun, correction: VariableCorrection) -> list[str]:
     """Returns a sentence, without a full stop, for each child run or thread that keeps the old value."""
-    copies = list(islice(_open_copies(call, run, correction), COPIES_MAX + 1))
+    copies = list(islice(open_copies(call, run, correction.name, correction), COPIES_MAX + 1))
     sentences = []
     for copy in copies[:COPIES_MAX]:
         id = run_name(copy.wf_run_id)
@@ -51,19 +51,20 @@ def describe_copies(call: Call, run: WfRun, correction: VariableCorrection) -> l
     return sentences + (["Further copies are not listed"] if len(copies) > COPIES_MAX else [])
 
 
-def _open_copies(call: Call, run: WfRun, correction: VariableCorrection) -> Iterator[Copy]:
-    """Yields the copies of the old value in child runs and threads that can still continue."""
+def open_copies(call: Call, run: WfRun, variable: str, correction: VariableCorrection | None = None) -> Iterator[Copy]:
+    """Yields the copies in child runs and threads that can still continue, except those made after `correction`."""
     wf_spec: WfSpec = call("GetWfSpec", run.wf_spec_id)
     program = fetch_program(call, run.wf_spec_id)
     passed: dict[tuple[str, str], list[str | None]] = {}
     for thread_name, thread_spec in wf_spec.thread_specs.items():
         for node_name, node in thread_spec.nodes.items():
-            if names := sorted(name for name, source in _inputs(node).items() if reads(source, correction.name)):
+            if names := sorted(name for name, source in _inputs(node).items() if reads(source, variable)):
                 passed[thread_name, node_name] = [*names]
-            elif program and node.HasField("run_child_wf") and arguments_with(program, node_name, correction.name):
+            elif program and node.HasField("run_child_wf") and arguments_with(program, node_name, variable):
                 passed[thread_name, node_name] = [None]
     for step in list_node_runs(call, run.id) if passed else ():
-        if (copied := passed.get((step.thread_spec_name, step.node_name))) and _has_old_inputs(step, correction):
+        copied = passed.get((step.thread_spec_name, step.node_name))
+        if copied and (correction is None or _has_old_inputs(step, correction)):
             for wf_run_id, thread in _open_children(call, run, step):
                 yield from (Copy(wf_run_id, thread, name) for name in copied)
 

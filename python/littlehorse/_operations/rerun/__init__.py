@@ -71,15 +71,22 @@ def plan(id: WfRunId, step: NodeRunId, options: Options) -> RerunWfRunRequest:
 
 def check(call: Call, request: RerunWfRunRequest) -> str:
     """Raises the error that a rerun would get, without starting it. Returns what could not be checked."""
-    if not fetch_history(call, request.wf_run_id).has_dry_reruns:
+    if not _check_on_server(call, request):
         return "The rerun may still be refused: a server of an earlier release cannot check that in advance."
-    dry = copy.copy(request)
-    dry.is_dry = True
-    call("RerunWfRun", dry)
     warnings = _check_arguments(call, request)
     if request.uses_latest:
         warnings.append("A worker checks the new code only when the rerun starts, and may still refuse it.")
     return "\n".join(warnings)
+
+
+def _check_on_server(call: Call, request: RerunWfRunRequest) -> bool:
+    """Raises the server's refusal of a rerun. Returns False if the server cannot check it in advance."""
+    if not fetch_history(call, request.wf_run_id).has_dry_reruns:
+        return False
+    dry = copy.copy(request)
+    dry.is_dry = True
+    call("RerunWfRun", dry)
+    return True
 
 
 def _check_arguments(call: Call, request: RerunWfRunRequest) -> list[str]:
@@ -88,6 +95,8 @@ def _check_arguments(call: Call, request: RerunWfRunRequest) -> list[str]:
     with ignoring(*ABSENT_CODES):
         found = _old_arguments(call, request) if request.variables else []
     if request.avoids_repeats and (refusal := refusal_of(found)):
+        # The server's refusal comes first, because the advice to force the rerun would also override signatures.
+        _check_on_server(call, request)
         raise OperationRefused(refusal)
     return [it.sentence() for it in found]
 
