@@ -12,9 +12,9 @@ from littlehorse.client import Client, Run
 from tests.support.driver import eventually
 
 _PROGRAM = re.compile(r"^(LHC_CODE_KEY=\S+ )?(?:\w+=\S+ )*lh (?:dev|work|deploy)(?: --deploy)? (\w+\.py)", re.MULTILINE)
-# A line that may start a run. It ends where a line ends without a backslash.
+# A line that may start a run, after `if` where a failure is expected. It ends where a line ends without a backslash.
 _START = re.compile(
-    r"^(?:lh (?:runs start|tasks start|schedules run)|python \w+\.py|curl )(?:.*\\\n)*.*$", re.MULTILINE
+    r"^(?:if )?(?:lh (?:runs start|tasks start|schedules run)|python \w+\.py|curl )(?:.*\\\n)*.*$", re.MULTILINE
 )
 
 
