@@ -194,8 +194,13 @@ def note_ignored_fields(connection: Connection, name: str, content: VariableValu
     note_ignored(f"The receiver of the event {name}", ignored_fields(event, schemas))
 
 
-def event_content(connection: Connection, arguments: argparse.Namespace) -> VariableValue:
-    """Returns VALUE in the type that its receiver declares, or else in that of --type; NULL without VALUE."""
+def event_content(
+    connection: Connection, arguments: argparse.Namespace, started: WfSpec | None = None
+) -> VariableValue:
+    """Returns VALUE in the type that its receiver declares, or else in that of --type; NULL without VALUE.
+
+    `started` is the version of a start that carries the event, or an empty one if the caller may not read it.
+    """
     if arguments.value is None:
         if arguments.type is not None:
             raise CliError("--type needs a VALUE.", exit_code=2)
@@ -204,11 +209,20 @@ def event_content(connection: Connection, arguments: argparse.Namespace) -> Vari
     shared: ExternalEventDef = connection.call("GetExternalEventDef", ExternalEventDefId(name=event))
     run = getattr(arguments, "wf_run", None)
     version = fetch_version(connection.call, parse_wf_run_id(run)) if run else WfSpec()
+    if started is not None and event_waits(started, event):  # otherwise the open run may have an earlier version
+        version = started
     if version.HasField("id"):
         definition = with_own_type(shared, own_event_types(version))
-        return _parsed(connection, arguments, definition, event_schema_in(version, event))
+        try:
+            return _parsed(connection, arguments, definition, event_schema_in(version, event))
+        except CliError:
+            declared = definition.type_information.return_type.primitive_type
+            if started is None or declared not in (VariableType.JSON_OBJ, VariableType.JSON_ARR):
+                raise
+        # A start has no --type with which to send an unknown field, so the server checks the fields (03/E-6311).
+        return _parsed(connection, arguments, definition, None)
     receivers = fetch_receivers(connection.call, event)
-    if not run:
+    if not run and started is None:
         receivers = [it for it in receivers if any(wait.HasField("correlation_key") for wait in event_waits(it, event))]
     typed = [it for it in receivers if not reads_untyped(it, event)]
     if len(typed) == len(receivers):

@@ -186,7 +186,7 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     with_key(request, arguments.id or None)
     try:
         if options or arguments.event is not None:
-            wf_run, is_new = _start_with_options(connection, arguments, request, options)
+            wf_run, is_new = _start_with_options(connection, arguments, request, options, wf_spec)
         else:
             wf_run, is_new = connection.call("RunWf", request), True
     except grpc.RpcError as error:
@@ -211,7 +211,7 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
 
 
 def _start_with_options(
-    connection: Connection, arguments: argparse.Namespace, run: RunWfRequest, options: StartOptions
+    connection: Connection, arguments: argparse.Namespace, run: RunWfRequest, options: StartOptions, wf_spec: WfSpec
 ) -> tuple[WfRun, bool]:
     """Calls StartWfRun. Returns the run, and whether it is new. Raises CliError if the event is lost."""
     from littlehorse.client._starts.start_options import with_options  # slow to import
@@ -222,7 +222,7 @@ def _start_with_options(
         name = event_name(name)
         typed = argparse.Namespace(event=name, value=value if mark else None, type=None)
         request.event.external_event_def_id.name, request.event.guid = name, request.request_id
-        request.event.content.CopyFrom(typed_by_person(event_content(connection, typed)))
+        request.event.content.CopyFrom(typed_by_person(event_content(connection, typed, wf_spec)))
     response = connection.call("StartWfRun", request)
     id = response.wf_run_id
     if response.is_event_lost:
