@@ -11,7 +11,10 @@ from anyio.from_thread import start_blocking_portal
 
 from littlehorse.client import Conflict, Run, RunFailed
 from littlehorse.client.catalog.signature_export import ExportedSignature, Selection, read_page
+from littlehorse.connection.admin.admin_pb2 import EraseWfRunsRequest
 from littlehorse.durable import deploy
+from littlehorse.model import WfRunId
+from littlehorse.text.run_ids import SIGNATURE_LEDGER_ID
 from littlehorse.worker import Workers
 from tests.durable.changes.company import PRELUDE, WORLD
 from tests.durable.signed_forms.forms import open_form
@@ -177,6 +180,18 @@ def test_a_mask_hides_no_change_after_a_migration(staff: Staff, shop: Shop) -> N
         run = started(staff, shop)
     with released(staff, shop, masked | REORDERED):
         assert "request" in changes_after_move(staff, shop, run, "pin")
+
+
+def test_a_signature_is_exported_after_its_migration_was_erased(staff: Staff, shop: Shop) -> None:
+    """06/E-6505, E-6522. The erasure of an operator empties all changes of the tree, including their versions."""
+    with released(staff, shop):
+        run = started(staff, shop)
+    with released(staff, shop, ADDED):
+        assert changes_after_move(staff, shop, run, "price") == ["line"]
+    ledger = WfRunId(id=SIGNATURE_LEDGER_ID, parent_wf_run_id=run.wf_run_id)
+    staff.call("admin", "EraseWfRuns", EraseWfRunsRequest(wf_runs=[ledger]))
+    move, *changes = signature_of(staff, run)["changes"]
+    assert (move["kind"], move["value"], [it["name"] for it in changes]) == ("migration", None, ["line"])
 
 
 def failed_after_signature(staff: Staff, shop: Shop) -> Run[Any]:

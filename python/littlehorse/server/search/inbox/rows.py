@@ -184,10 +184,12 @@ class TaskReader:
         return [shown_schema(self._version_schemas(workflow, version), variable) for version in versions]
 
     def _version_schemas(self, workflow: str, version: str) -> Mapping[str, Schema]:
-        """Returns the schemas of a version such as `1.2`. A signature may outlive it, and then gets the latest ones."""
+        """Returns the schemas of a version such as `1.2`. A signature may outlive it, and then gets the latest ones.
+        So does one whose changes were erased, which leaves `version` empty."""
         if (workflow, version) not in self._moved_schemas:
             definitions = self._services.definitions
-            stored = definitions.get(Kind.WF_SPEC, self._tenant, workflow, *map(int, version.split(".")))
+            numbers = map(int, version.split("."))
+            stored = definitions.get(Kind.WF_SPEC, self._tenant, workflow, *numbers) if version else None
             stored = stored or next(reversed(definitions.versions(Kind.WF_SPEC, self._tenant, workflow)), None)
             self._moved_schemas[workflow, version] = schemas_of(WfSpec.FromString(stored.value if stored else b""))
         return self._moved_schemas[workflow, version]
