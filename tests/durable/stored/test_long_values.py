@@ -106,6 +106,13 @@ async def edit(steps: int) -> bool:
 
 
 @workflow
+async def summarize(is_short_first: bool) -> int:
+    document = text_of(1, 20_000)
+    prompts = [document, document + "Summarize this."][:: 1 if is_short_first else -1]
+    return await length(prompts[0].strip()) + await length(prompts[1].strip())
+
+
+@workflow
 async def draft() -> None:
     report = ""
     for step in range(4):
@@ -115,7 +122,7 @@ async def draft() -> None:
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    with served(lh_server_of_session, ingest, tabulate, collect, edit, draft) as client:
+    with served(lh_server_of_session, ingest, tabulate, collect, edit, summarize, draft) as client:
         # Polls from before the worker has opened its stream for activations bring no preview, so these use them up.
         for _ in range(TOTAL_CONCURRENCY_DEFAULT):
             client.start(ingest, 10).result(timeout=DEADLINE_SECONDS)
@@ -213,6 +220,16 @@ def test_texts_that_share_their_beginnings_survive_any_worker(
     monkeypatch.setattr("littlehorse.worker.USE_EXTENSION", uses_extension)
     monkeypatch.setattr(states, "RUNS", Alternating())
     assert client.start(edit, 40).result(timeout=DEADLINE_SECONDS)
+
+
+@pytest.mark.parametrize("is_short_first", [True, False])
+def test_a_whole_state_in_which_one_text_continues_another_is_loaded(
+    client: Client, monkeypatch: pytest.MonkeyPatch, is_short_first: bool
+) -> None:
+    """03/E-6103: each activation loads the run."""
+    monkeypatch.setattr(RunCache, "take", lambda cache, run_id: None)
+    expected = 2 * len(text_of(1, 20_000)) + len("Summarize this.")
+    assert client.start(summarize, is_short_first).result(timeout=DEADLINE_SECONDS) == expected
 
 
 def test_a_growing_text_is_shown_at_a_wait_and_found_by_an_erasure(

@@ -177,7 +177,9 @@ class RunState:
             program = program.with_settings(decoded[-1].settings)
         state = cls(program)
         with reading_rows():
-            rows = merge([change.rows for change in decoded])
+            chain = [change.rows for change in decoded]
+            # A long text of the whole state may continue another one, so that state is then merged like a change.
+            rows = merge([{}, *chain] if decoded[0].texts else chain)
             if decoded[-1].globals or (RECORDS.by_state and any(change.id in RECORDS.by_state for change in decoded)):
                 state_ids = [change.id for change in decoded]
                 state.loop = cast(Loop, state._needed_aliases().load(rows, state_ids, decoded[-1].globals))
