@@ -27,7 +27,7 @@ _FAILING = re.compile(r"<!-- fails: (.+?) -->")
 _KILL = "kill -9 12345"
 # Commands that run until they are stopped: the page has a separate terminal for each.
 _SERVER, _WORKER, _BOTH = "lh server start", "lh work", "lh dev"
-_JAVA_WORKER = "java "
+_JAVA_WORKER, _DJANGO_WORKER = "java ", "python manage.py lh work"
 # The environment variables before a command.
 _VARIABLES = re.compile(r"^(?:\w+=\S+ )+")
 # The server of a test has a dashboard on any free port instead.
@@ -106,7 +106,7 @@ class Reader:
             self._environment |= {"LHC_API_HOST": host, "LHC_API_PORT": port}
         elif block.text == _KILL:
             self._kill_server()
-        elif _VARIABLES.sub("", block.text).startswith((_WORKER, _JAVA_WORKER)):
+        elif _VARIABLES.sub("", block.text).startswith((_WORKER, _JAVA_WORKER, _DJANGO_WORKER)):
             self._work(block.text)
         elif block.text.startswith(_BOTH):
             self._develop(block.text)

@@ -4,7 +4,7 @@ import contextlib
 import os
 import re
 import signal
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -12,10 +12,14 @@ from littlehorse.client import Client, Run
 from tests.support.driver import eventually
 
 _PROGRAM = re.compile(r"^(LHC_CODE_KEY=\S+ )?(?:\w+=\S+ )*lh (?:dev|work|deploy)(?: --deploy)? (\w+\.py)", re.MULTILINE)
+# A Django project is one program, which has the name of its script.
+_PROJECT = "manage.py"
+_PROJECT_COMMAND = re.compile(r"^python manage\.py lh (?:dev|work|deploy)\b", re.MULTILINE)
 # A line that may start a run, after `if` where a failure is expected. It ends where a line ends without a backslash.
 _START = re.compile(
     r"^(?:if )?(?:lh (?:runs start|tasks start|schedules run)|python \w+\.py|curl )(?:.*\\\n)*.*$", re.MULTILINE
 )
+_OPEN = ("STARTING", "RUNNING")
 
 
 def _workers_below(process_id: int) -> Iterator[int]:
@@ -65,6 +69,17 @@ class Redeployments:
         """Remembers the programs that some commands deploy."""
         for key, program in _PROGRAM.findall(commands):
             self.commands.setdefault(program, f"{key}lh deploy {program}")
+        if _PROJECT_COMMAND.search(commands):
+            self.commands.setdefault(_PROJECT, f"python {_PROJECT} lh deploy")
+
+    def redeploy(self, program: str) -> None:
+        """Deploys a program while one of its runs waits. Raises AssertionError unless that run is open throughout."""
+        with self._connect() as client:
+            run = self._open_runs(client, [program]).get(program)
+            assert run is not None, f"{program} has no open run"
+            self._execute(self.commands[program])
+            assert run.status() in _OPEN, f"the run of {program} has ended during the deployment"
+        self._redeployed.add(program)
 
     def execute(self, commands: str, workers: Iterable[int]) -> str:
         """Runs commands, and returns their output. A start among them gets a deployment before its run can end."""
@@ -80,8 +95,9 @@ class Redeployments:
         with self._connect() as client, ThreadPoolExecutor(1) as terminal:
             with _frozen(workers):
                 started = terminal.submit(self._execute, command)
-                eventually(lambda: started.done() or self._open_runs(client), "a run is open", pause=0.1)
-                open_runs = self._open_runs(client)
+                missing = self.missing()
+                eventually(lambda: started.done() or self._open_runs(client, missing), "a run is open", pause=0.1)
+                open_runs = self._open_runs(client, missing)
                 for program in open_runs:
                     self._execute(self.commands[program])
             for program, run in open_runs.items():
@@ -91,12 +107,17 @@ class Redeployments:
                 self._redeployed.add(program)
             return started.result()
 
-    def _open_runs(self, client: Client) -> dict[str, Run[object]]:
-        """Returns an open run for each missing program that has one."""
+    def _open_runs(self, client: Client, programs: Collection[str]) -> dict[str, Run[object]]:
+        """Returns an open run for each of these programs that has one."""
         found = {}
-        for row in client.list_runs("", status=["STARTING", "RUNNING"]).rows:
+        for row in client.list_runs("", status=list(_OPEN)).rows:
             name = re.sub("[-_]", "[-_]", row.workflow.removeprefix("task-"))
-            for program in self.missing():
-                if re.search(rf"\b{name}\b", (self._folder / program).read_text()):
+            for program in programs:
+                if re.search(rf"\b{name}\b", self._source(program)):
                     found[program] = client.run_by_id(row.id)
         return found
+
+    def _source(self, program: str) -> str:
+        """Returns the text of a file, or that of the apps of a Django project."""
+        files = self._folder.glob("*/*.py") if program == _PROJECT else [self._folder / program]
+        return "\n".join(file.read_text() for file in files)

@@ -94,3 +94,16 @@ def test_the_sign_off(reader: Reader, repository: Path) -> None:
     """The last command of the page writes a table."""
     follow(reader, repository / "docs/write/sign-off.md")
     assert (reader.folder / "first-quarter.csv").read_text("utf-8-sig").startswith("run,workflow,")
+
+
+@pytest.mark.slow
+def test_the_cart_outlasts_deployments(reader: Reader, repository: Path) -> None:
+    """The run never ends. It keeps its total, and starts over after every second request."""
+    reader.follow(all_blocks(repository / "docs/write/long-runs.md")[0])
+    reader.follow(Block("", "sh", "lh dev cart.py"))
+    reader.type("lh runs start cart --id mine")
+    assert reader.redeployments.missing() == set()
+    with reader.client() as client:
+        for total in (150, 300, 450):
+            reader.redeployments.redeploy("cart.py")
+            assert client.run("mine").request("add", "pen", reply=int, timeout=60) == total
