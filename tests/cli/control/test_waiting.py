@@ -7,9 +7,13 @@ from decimal import Decimal
 
 import pytest
 
+from littlehorse import create_workflow_spec
 from littlehorse.client import Client
+from littlehorse.config import LHConfig
 from littlehorse.durable import receive, task, workflow
+from littlehorse.model import VariableType, WfRunId
 from littlehorse.testing import Server
+from littlehorse.workflow import Workflow, WorkflowThread
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
 
@@ -67,6 +71,16 @@ def test_a_run_without_a_readable_result_is_an_error(client: Client, lh: Lh) -> 
     for id, text in ((failing.id, "too heavy"), (client.start(hidden).id, "is masked"), ("none", "none")):
         found = lh(f"runs result {id}")
         assert (found.exit_code, found.out, text in found.err) == (1, "", True), found.err
+
+
+def test_a_run_id_as_a_result_is_an_object(client: Client, lh: Lh) -> None:
+    def pointer(thread: WorkflowThread) -> None:
+        thread.complete(thread.add_variable("run", VariableType.WF_RUN_ID))
+
+    with LHConfig() as config:
+        create_workflow_spec(Workflow("pointer", pointer), config)
+    run = client.start("pointer", inputs={"run": WfRunId(id="child", parent_wf_run_id=WfRunId(id="parent"))})
+    assert json.loads(lh(f"runs result {run.id}").out) == {"id": "child", "parentWfRunId": {"id": "parent"}}
 
 
 def test_workers_are_listed_with_their_work(client: Client, lh: Lh) -> None:
