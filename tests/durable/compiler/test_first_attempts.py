@@ -6,13 +6,16 @@ from types import ModuleType
 
 import pytest
 
+from littlehorse.client import Client
+from littlehorse.config import LHConfig
 from littlehorse.durable import CompileError, deploy
 from littlehorse.durable.direct import NoSender
-from littlehorse.testing import World
+from littlehorse.model import ListTaskRunsRequest
+from littlehorse.testing import Server, World
 from tests.durable.compiler.test_mistakes import marked_line
 from tests.durable.simulated.runs import Failed, simulate
 from tests.durable.simulated.workers import Mode
-from tests.durable.values.modules import main_with, module_of, result_of
+from tests.durable.values.modules import SECONDS, main_with, module_of, result_of
 
 HEADER = """
 from littlehorse.durable import finish_handlers, on, on_request, receive, wait_for_handlers
@@ -155,3 +158,33 @@ def test_workers_keep_the_earlier_code_of_a_workflow_with_such_a_name(tmp_path: 
     code = module.main.compile().code
     targets = [{node["target"] for node in variant.bundle.code["nodes"].values()} for variant in code.variants]
     assert ["post" in names for names in targets[:2]] == [True, False]
+
+
+ACCOUNTS = """
+class Accounts:
+    @task
+    async def update(self, fields: list[str]) -> None: ...
+    @task
+    async def get(self, text: str) -> None: ...
+@task
+async def store(texts: list[str]) -> None: ...
+@workflow(masked=["pin"])
+async def main(pin: str) -> None:
+    accounts, fields = Accounts, {}
+    fields.update(code=pin[::-1])
+    await store(list(fields.values()))
+    await store([{"code": pin.upper()[::-1]}.get("code")])
+    await accounts.get(pin[::-1])
+    await store(["public"])
+"""
+
+
+def test_a_method_with_the_name_of_a_task_passes_a_mask_on(lh_server: Server, tmp_path: Path) -> None:
+    """03/E-6408"""
+    module = module_of(ACCOUNTS + "accounts = Accounts()", tmp_path)
+    deploy(module.main)
+    with lh_server.workers(module.main, module.accounts), Client() as client, LHConfig() as config:
+        run = client.start(module.main, "abcdefgh")
+        run.result(timeout=SECONDS)
+        shown = str(config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id=run.wf_run_id)))
+    assert [text for text in ("hgfedcba", "HGFEDCBA", "public") if text in shown] == ["public"]

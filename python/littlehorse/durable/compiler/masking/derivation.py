@@ -438,7 +438,12 @@ class Interpreter(Calls):
             return union(self._variable(name) for name in parameter_names(self._current.function.node.args)[:1])
         if callee is UNKNOWN and isinstance(node.func, ast.Attribute):
             return self._method_call(node, node.func, arguments)
-        return self._apply(node, self._value(node.func), arguments)
+        result = self._apply(node, self._value(node.func), arguments)
+        match node.func:
+            # `freezing/references.py` wraps each method with the name of a task, such as the `update` of a dict.
+            case ast.Call(ast.Lambda(ast.arguments(args=[ast.arg("_member_")])), [ast.Attribute() as method]):
+                result |= self._method_call(node, method, arguments)
+        return result
 
     def _result_of_primitive(self, node: ast.Call, outcome: Value) -> Value:
         return {self._datum(node, [outcome], is_opaque=True)}  # `on` gives it to a handler
