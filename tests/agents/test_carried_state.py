@@ -1,18 +1,23 @@
 """What a replay and a later turn get of the dependencies and of a graph's state, and what they refuse."""
 
 import asyncio
+import io
 import json
 from array import array
+from collections import UserDict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, TypedDict
+from xml.etree.ElementTree import Element, SubElement
 
 import pytest
 from pydantic import SecretStr
 
 from littlehorse.agents import DurableLoop, Loop
+from littlehorse.agents._built_deps import UNRECORDABLE, BuiltDeps
 from littlehorse.cli.main import main
 from littlehorse.config import LHConfig
 from tests.agents.libraries import Shop
@@ -166,6 +171,41 @@ async def test_a_change_inside_a_table_fails_the_replay(use: str) -> None:
             assert await run.result() == "ordered"
         else:
             assert "has changed table in the dependencies" in await failure(run)
+
+
+CONTAINERS: dict[str, tuple[Callable[[], object], Callable[[Any], object]]] = {
+    "mapping": (UserDict, lambda it: it.update(item="tea")),
+    "array": (lambda: array("i", [1]), lambda it: it.append(2)),
+    "bytes": (lambda: bytearray(b"a"), lambda it: it.extend(b"b")),
+    "text file": (io.StringIO, lambda it: it.write("tea")),
+    "binary file": (io.BytesIO, lambda it: it.write(b"tea")),
+    "document": (lambda: Element("order"), lambda it: SubElement(it, "tea")),
+}
+
+
+@pytest.mark.parametrize("kind", CONTAINERS)
+def test_a_change_inside_a_standard_container_is_seen(kind: str) -> None:
+    """11/E-6601: unless all runs share the container."""
+    create, change = CONTAINERS[kind]
+    shared = create()
+
+    def build() -> dict[str, object]:
+        return {"own": create(), "unchanged": create(), "shared": shared}
+
+    deps = BuiltDeps(value := build(), build)
+    before = deps.snapshot()
+    change(value["own"])
+    change(shared)
+    assert deps.change_since(before) == ({"own": {UNRECORDABLE: True}}, [])
+
+
+def test_a_change_inside_a_namespace_is_recorded() -> None:
+    """11/E-6601."""
+    cart = SimpleNamespace(items=[])
+    deps = BuiltDeps({"cart": cart}, None)
+    before = deps.snapshot()
+    cart.items.append("tea")
+    assert deps.change_since(before) == ({"cart.items": ["tea"]}, [])
 
 
 async def turn(create: Any, **inputs: object) -> tuple[object, Any]:

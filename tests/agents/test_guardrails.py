@@ -202,3 +202,64 @@ async def test_followers_read_parallel_responses_one_by_one(monkeypatch: pytest.
         builder.add_node(letter, partial(write, letter)).set_entry_point(letter)
     _, text = await followed(partial(DurableGraph, builder.compile(), name="support"))
     assert text in (20 * "a" + 20 * "b", 20 * "b" + 20 * "a")
+
+
+@pytest.fixture
+def talking_model(provider: Provider, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The model writes a text beside its call of a tool."""
+    monkeypatch.setattr("littlehorse.worker.settings.PROGRESS_FLUSH_SECONDS", 60)
+    provider.script, reply = [[("find_order", {"number": 7})]], provider.reply
+    monkeypatch.setattr(provider, "reply", lambda body: (it := reply(body))._replace(text=it.text or "Is it lost?"))
+
+
+@pytest.mark.usefixtures("talking_model")
+@pytest.mark.parametrize("kind", ["function", "class", "prompt"])
+@in_event_loop
+async def test_followers_read_what_a_wrapper_of_the_model_returns(kind: str) -> None:
+    """11/E-6608: a dynamic prompt changes no text, which therefore arrives in pieces."""
+    from langchain.agents import create_agent
+    from langchain.agents.middleware import AgentMiddleware, ModelRetryMiddleware, dynamic_prompt, wrap_model_call
+
+    from littlehorse.langgraph import DurableGraph
+
+    def redact(response: Any) -> Any:
+        response.result[0].content = response.result[0].text.replace("lost", "***")
+        return response
+
+    class Redaction(AgentMiddleware):
+        async def awrap_model_call(self, request: Any, handler: Any) -> Any:
+            return redact(await handler(request))
+
+    middleware: Any = {
+        "function": wrap_model_call(lambda request, handler: redact(handler(request))),
+        "class": Redaction(),
+        "prompt": dynamic_prompt(lambda _: "Help."),
+    }[kind]
+    tools = [Shop().find_order]
+    graph = create_agent("openai:fake", tools, middleware=[ModelRetryMiddleware(), middleware], name="support")
+    async with started(partial(DurableGraph, graph)) as run:
+        await run.result(timeout=90)
+        pieces = [news.value async for news in run.follow() if isinstance(news, Progress)]
+    if kind == "prompt":
+        assert ("".join(pieces), len(pieces) > 2) == ("Is it lost?Done: order 7 is lost", True)
+    else:
+        assert "".join(pieces) == "Is it ***?Done: order 7 is ***"
+
+
+@pytest.mark.usefixtures("talking_model")
+@pytest.mark.parametrize("library", ["pydantic_ai", "langgraph"])
+@in_event_loop
+async def test_a_held_text_includes_that_beside_tool_calls(library: str) -> None:
+    """11/E-6608."""
+    from langchain.agents import create_agent
+    from langchain.agents.middleware import after_model
+    from pydantic_ai import Agent
+
+    from littlehorse.langgraph import DurableGraph
+    from littlehorse.pydantic_ai import DurableAgent
+
+    agent = Agent("openai-chat:fake", name="support", tools=[Shop().find_order])
+    agent.output_validator(lambda text: text)
+    graph = create_agent("openai:fake", [Shop().find_order], middleware=[after_model(lambda *_: None)], name="support")
+    create = partial(DurableGraph, graph) if library == "langgraph" else partial(DurableAgent, agent)
+    assert (await followed(create))[1] == "Is it lost?Done: order 7 is lost"

@@ -8,13 +8,15 @@ from functools import partial
 from typing import Any, TypedDict
 
 import pytest
+from pydantic import AliasChoices, Field, create_model
 
 from littlehorse.agents import DurableLoop, Loop
 from littlehorse.agents.dependencies import Dependencies
+from littlehorse.agents.recorded_values import decode, encode_exactly, require_whole_instances
 from tests.agents.libraries import LIBRARIES, Shop
 from tests.agents.provider import MAIL, Provider
 from tests.agents.runs import answer, failure, in_event_loop, open_form, started
-from tests.agents.test_carried_state import turn
+from tests.agents.test_carried_state import Item, turn
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 RENAMED = "may have renamed"
@@ -174,3 +176,86 @@ async def test_the_state_of_a_graph() -> None:
         conversation = await run.variable("conversation")
     async with started(partial(graph_with, "rebate"), conversation=conversation) as run:
         assert RENAMED in await failure(run)
+
+
+def release_line(kind: type, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Makes a class the present release of `Line`."""
+    kind.__module__, kind.__qualname__, kind.__name__ = __name__, "Line", "Line"
+    monkeypatch.setitem(globals(), "Line", kind)
+
+
+def reading_graph(effects: list[object]) -> Any:
+    """Returns a graph whose node uses the result of a tool after a question."""
+    from langchain_core.tools import StructuredTool
+    from langgraph.graph import MessagesState, StateGraph
+    from langgraph.types import interrupt
+
+    from littlehorse.langgraph import DurableGraph
+
+    async def order(_: object) -> None:
+        found = await StructuredTool.from_function(lambda: Line(item="tea"), name="find", description="-").ainvoke({})
+        interrupt("Order?")
+        effects.append(vars(found))
+
+    return DurableGraph(StateGraph(MessagesState).add_node(order).set_entry_point("order").compile(), name="order")
+
+
+@pytest.mark.parametrize("is_graph", [False, True])
+@in_event_loop
+async def test_the_result_of_a_tool(is_graph: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without an alias the run fails, and with one it continues."""
+    effects: list[object] = []
+
+    async def work(loop: Loop, prompt: str) -> None:
+        found = await loop.tool("find", {}, lambda: Line(item="tea"))
+        await loop.approve("order", {})
+        effects.append(vars(found))
+
+    release_line(create_model("Line", item=(str, "nothing")), monkeypatch)
+    async with started(partial(reading_graph, effects) if is_graph else partial(DurableLoop, work)) as run:
+        await open_form(run)
+        release_line(create_model("Line", line=(str, "nothing")), monkeypatch)
+        await answer(run, {"answer": "true"} if is_graph else {"approved": True})
+        assert RENAMED in await failure(run)
+        aliased = Field("nothing", validation_alias=AliasChoices("line", "item"))
+        release_line(create_model("Line", line=(str, aliased)), monkeypatch)
+        await run.rescue()
+        await run.result()
+    assert effects == [{"line": "tea"}]
+
+
+def test_an_attribute_is_no_removed_field(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A release may add a field to a class whose objects have other attributes, such as a cached property."""
+    release_line(cart_with("item"), monkeypatch)
+    line = Line("tea")
+    line.total = 3
+    recorded = encode_exactly(line)
+    release_line(make_dataclass("Line", [("item", str), ("note", str, "")]), monkeypatch)
+    require_whole_instances(recorded)
+    assert vars(decode(recorded)) == {"item": "tea", "total": 3}
+
+
+@pytest.mark.parametrize("change", ["replaced field", "no JSON form"])
+@in_event_loop
+async def test_a_run_of_an_earlier_release_continues(
+    change: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """11/E-6614: nothing reads what the replay loses."""
+
+    async def work(loop: Loop, prompt: str) -> str:
+        def note() -> object:
+            loop.deps["seen"] = [Line("tea") if change == "replaced field" else Item()]
+            return Line("tea")
+
+        await loop.tool("note", {}, note)
+        await loop.approve("order", {})
+        return "ordered"
+
+    monkeypatch.setattr("littlehorse.agents.journal.Journal.has_paths", False)
+    release_line(cart_with("item"), monkeypatch)
+    async with started(partial(DurableLoop, work, deps=lambda _: {})) as run:
+        await open_form(run)
+        release_line(cart_with("unrelated"), monkeypatch)
+        await answer(run, {"approved": True})
+        assert await run.result() == "ordered"
+    assert "began with 0.4.0" in caplog.text

@@ -10,13 +10,16 @@ from __future__ import annotations
 import hashlib
 import json
 import sys
-from collections import deque
+from array import array
+from collections import UserDict, UserList, deque
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import is_dataclass
 from enum import Enum
 from functools import cached_property
-from types import BuiltinFunctionType, MethodType
+from io import BytesIO, StringIO
+from types import BuiltinFunctionType, MethodType, SimpleNamespace
 from typing import Any, NamedTuple
+from xml.etree.ElementTree import Element
 
 from pydantic import BaseModel
 
@@ -43,6 +46,9 @@ _COLLECTIONS = (list, set, dict, deque)
 _FUNCTIONS = (MethodType, BuiltinFunctionType)
 _TABLE_LIBRARIES = ("numpy", "pandas")
 _RESOURCE = object()
+
+_CONTAINERS = (UserDict, UserList, Element, array, bytearray, BytesIO, StringIO)
+"""The classes of the standard library that have no JSON form, but whose content can be read without an effect."""
 
 _DOT = "\0"
 """Stands for a dot within a name of a path."""
@@ -151,7 +157,7 @@ class BuiltDeps:
     def _is_same(self, value: object, other: object) -> bool:
         """Returns whether two runs have the same mutable object, or their own lists of such objects."""
         if value is other and not isinstance(value, tuple):
-            return isinstance(value, _COLLECTIONS) or self._has_fields(value) or _is_table(value)
+            return isinstance(value, (*_COLLECTIONS, *_CONTAINERS)) or self._has_fields(value) or _is_table(value)
         if not (isinstance(value, (*_COLLECTIONS, tuple)) and type(other) is type(value)):
             return False
         items, others = _items_of(value), _items_of(other)
@@ -173,7 +179,7 @@ class BuiltDeps:
 
     def _own_fields(self, holder: object) -> dict[str, object]:
         """Leaves out the private attributes of a library's classes, such as the caches of its clients."""
-        is_open = isinstance(holder, dict) or _is_applications(type(holder))
+        is_open = isinstance(holder, dict) or is_applications(type(holder))
         return {name: value for name, value in _fields_of(holder).items() if is_open or not name.startswith("_")}
 
     def _data_of(self, value: object, depth: int = DEPTH_MAX) -> object:
@@ -181,25 +187,30 @@ class BuiltDeps:
         try:
             return encode_exactly(value)
         except _ENCODING_ERRORS:
-            if not depth or _can_be_closed(value):
+            if not depth or (_can_be_closed(value) and type(value) not in _CONTAINERS):
                 return _RESOURCE
         if isinstance(value, (*_COLLECTIONS, tuple, frozenset)):
             parts = [self._data_of(item, depth - 1) for item in _items_of(value)]
             has_data = any(part is not _RESOURCE for part in parts)
         elif self._has_fields(value):
             parts = [self._data_of(item, depth - 1) for item in self._own_fields(value).values()]
-            has_data = _is_applications(type(value))
+            has_data = is_applications(type(value)) or isinstance(value, SimpleNamespace)
+        elif isinstance(value, _CONTAINERS):
+            parts = [id(value), *(self._data_of(item, depth - 1) for item in _content_of(value))]
+            has_data = True
         else:  # a table or an image is compared by its content, and a client by its identity
             parts = [id(value), _digest_of_table(value) if _is_table(value) else None]
             has_data = type(value).__eq__ is not object.__eq__ and not isinstance(value, _FUNCTIONS)
         return {UNRECORDABLE: [None if part is _RESOURCE else part for part in parts]} if has_data else _RESOURCE
 
     def _has_fields(self, value: object) -> bool:
-        """Returns whether a value is a model, a dataclass, or an object of the application's classes."""
+        """Returns whether a value is a model, a dataclass, a namespace, or an object of the application's classes."""
         kind = type(value)
         if isinstance(value, (type, Enum, str, int, tuple, *_COLLECTIONS, *SECRETS)):
             return False
-        is_declared = kind is type(self.value) or isinstance(value, BaseModel) or _is_applications(kind)
+        is_declared = (
+            kind is type(self.value) or isinstance(value, BaseModel | SimpleNamespace) or is_applications(kind)
+        )
         return is_dataclass(kind) or (is_declared and hasattr(value, "__dict__"))
 
 
@@ -213,7 +224,8 @@ def _has_only_key(data: object, *keys: str) -> bool:
     return isinstance(data, dict) and next(iter(data)) in keys
 
 
-def _is_applications(kind: type) -> bool:
+def is_applications(kind: type) -> bool:
+    """Returns whether a class is defined outside the installed libraries."""
     file = getattr(sys.modules.get(kind.__module__), "__file__", None)
     return kind.__module__ == "__main__" or (file is not None and not is_in_library_folder(file))
 
@@ -231,6 +243,19 @@ def _digest_of_table(table: Any) -> str:
         cells = part.__array__()
         digest.update(repr(cells.tolist()).encode() if cells.dtype.hasobject else cells.tobytes())
     return digest.hexdigest()
+
+
+def _content_of(container: Any) -> list[object]:
+    """Returns the parts of one of the _CONTAINERS."""
+    if isinstance(container, Element):
+        return [repr([(each.tag, each.attrib, each.text, each.tail, len(each)) for each in container.iter()])]
+    if isinstance(container, BytesIO | StringIO):
+        data = b"" if container.closed else container.getvalue()
+    elif isinstance(container, array | bytearray):
+        data = bytes(container)
+    else:
+        return [part for attribute in vars(container).items() for part in attribute]
+    return [hashlib.sha256(data.encode(errors="replace") if isinstance(data, str) else data).hexdigest()]
 
 
 def _can_be_closed(value: object) -> bool:

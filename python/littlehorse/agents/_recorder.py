@@ -34,7 +34,7 @@ from weakref import WeakKeyDictionary
 
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._built_deps import BuiltDeps
+from littlehorse.agents._built_deps import BuiltDeps, is_applications
 from littlehorse.agents._inner_contexts import InnerContext
 from littlehorse.agents._paths import Call, EnclosingStep, Positions, digest_of, enclosing_step, scope_of
 from littlehorse.agents._renamed_fields import Renamed
@@ -50,7 +50,7 @@ from littlehorse.agents.failures import (
     retry_delay_ms,
 )
 from littlehorse.agents.journal import Entry, Record
-from littlehorse.agents.recorded_values import decode, encode_exactly
+from littlehorse.agents.recorded_values import decode, encode_exactly, require_whole_instances
 from littlehorse.agents.state_changes import StateChanges
 from littlehorse.agents.step_context import StepContext, current_context
 from littlehorse.agents.steps import Result, Step, Steps
@@ -353,6 +353,7 @@ class StepRecorder:
             context = self._inner_context(step, call)
             if record is not None and self._restore_inner_context(context, record):
                 await self._restore(record)
+                await self._require_whole_result(step, record)
                 return (call.decode or self._decode)(await self._steps.replay(step))
             result = await self._execute(step, call, context, complete)
         is_response = not (step.is_tool or call.is_verdict) and self._may_discard_response()
@@ -361,9 +362,17 @@ class StepRecorder:
 
     async def _restore(self, record: Record) -> None:
         try:
-            self._changes.restore({"deps": self._deps_state}, record)
+            self._changes.restore({"deps": self._deps_state}, record, is_strict=self._steps.journal.has_paths)
         except (Unsupported, Renamed) as error:
             await self._steps.interrupt(error)
+
+    async def _require_whole_result(self, step: Step, record: Record) -> None:
+        """Fails the run if a result would lose a renamed field. A provider's SDK may change its responses freely."""
+        if self._steps.journal.has_paths:
+            try:
+                require_whole_instances(record.get("result"), lambda kind: step.is_tool or is_applications(kind))
+            except Renamed as error:
+                await self._steps.interrupt(error)
 
     def _inner_context(self, step: Step, call: Call) -> InnerContext:
         """Returns what an inner step may change besides the dependencies of the run. It is empty for other steps."""

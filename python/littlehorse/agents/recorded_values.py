@@ -23,7 +23,7 @@ from pydantic import BaseModel, PydanticUserError, Secret, SecretBytes, SecretSt
 from pydantic_core import PydanticCustomError, PydanticSerializationError, to_json, to_jsonable_python
 
 from littlehorse.agents._renamed_fields import require_same_fields
-from littlehorse.values.classes import former_names
+from littlehorse.values.classes import declared_fields, former_names
 
 _COLLECTIONS: dict[str, Any] = {"tuple": tuple, "set": set, "frozenset": frozenset}
 
@@ -55,7 +55,9 @@ def encode_state(value: Any) -> Any:
         return {"defaultdict": [_name_of(factory) if isinstance(factory, type) else "", encode_state(dict(value))]}
     if (isinstance(value, BaseModel) or is_dataclass(kind)) and _class_named(_name_of(kind)) is kind:
         state = value.__getstate__() if isinstance(value, BaseModel) else attributes_of(value)
-        return {"instance": [_name_of(kind), encode_state(state)]}
+        # These attributes, such as a cached property, must not look like fields that a release has removed.
+        others = sorted(getattr(value, "__dict__", {}).keys() - declared_fields(kind).keys())
+        return {"instance": [_name_of(kind), encode_state(state), *others]}
     return _encode(value, encode_state)
 
 
@@ -200,15 +202,15 @@ def _renamed(kind: type, attributes: dict[str, Any]) -> dict[str, Any]:
     return {present.get(name, name): value for name, value in attributes.items()}
 
 
-def require_whole_instances(encoded: object) -> None:
+def require_whole_instances(encoded: object, is_checked: Callable[[type], bool] = lambda _: True) -> None:
     """Raises Renamed if `decode` would replace a field of a model or a dataclass with the default of another."""
     match encoded:
-        case {"instance": [name, {"dict": pairs}]} if kind := _class_named(name):
+        case {"instance": [name, {"dict": pairs}, *others]} if (kind := _class_named(name)) and is_checked(kind):
             state = dict(pairs)
             names = dict(state["__dict__"]["dict"]) if "__dict__" in state else state
-            require_same_fields(kind, names, names)
+            require_same_fields(kind, names.keys() - set(others), names)
     for part in encoded.values() if isinstance(encoded, dict) else encoded if isinstance(encoded, list) else ():
-        require_whole_instances(part)
+        require_whole_instances(part, is_checked)
 
 
 def _encode_or_describe(value: Any) -> Any:

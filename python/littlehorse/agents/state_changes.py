@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -11,10 +12,12 @@ from pydantic import BaseModel
 from pydantic_core import PydanticSerializationError
 
 from littlehorse.agents._built_deps import UNRECORDABLE, BuiltDeps
-from littlehorse.agents._renamed_fields import layout_of, present_path
+from littlehorse.agents._renamed_fields import Renamed, layout_of, present_path
 from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.journal import IS_SECRET, Record
 from littlehorse.agents.recorded_values import attributes_of, decode, encode, encode_state, require_whole_instances
+
+_log = logging.getLogger("littlehorse.worker")
 
 _UNRECORDABLE = (PydanticSerializationError, ValueError, RecursionError)
 
@@ -46,11 +49,12 @@ class StateChanges:
                 if change := change_since(old, targets[name]):
                     record[name] = {"version": self.next_version(), **change}
 
-    def restore(self, targets: Mapping[str, object], record: Record) -> None:
-        """Applies the recorded changes of a step. Raises Unsupported if one of them could not be recorded."""
+    def restore(self, targets: Mapping[str, object], record: Record, *, is_strict: bool = True) -> None:
+        """Applies the recorded changes of a step. If one is lost, raises Unsupported or Renamed, or else logs that."""
         for name, target in targets.items():
             if name in record:
-                self._restore(name, target, record[name])
+                with _reporting_loss(is_strict):
+                    self._restore(name, target, record[name], is_strict)
 
     def advance(self, name: str, key: str, version: int) -> bool:
         """Notes that a field has this version. Returns false if it already has a later one."""
@@ -58,18 +62,19 @@ class StateChanges:
         self._versions[name, key] = max(self._versions.get((name, key), 0), version)
         return self._versions[name, key] == version
 
-    def _restore(self, name: str, target: Any, change: Record) -> None:
+    def _restore(self, name: str, target: Any, change: Record, is_strict: bool) -> None:
         if "set" not in change:
             raise Unsupported(
                 "A step has changed the dependencies, and the server gives these changes only to the run that made "
                 "them. Start a new run. If this is no rerun, upgrade the servers and rescue it"
             )
-        change = _with_present_names(target, change)
+        change = _with_present_names(target, change, is_strict)
         for key in [*change["set"], *change["deleted"]]:
             if not self.advance(name, key, change["version"]):
                 continue
             if isinstance(target, BuiltDeps):
-                _restore_built(target, key, change)
+                with _reporting_loss(is_strict):
+                    _restore_built(target, key, change)
             elif key in change["set"]:
                 _assign(target, key, decode(change["set"][key]))
             else:
@@ -92,11 +97,27 @@ def _change(root: object, changed: Mapping[str, object], deleted: list[str]) -> 
     return {"set": changed, "deleted": deleted} | ({"declared": layout} if layout else {})
 
 
-def _with_present_names(target: object, change: Record) -> Record:
+@contextmanager
+def _reporting_loss(is_strict: bool) -> Iterator[None]:
+    """Lets a run of 0.4.0 go on as it would have then, because it may never read the lost value (11/E-6614)."""
+    try:
+        yield
+    except (Unsupported, Renamed) as error:
+        if is_strict:
+            raise
+        _log.warning("A run that began with 0.4.0 continues, although a new run would fail here: %s", error)
+
+
+def _with_present_names(target: object, change: Record, is_strict: bool) -> Record:
     """Raises Renamed if a release has renamed a changed field without an alias."""
     root, layout = target.value if isinstance(target, BuiltDeps) else target, change.get("declared", {})
-    require_whole_instances(list(change["set"].values()))
-    return change | {"set": {present_path(root, path, layout): value for path, value in change["set"].items()}}
+    with _reporting_loss(is_strict):
+        require_whole_instances(list(change["set"].values()))
+    present = {}
+    for path, value in change["set"].items():
+        with _reporting_loss(is_strict):
+            present[present_path(root, path, layout)] = value
+    return change | {"set": present}
 
 
 def _restore_built(deps: BuiltDeps, path: str, change: Record) -> None:

@@ -7,20 +7,17 @@ strict serializer, which creates only its own safe types and the classes that th
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
-from dataclasses import is_dataclass
-from enum import Enum
-from typing import Any, get_args, get_type_hints, is_typeddict
+from collections.abc import Mapping
+from typing import Any
 
 from langchain_core.messages import messages_from_dict
 from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.base import CheckpointTuple, empty_checkpoint
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
-from pydantic import BaseModel
 
 from littlehorse.agents._renamed_fields import require_no_rename
 from littlehorse.agents.failures import Unsupported
+from littlehorse.langgraph._stored_classes import classes_in, require_same_classes
 from littlehorse.langgraph.checkpointer import JournalCheckpointer
 from littlehorse.langgraph.recorded_calls import GraphLoop
 from littlehorse.langgraph.stored_values import InlineValues
@@ -53,7 +50,7 @@ class CarriedState:
     def __init__(self, graphs: list[Any]) -> None:
         self._channels = graphs[0].channels
         channels = [channel for graph in graphs for channel in getattr(graph, "channels", {}).values()]
-        declared = _classes_in(getattr(channel, "typ", None) for channel in channels)
+        declared = classes_in(getattr(channel, "typ", None) for channel in channels)
         self._serde = JsonPlusSerializer(allowed_msgpack_modules=None).with_msgpack_allowlist(declared)
         names = {name for graph in graphs for name in getattr(graph, "channels", {})}
         self._names = sorted(name for name in names if not (":" in name or name.startswith("__")))
@@ -61,6 +58,7 @@ class CarriedState:
     def require_same_fields(self, loop: GraphLoop, checkpointer: JournalCheckpointer) -> None:
         """Raises Renamed if a release may have renamed a field with a value, which LangGraph would drop (11/E-6613)."""
         journal = loop._steps.journal
+        require_same_classes(journal)
         noted = journal.records.get(_DECLARED, {}).get("names")
         carried = [name for fields in loop._carried.get("fields", {}).values() for name in fields]
         used, earlier = [*carried, *checkpointer.written_channels()], noted or loop._carried.get(_DECLARED, ())
@@ -136,22 +134,3 @@ def _message_of(stored: object) -> object:
     """Returns a message of LangChain as an object again. A graph may also keep plain data as its messages."""
     is_object = isinstance(stored, dict) and "type" in stored and "additional_kwargs" in stored
     return messages_from_dict([{"type": stored["type"], "data": stored}])[0] if is_object else stored  # type: ignore[index]
-
-
-def _classes_in(annotations: Iterable[Any]) -> list[type]:
-    """Returns the models, dataclasses, named tuples and enumerations that annotations name, also in their fields."""
-    found: list[type] = []
-    pending = list(annotations)
-    while pending:
-        each = pending.pop()
-        pending += get_args(each)
-        if not isinstance(each, type) or each in found:
-            continue
-        if issubclass(each, BaseModel):
-            found.append(each)
-            pending += [field.annotation for field in each.model_fields.values()]
-        elif is_dataclass(each) or is_typeddict(each) or issubclass(each, tuple | Enum | dict):
-            found += [each] if each.__module__ != "builtins" else []
-            with suppress(NameError):  # a name that is imported for type checkers only
-                pending += get_type_hints(each).values()
-    return found

@@ -45,21 +45,25 @@ def _is_plain(node: Any) -> bool:
         wrapper = vars(node).get("_awrap_tool_call")
         if wrapper is None:
             return vars(node).get("_wrap_tool_call") is not None
-        return "AgentMiddleware.awrap_tool_call" in _methods_behind(wrapper)
+        return "AgentMiddleware.awrap_tool_call" in _method_names_behind(wrapper)
     if node.afunc is None:
         owner = getattr(node.func, "__self__", None)
         return any(kind.__name__ == "AgentMiddleware" for kind in type(owner).__mro__)
     is_model = getattr(node.afunc, "__module__", "") == "langchain.agents.factory"
-    return is_model and "AgentMiddleware.awrap_model_call" in _methods_behind(node.afunc)
+    return is_model and "AgentMiddleware.awrap_model_call" in _method_names_behind(node.afunc)
 
 
-def _methods_behind(function: object) -> Iterator[str]:
-    """Yields the names of the methods that a function has in its closure, or in those of the functions there."""
+def _method_names_behind(function: object) -> list[str]:
+    return [getattr(each, "__qualname__", "") for each in methods_behind(function)]
+
+
+def methods_behind(function: object) -> Iterator[MethodType]:
+    """Yields the methods that a function has in its closure, or in those of the functions there."""
     pending, seen = [function], set()
     while pending:
         each = pending.pop()
         if isinstance(each, MethodType):
-            yield getattr(each, "__qualname__", "")
+            yield each
         elif isinstance(each, FunctionType) and each not in seen:
             seen.add(each)
             pending += _closure_of(each)

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Unpack
 
-from langchain_core.messages import AIMessage, AIMessageChunk, BaseMessage
+from langchain_core.messages import AIMessageChunk, BaseMessage
 from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.serde.types import ERROR, INTERRUPT
 from langgraph.errors import is_invalid_resume
@@ -18,7 +18,13 @@ from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Diverged, Unsupported
 from littlehorse.agents.step_context import context_of_node
 from littlehorse.langgraph._carried_state import CarriedState, is_carried
-from littlehorse.langgraph._followed_text import FollowedText, may_change_text
+from littlehorse.langgraph._followed_text import (
+    MODEL_NODE,
+    FollowedText,
+    accepted_text,
+    has_model_wrapper,
+    may_change_text,
+)
 from littlehorse.langgraph._plain_middleware import wrap_nodes
 from littlehorse.langgraph.checkpointer import JournalCheckpointer
 from littlehorse.langgraph.interrupts import answer
@@ -67,6 +73,9 @@ class DurableGraph(DurableLoop):
         self._input = input
         self._modes: Any = ["values", "messages"] if streams else ["values"]
         self._holds_text = streams and any(map(may_change_text, graphs))
+        self._holds_responses = streams and any(map(has_model_wrapper, graphs))
+        if self._holds_responses:
+            self._modes.append("updates")
         nodes = [node.bound for each in graphs for node in getattr(each, "nodes", {}).values()]
         self._tools = {name: tool for node in nodes for name, tool in getattr(node, "tools_by_name", {}).items()}
         self._state = CarriedState(graphs)
@@ -99,8 +108,8 @@ class DurableGraph(DurableLoop):
                 if not state.tasks and has_run:
                     self._state.keep(loop, checkpointer, config, state.values)
                     output = state.values if output is None else output
-                    if self._holds_text and loop.messages and isinstance(loop.messages[-1], AIMessage):
-                        loop.stream(str(loop.messages[-1].text))
+                    if self._holds_text:
+                        loop.stream(accepted_text(loop.messages))
                     return _declared_output(graph, output) if self._input else _final_answer(output)
                 waiting = [each for each in state.interrupts if each.id not in checkpointer.used_answers]
                 if has_run and not waiting:
@@ -126,10 +135,18 @@ class DurableGraph(DurableLoop):
             start, config, context=context, stream_mode=self._modes, subgraphs=True, durability="sync"
         )
         text = FollowedText(loop.stream)
+        held = set[tuple[str, ...]]()  # the graphs whose model has written what a wrapper may still replace
         async for namespace, mode, content in events:
             if mode == "messages" and isinstance(content[0], AIMessageChunk):
-                if not (self._holds_text or is_in_hook(content[1])):
+                if self._holds_text or is_in_hook(content[1]):
+                    continue
+                if self._holds_responses and content[1].get("langgraph_node") == MODEL_NODE:
+                    held.add(namespace)
+                else:
                     text.add(content[0])
+            elif mode == "updates" and namespace in held and MODEL_NODE in content:
+                held.remove(namespace)
+                text.add_update(content[MODEL_NODE])
             elif mode == "values" and not namespace:
                 text.flush()
                 output = content

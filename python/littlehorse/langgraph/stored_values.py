@@ -12,6 +12,7 @@ from langgraph.checkpoint.serde.base import SerializerProtocol
 
 from littlehorse.agents._paths import digest_of
 from littlehorse.agents.journal import Journal
+from littlehorse.langgraph._stored_classes import note_class
 from littlehorse.langgraph.masked_inputs import MaskedInputs
 from littlehorse.worker.calling.masked_texts import MASK
 
@@ -45,7 +46,11 @@ class StoredValues:
         match value:
             case _Extension(code, data):
                 if value not in self._objects:
-                    self._objects[value] = self._store([code, self._from_bytes(data)])
+                    content = self._from_bytes(data)
+                    match content:
+                        case [str(module), str(name), {"dict": _}, *_]:
+                            note_class(self._journal, module, name)
+                    self._objects[value] = self._store([code, content])
                 return {"object": self._objects[value]}
             case str() if len(parts := self._masked.split(value)) > 1:
                 return {"masked": parts}

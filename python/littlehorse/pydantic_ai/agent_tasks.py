@@ -12,7 +12,7 @@ from copy import copy
 from dataclasses import dataclass, field
 from typing import Any
 
-from pydantic_ai import Conversation, ModelRequest, RunContext, UsageLimits
+from pydantic_ai import Conversation, ModelMessage, ModelRequest, ModelResponse, RunContext, UsageLimits
 from pydantic_ai.agent import AbstractAgent, WrapperAgent
 from pydantic_ai.capabilities import AbstractCapability
 from pydantic_ai.conversation import ConversationTypeAdapter
@@ -77,7 +77,7 @@ class AgentPass(LoopPass):
         settings = self._settings
         run_id = self.steps.journal.records["run"]["id"]
         own_deps = settings.dependencies.create(deps)
-        changes = RunChanges(settings.dependencies.state_of(own_deps, deps))
+        changes = RunChanges(settings.dependencies.state_of(own_deps, deps), is_strict=self.steps.journal.has_paths)
         capabilities: list[AbstractCapability[Any]] = [
             Durability(settings.name, self.steps, settings.options, self._decisions, changes, self._on_turn)
         ]
@@ -95,6 +95,7 @@ class AgentPass(LoopPass):
         )
         self._latest = result.conversation
         if settings.streams and self._holds_text:  # the validators have now accepted it
+            self.steps.stream(_text_beside_calls(result.new_messages()))
             self.steps.stream(result.output if isinstance(result.output, str) else result.response.text or "")
         return result.output
 
@@ -126,6 +127,12 @@ class AgentPass(LoopPass):
             return self._history
         stored: StoredConversation = ConversationTypeAdapter.dump_python(self._latest, mode="json")
         return stored
+
+
+def _text_beside_calls(messages: list[ModelMessage]) -> str:
+    """Returns the text of the responses before the last that call tools. Any other text is a rejected output."""
+    responses = [each for each in messages if isinstance(each, ModelResponse)]
+    return "".join(each.text or "" for each in responses[:-1] if each.tool_calls)
 
 
 def _has_validators(agent: AbstractAgent[Any, Any]) -> bool:

@@ -79,10 +79,12 @@ class InFlightGuard:
 class RunChanges:
     """The changes of all tool calls in one pass through the loop.
 
-    Parameters: `deps_state` is the part of the dependencies that belongs to the run.
+    Parameters: `deps_state` is the part of the dependencies that belongs to the run, and `is_strict` says whether a
+    lost change fails the replay.
     """
 
-    def __init__(self, deps_state: object) -> None:
+    def __init__(self, deps_state: object, *, is_strict: bool) -> None:
+        self._is_strict = is_strict
         self.deps_state = deps_state
         self.state = StateChanges()
 
@@ -126,7 +128,8 @@ class RunChanges:
             ctx.usage.incr(usage)
         for method, arguments in record.get("queue", ()):
             getattr(ctx.pending_messages, method)(*decode(arguments))
-        self.state.restore({name: self._targets(ctx)[name] for name in _CHANGING_FIELDS}, record)
+        targets = {name: self._targets(ctx)[name] for name in _CHANGING_FIELDS}
+        self.state.restore(targets, record, is_strict=self._is_strict)
         if "compaction" in record and self.state.advance("compaction", "", record["compaction"]["version"]):
             restore_compaction(ctx, record["compaction"])
         if "cancels" in record:
