@@ -518,6 +518,8 @@ class Describer:
             if name in read_fields and _is_number_outside_json(item):
                 field = whole.field(cls, name, read_fields)._replace(data=json_data(item))
                 notes[str(key)] = self._part(item, field, key)
+        if records.names_special_float(notes) and (reason := records.broken_float_bound(cls, value)):
+            raise Unpassable(f"its receiver could not read it: {reason}")
         return _shortest({"parts": {name: note for name, note in notes.items() if note}})
 
     # ---- Records

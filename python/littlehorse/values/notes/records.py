@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import math
 import types
 from collections import abc, deque
 from collections.abc import Collection, Iterator
@@ -25,15 +26,18 @@ from littlehorse.values.classes import (
     is_installed,
     is_root_model,
     is_row_class,
+    is_validated,
 )
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.notes.format import NOT_FINITE
 from littlehorse.values.registry import encoding_of
 from littlehorse.values.registry.hooks import orm
 
 _TYPE_ERRORS = ("_type", "_parsing", "missing", "literal_error", "enum", "extra_forbidden", "int_from_float")
 _OTHER_TYPE_ERRORS = ("union_tag_invalid", "union_tag_not_found", "is_instance_of", "finite_number", "none_required")
 """Pydantic's errors for a value of another type, as opposed to one that breaks a bound or a validator."""
+_BOUND_ERRORS = ("greater_than", "greater_than_equal", "less_than", "less_than_equal", "multiple_of", "finite_number")
 
 
 def is_plain_standard_class(cls: type) -> bool:
@@ -221,6 +225,31 @@ def require_valid(record: Any, unchecked: Collection[str]) -> None:
             if not is_other_type or any(place in unchecked for place in found["loc"][:1]):
                 reason = ": ".join(filter(None, [".".join(map(str, found["loc"])), found["msg"]]))
                 raise ValueMismatch(f"not a valid {cls.__qualname__}: {reason}") from error
+
+
+def names_special_float(note: object) -> bool:
+    """Returns whether a note, or any note inside it, restores NaN or an infinity."""
+    if isinstance(note, str):
+        return note in NOT_FINITE
+    inner = note.values() if isinstance(note, dict) else note if isinstance(note, list) else ()
+    return any(map(names_special_float, inner))
+
+
+def broken_float_bound(cls: Any, fields: abc.Mapping[Any, object]) -> str | None:
+    """Describes a bound of a Pydantic class that NaN or an infinity among these fields breaks (03/E-6309).
+
+    The JSON has null in place of such a float, so the class has not seen it when it read the JSON.
+    """
+    if not is_validated(cls):
+        return None
+    try:
+        given = fields.get("root") if is_root_model(cls) else dict(fields)
+        cls.__pydantic_validator__.validate_python(given, by_alias=True, by_name=True)
+    except Exception as error:  # the class has accepted all other values, and a validator may expect raw input
+        for found in getattr(error, "errors", list)():
+            if found["type"] in _BOUND_ERRORS and type(found["input"]) is float and not math.isfinite(found["input"]):
+                return f"not a valid {cls.__qualname__}: {'.'.join(map(str, found['loc']))}: {found['msg']}"
+    return None
 
 
 def is_unset_default(model: Any, name: str) -> bool:

@@ -129,6 +129,8 @@ def _as_read(part: Part) -> Any:
 class _Restorer:
     def __init__(self, rules: Rules) -> None:
         self._rules = rules
+        self._checks_floats = rules.prefers_annotation and rules.checks_records
+        """Whether the present part is unchecked by its sender, so that NaN in it may break a bound (03/E-6309)."""
         self._embedded_bytes = 0
         self._rows: dict[int, Any] = {}
 
@@ -285,7 +287,13 @@ class _Restorer:
             is_failed = isinstance(part.current, Failed)
             cls = type(part.data if is_failed and not note.get("raw") else _as_read(part))
         if records.is_record_class(cls):
-            return self._record(cls, note, part)
+            outer = self._checks_floats
+            # An instance of the same class stays as its sender had it, because Pydantic does not check an assignment.
+            self._checks_floats = outer and note.get("class") != name_of_class(cls)
+            try:
+                return self._record(cls, note, part)
+            finally:
+                self._checks_floats = outer
         if issubclass(cls, dict) and type(part.data) is dict:
             return self._mapping(cls, note, part)
         if type(part.data) is list and (cls in CONTAINERS.values() or is_named_tuple(cls)) and cls is not dict:
@@ -373,6 +381,8 @@ class _Restorer:
         self._complete(record, whole.codec, note, is_raw)
         if (is_raw or own) and self._rules.checks_records and part.names(cls):
             records.require_valid(record, own.keys())
+        if self._checks_floats and records.names_special_float(notes):
+            _require_float_bounds(record)
         if "row" in note and is_row_class(cls) and note.get("class", name_of_class(cls)) == name_of_class(cls):
             return self._shared_row(record, *note["row"])
         return resolve_constant(record, note["constant"]) if "constant" in note else record
@@ -403,6 +413,14 @@ class _Restorer:
                 record.__dict__[name] = self._embedded(embedded)
         if is_raw:
             records.add_missing_defaults(record)
+
+
+def _require_float_bounds(record: Any) -> None:
+    """Raises ValueMismatch if NaN or an infinity in a given field breaks a bound of a Pydantic class."""
+    unset = records.unset_fields(record)
+    given = {name: value for name, value in records.fields_of(record).items() if name not in unset}
+    if reason := records.broken_float_bound(type(record), given):
+        raise ValueMismatch(reason)
 
 
 def _scalar(name: str, data: Any) -> Any:
