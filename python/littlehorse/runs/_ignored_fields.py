@@ -6,15 +6,19 @@ Its response to a start with an event lists none.
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from littlehorse.model import CorrelatedEvent, VariableValue, WfRunId
 from littlehorse.runs.field_names import may_have_fields
+from littlehorse.values.classes import attributes_of
 from littlehorse.values.converter.json_schema import UNCHECKED, Schema
 from littlehorse.values.notes._senders import unknown_fields_of
 from littlehorse.values.notes.messages import data_of_message
+from littlehorse.values.notes.records import is_record_class, objects_in
 from littlehorse.values.readers.schema_values import members_of, parts_at, without_wrapper
+from littlehorse.values.schemas import schema_of
 
 _RUNS_MAX = 10
 """Number of runs whose versions a sender reads. Each costs a call, and a key usually has one run."""
@@ -48,6 +52,26 @@ def ignored_fields(event: ReceivedEvent, schemas: Iterable[Schema]) -> list[str]
         content = without_wrapper(data_of_message(event.content), schema, schema)
         paths.extend(_unknown_paths(content, [schema], schema, "content"))
     return list(dict.fromkeys(paths))[:_LISTED_MAX]
+
+
+def dropped_fields(content: object, annotation: Any, value: object) -> list[str]:
+    """Returns the paths of the fields in JSON data that were lost when an annotation read it as `value`."""
+    try:
+        schema = _schema_of(annotation)
+    except TypeError:  # the metadata of Annotated is not hashable
+        schema = _schema_of.__wrapped__(annotation)
+    paths = dict.fromkeys(_unknown_paths(content, [schema], schema, "content")) if "$defs" in schema else {}
+    if not paths:
+        return []
+    # A schema has neither computed fields nor the fields of a subclass.
+    records = [part for part in objects_in(value) if is_record_class(type(part))]
+    kept = {name for record in records for name in (*dir(type(record)), *attributes_of(record))}
+    return [path for path in paths if path.rpartition(".")[2] not in kept][:_LISTED_MAX]
+
+
+@functools.lru_cache(256)
+def _schema_of(annotation: Any) -> Schema:
+    return schema_of(annotation, has_defaults=False)
 
 
 def _unknown_paths(content: object, schemas: Sequence[Schema], root: Schema, path: str) -> Iterator[str]:

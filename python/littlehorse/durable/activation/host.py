@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import functools
 import inspect
 import typing
 from collections.abc import Mapping
+from datetime import datetime
 from types import CodeType, TracebackType
 from typing import Any
 
@@ -20,6 +22,8 @@ from littlehorse.durable.machine.operations import Call, Definition
 from littlehorse.durable.machine.scope import Request, scope
 from littlehorse.durable.state import tracebacks
 from littlehorse.exceptions import SerdeException
+from littlehorse.logs import Log
+from littlehorse.runs._ignored_fields import dropped_fields
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.reflection import field_annotations
 from littlehorse.values.notes.classes import class_sources
@@ -36,6 +40,11 @@ from littlehorse.worker.calling.task_log import TaskLog
 
 _ANSWER = "The previous answer"
 """What the stored code of every release calls the answer to a form when it reads it."""
+
+_OF_SENDERS = ("The event ", "The request ")
+"""How the stored code begins the labels of the contents that any program may have sent."""
+
+_log = Log("workflow")
 
 
 class RunHost:
@@ -106,7 +115,28 @@ class RunHost:
                 vars(error)[UNREADABLE] = operations[-1]
                 self.has_unreadable_event = True
             raise
+        if what.startswith(_OF_SENDERS):
+            self._warn_of_dropped_fields(content.data if is_noted else content, value, annotation, what)
         return value
+
+    def _warn_of_dropped_fields(self, content: Any, value: Any, annotation: Any, what: str) -> None:
+        """Names in the run's log the fields that its class lacks, which the sender may never learn (03/E-6311)."""
+        try:
+            paths = dropped_fields(content, annotation, value) if isinstance(content, dict | list) else []
+        except Exception as error:  # a class that has no schema must not fail a run that could read it
+            _log.debug("%s cannot be searched for unknown fields: %s", what, type(error).__name__)
+            return
+        for path in paths:
+            text = f"{what} has the field {path!r}, which this run ignores"
+            _log_once(text)
+            if scope.logger is not None:
+                self.add_to_log(f"WARNING {text}")
+
+    def add_to_log(self, text: str) -> None:
+        """Adds a line with the present time to the log of this activation."""
+        if self.log is None:
+            self.log = TaskLog()
+        self.log.add_lines(f"[{datetime.now()}] {text}".encode(errors="backslashreplace"))
 
     def storable_annotation(self, annotation: Any) -> Any:
         """See `Host`. It keeps the bounds if the server lacks the schemas of some events."""
@@ -163,6 +193,11 @@ def _require_fit(content: Any, value: Any, annotation: Any, what: str) -> None:
         require_conditions(value, inspect.Parameter("content", inspect.Parameter.KEYWORD_ONLY, annotation=annotation))
     except ValueMismatch as mismatch:
         raise SerdeException(f"{what} is not valid: {mismatch}") from mismatch
+
+
+@functools.lru_cache(1024)
+def _log_once(text: str) -> None:
+    _log.warning("%s (run %s, and maybe later ones)", text, scope.host.run_id)
 
 
 def _at_fields(error: BaseException | None, form: Any) -> str:

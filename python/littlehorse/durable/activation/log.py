@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import re
 import sys
-from datetime import datetime
 from types import FrameType
 from typing import NamedTuple
 
@@ -14,7 +13,7 @@ from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.machine.scope import scope
 from littlehorse.worker.calling import task_log
 from littlehorse.worker.calling.masked_texts import MASK
-from littlehorse.worker.calling.task_log import FORMATTER, TaskLog, is_of_library
+from littlehorse.worker.calling.task_log import FORMATTER, is_of_library
 
 _MACHINE_LOGGERS = ("littlehorse", "asyncio")
 _PLACEHOLDER = re.compile(r"%(?:\(\w*\))?[-#0 +*.\d]*[a-zA-Z%]")
@@ -48,20 +47,14 @@ class WorkflowLogger(NamedTuple):
             text = f"{record.levelname} The record of line {record.lineno} is invalid: {type(error).__name__}"
         if host.masks.is_active:
             text = _masked(record, text, host.masks)
-        _add_text(host, text)
+        host.add_to_log(text)
 
 
 def add_warning(text: str) -> None:
     """Adds a warning about the workflow's code to the log of the current activation, and to that of the worker."""
     logging.getLogger("littlehorse.workflow").warning("%s (run %s)", text, scope.host.run_id)
     if scope.logger is not None and isinstance(scope.host, RunHost):
-        _add_text(scope.host, f"WARNING {text}")
-
-
-def _add_text(host: RunHost, text: str) -> None:
-    if host.log is None:
-        host.log = TaskLog()
-    host.log.add_lines(f"[{datetime.now()}] {text}".encode(errors="backslashreplace"))
+        scope.host.add_to_log(f"WARNING {text}")
 
 
 def _masked(record: logging.LogRecord, text: str, masks: Masks) -> str:
