@@ -1,6 +1,7 @@
 """The files of Pydantic models in the dependencies and the output of an agent (11/E-6609)."""
 
 import base64
+import json
 
 import pytest
 from pydantic import BaseModel
@@ -8,7 +9,9 @@ from pydantic import BaseModel
 from littlehorse.agents import DurableLoop, Loop
 from littlehorse.client import Client
 from littlehorse.durable import deploy, workflow
+from littlehorse.model import VariableValue
 from littlehorse.testing import Server
+from littlehorse.values.notes._senders import typed_by_person
 
 BINARY = bytes(range(200, 256))
 
@@ -43,8 +46,10 @@ def test_files_arrive_as_they_were_sent(lh_server: Server) -> None:
             assert client.start(inspector, "Look", Scans(pages=pages)).result() == expected
             assert client.start(archive, Scans(pages=pages)).result() == expected
         deps = {"pages": [base64.b64encode(BINARY).decode(), "dGVzdA==", "no file"]}
-        pages = client.start("inspect", inputs={"prompt": "Look", "deps": deps}).result(Scans).pages
-        assert pages == [BINARY, b"test", b"no file"]
+        as_json = typed_by_person(VariableValue(json_obj=json.dumps(deps)))
+        for sent in (as_json, {"pages": [BINARY, "test", "no file"]}):
+            pages = client.start("inspect", inputs={"prompt": "Look", "deps": sent}).result(Scans).pages
+            assert pages == [BINARY, b"test", b"no file"]
 
 
 def test_a_deployment_names_the_bytes_that_become_base64(lh_server: Server, caplog: pytest.LogCaptureFixture) -> None:

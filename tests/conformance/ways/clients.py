@@ -116,7 +116,7 @@ class ClientByName(TypedClient):
             yield client
 
     def _value(self, claim: Sample) -> object:
-        return claim.json()
+        return claim.json() | ({"scan": claim.fields["scan"]} if claim.has_class else {})
 
     def _function(self, claim: Sample) -> object:
         return self.target.name

@@ -1,6 +1,7 @@
 """Saves files in base64, an event with its sender and without defaults, a given key, and a job with its declaration."""
 
 import base64
+import json
 from contextlib import AbstractContextManager
 from functools import partial
 from pathlib import Path
@@ -8,7 +9,8 @@ from pathlib import Path
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
-from littlehorse.model import PutTaskDefRequest
+from littlehorse.model import PutTaskDefRequest, VariableValue
+from littlehorse.values.notes._senders import typed_by_person
 from tests.released.configured.scenes import functions_of
 from tests.released.documents import program
 from tests.released.noted.scenes import serving
@@ -32,10 +34,11 @@ def write(archive: Path, stops_cleanly: bool) -> None:
             PutTaskDefRequest(name="render", return_type={"return_type": {"primitive_type": "JSON_OBJ"}})
         )
         deploy(program.archive)
+        as_json = typed_by_person(VariableValue(json_obj=json.dumps(DOCUMENT)))
         with workers():
-            run = client.start("archive", key=KEY, inputs={"first": DOCUMENT})
+            run = client.start("archive", key=KEY, inputs={"first": as_json})
             eventually(partial(run.waits_for, "go"), "the run waits")
-        run.send_event("second", DOCUMENT)
+        run.send_event("second", as_json)
         client.task(program.render, key="job", retries=0)()
         if stops_cleanly:
             assert server.terminate() == 0, server.log()

@@ -21,9 +21,9 @@ class SenderKind(StrEnum):
     """The kinds of senders, by what they write."""
 
     PYTHON = "python"
-    """A Python program that has written its own records, without the receiver's annotation (03/E-6305)."""
+    """A Python program that has written its own records or dicts, without the receiver's annotation (03/E-6305)."""
     JSON = "json"
-    """A person or a program that writes JSON or a dict. Its typos are refused, and its bytes are base64."""
+    """A person or a program that writes JSON. Its typos are refused, and its bytes are base64."""
     FOREIGN = "foreign"
     """A webhook, which may add any field. Its bytes are base64."""
 

@@ -28,13 +28,13 @@ def annotation_of_records(value: object) -> Any:
 
 
 def sent_by_python(written: VariableValue, value: object, has_schema: bool = True) -> VariableValue:
-    """Names the sender of the `written` form of a value. Records have their schema, and plain data counts as JSON.
+    """Names the sender of the `written` form of a value. Records have their schema, and plain data has none.
 
     Without `has_schema`, only plain data gets a sender, because the caller has compared the records itself.
     """
     annotation = annotation_of_records(value)
     if annotation is None:
-        return with_sender(written, SenderKind.JSON) if type(value) in (dict, list, tuple) else written
+        return with_sender(written, SenderKind.PYTHON) if type(value) in (dict, list, tuple) else written
     return with_sender(written, SenderKind.PYTHON, _schema_text(annotation)) if has_schema else written
 
 
