@@ -176,6 +176,8 @@ class CompiledWorkflow:
     """Whether `keeps_tuple_slices` may change its shortcuts."""
     indirect_tasks: tuple[AnyTask, ...] = ()
     """The tasks that it can only await if they are among the `task_methods` of its choices."""
+    former_digest: str = ""
+    """The digest of the code that 0.4.0 compiles from the same source, without `task_methods` and `encodes_files`."""
     choices: FreezingChoices = field(default_factory=FreezingChoices)
     """The choices with which the workflow was compiled."""
 

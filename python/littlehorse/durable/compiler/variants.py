@@ -46,6 +46,7 @@ def _with_earlier_variants(definition: AnyWorkflow) -> CompiledWorkflow:
         earlier = earlier.with_newest(compiled.code)
         compiled = _corrected(definition, compiled)
     assert compiled.code is not None
+    former_digest = compiled.code.bundle.code_digest
     if compiled.indirect_tasks:
         earlier = earlier.with_newest(compiled.code)
         compiled = apply_passes(definition, replace(compiled.choices, task_methods=compiled.indirect_tasks))
@@ -55,7 +56,8 @@ def _with_earlier_variants(definition: AnyWorkflow) -> CompiledWorkflow:
         compiled = apply_passes(definition, replace(compiled.choices, encodes_files=True))
     assert compiled.code is not None
     settings = tuple(setting for setting in compiled.stored_settings if not setting.is_constant)
-    return replace(compiled, stored_settings=settings, code=replace(compiled.code, earlier_variants=earlier))
+    code = replace(compiled.code, earlier_variants=earlier)
+    return replace(compiled, stored_settings=settings, code=code, former_digest=former_digest)
 
 
 def _corrected(definition: AnyWorkflow, released: CompiledWorkflow) -> CompiledWorkflow:

@@ -32,9 +32,14 @@ from littlehorse.durable.deploying._stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.callees import Binding
 from littlehorse.durable.deploying.check.exceptions import Caught, Raised
 from littlehorse.durable.deploying.check.names import words_of_bundle
-from littlehorse.durable.deploying.stored_code import ExpectedWorkers, has_code, put_with_code, put_without_code
+from littlehorse.durable.deploying.stored_code import (
+    ExpectedWorkers,
+    has_code,
+    has_source,
+    put_with_code,
+    put_without_code,
+)
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS, has_task_def
-from littlehorse.durable.format.bundle import Bundle
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.values.converter.json_schema import FORMAT_BOUNDS, Schema
@@ -176,7 +181,7 @@ class Registration(Workflow):
         code = self.compiled.code
         if code is None:
             return
-        self._check_awaits(code.bundle, call)
+        self._check_awaits(call)
         stored = None
         with ignoring(PERMISSION_DENIED):
             stored = self._stored(call)
@@ -190,7 +195,7 @@ class Registration(Workflow):
                 f"{shown_path(place.file)}:{place.line} by itself. Its new runs wait until `lh work` serves it"
             )
 
-    def _check_awaits(self, bundle: Bundle, call: Call) -> None:
+    def _check_awaits(self, call: Call) -> None:
         """Raises CompileError for a forgotten `await`.
 
         If the same code is already deployed, it only warns, so that the workers of that code can still start.
@@ -199,7 +204,7 @@ class Registration(Workflow):
             return
         first, *others = self.compiled.forgotten_awaits
         stored = self._stored(call)
-        if stored is None or not has_code(stored, bundle):
+        if stored is None or not has_source(stored, self.compiled):
             raise CompileError(first.reason, Location(first.file, first.line), others=others)
         for error in self.compiled.forgotten_awaits:
             self.warn(f"Workflow {self.name}: {error}")
@@ -235,7 +240,7 @@ class Registration(Workflow):
         for text in (*shown_values(code.bundle, self.compiled.tasks, self.compiled.children), *self.compiled.warnings):
             self.warn(f"Workflow {self.name}: {text}")
         assert code.provenance is not None
-        self._compiler = self._deployed_compiler(code.bundle, stored_before) or code.provenance["compiler"]
+        self._compiler = self._deployed_compiler(stored_before) or code.provenance["compiler"]
         bundle = code.bundle.with_provenance({**code.provenance, "compiler": self._compiler})
         try:
             put = partial(put_with_code, bundle=bundle, config=config, timeout=CALL_SECONDS)
@@ -251,7 +256,7 @@ class Registration(Workflow):
             if not self._keeps_earlier_release(stored_before, advice):
                 raise DeploymentError(f"Workflow {self.name} cannot run yet, because {advice}") from error
 
-    def _deployed_compiler(self, bundle: Bundle, call: Call) -> int | None:
+    def _deployed_compiler(self, call: Call) -> int | None:
         """Returns the compiler of the latest version if that has the same code, which keeps its rules (03/E-6450).
 
         The number is taken from the WfSpec, because a deployment replaces the stored bundle and may not read it.
@@ -259,7 +264,7 @@ class Registration(Workflow):
         stored = None
         with ignoring(PERMISSION_DENIED):
             stored = self._stored(call)
-        if stored is None or not has_code(stored, bundle):
+        if stored is None or not has_source(stored, self.compiled):
             return None
         return int(schemas_of(stored).get(COMPILER_KEY, _UNRECORDED_COMPILER))
 

@@ -15,6 +15,7 @@ states of a version's runs may be trusted, although no worker with that key has 
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import calls_on, rpc_on
@@ -33,6 +34,9 @@ from littlehorse.definitions.spec_extensions import activation_header, is_resuma
 from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.model import PutWfSpecRequest, WfSpec, WfSpecId
+
+if TYPE_CHECKING:
+    from littlehorse.durable.compiler import CompiledWorkflow
 
 ListedVersion = ListWfSpecCodeResponse.Version
 
@@ -74,6 +78,13 @@ def put_without_code(request: PutWfSpecRequest, config: LHConfig, timeout: float
 def has_code(version: WfSpec, bundle: Bundle) -> bool:
     """Returns whether a stored version has the code of a bundle. Their computed constants may differ."""
     return is_resumable(version) and digests_in(activation_header(version))[0] == bundle.code_digest
+
+
+def has_source(version: WfSpec, workflow: CompiledWorkflow) -> bool:
+    """Returns whether a stored version has the code of a workflow, as this release or 0.4.0 compiles it."""
+    if workflow.code is None or not is_resumable(version):
+        return False
+    return digests_in(activation_header(version))[0] in (workflow.code.bundle.code_digest, workflow.former_digest)
 
 
 def is_far_from_workers(config: LHConfig) -> bool:

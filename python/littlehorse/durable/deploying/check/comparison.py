@@ -52,7 +52,7 @@ from littlehorse.durable.deploying.check.removals import RemovalCheck
 from littlehorse.durable.deploying.check.shared_events import check_receivers, new_receivers
 from littlehorse.durable.deploying.check.task_defs import TaskDefCheck
 from littlehorse.durable.deploying.plan import Plan
-from littlehorse.durable.deploying.stored_code import has_code
+from littlehorse.durable.deploying.stored_code import has_source
 from littlehorse.durable.deploying.task_schemas import function_id
 from littlehorse.model import (
     ExternalEventDefId,
@@ -295,8 +295,10 @@ class DeploymentCheck:
 
     def _gets_present_rules(self, latest: WfSpec) -> bool:
         """Returns whether this is the first change to code that a release up to 0.4.0 has deployed (03/E-6450)."""
-        bundle = self._deployment.bundles.get(latest.id.name)
-        return bundle is not None and not has_present_rules(schemas_of(latest)) and not has_code(latest, bundle)
+        if latest.id.name not in self._deployment.bundles or has_present_rules(schemas_of(latest)):
+            return False
+        compiled = next(each.compiled for each in self._deployment.registrations if each.name == latest.id.name)
+        return not has_source(latest, compiled)
 
     def _replaced(self, name: str) -> WfSpec | None:
         """Returns the stored version that this deployment replaces, which is the latest version of the workflow.
