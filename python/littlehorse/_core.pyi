@@ -283,10 +283,15 @@ def copy_log(data_dir: str, stores: Sequence[Store | None], target: str, /, *, a
     `data_dir` is the original: a backup, or the directory of a stopped server, whose lock the caller holds.
     """
 
-def restore_until(archives: Sequence[ArchivedLog], target: str, /, *, cluster: bytes, until_ms: int) -> None:
+def restore_until(
+    archives: Sequence[ArchivedLog], target: str, /, *, cluster: bytes, until_ms: int
+) -> list[tuple[int, int, int, bool]]:
     """Brings the copied stores of backups to a later moment; writes log and identity of their directory `target`.
 
     `archives` has the logs of servers of `cluster`. OSError: damage, a full disk, or an archive that ends too early.
+
+    Returns the places at which the times in a log go back, if they make the moment uncertain: the shard, the times
+    before and after that place, and whether the entries before it were applied although their times are later.
     """
 
 def init_logging(as_json: bool, /) -> None:

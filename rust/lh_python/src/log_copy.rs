@@ -146,6 +146,7 @@ pub struct ArchivedLog {
 }
 
 /// Brings the copied stores of a backup to a later moment, and writes the log and identity of their new data directory.
+/// Returns the set-backs of clocks that make the moment uncertain, as `_core.pyi` describes them.
 #[pyfunction]
 #[pyo3(signature = (archives, target, /, *, cluster, until_ms))]
 pub fn restore_until(
@@ -154,7 +155,7 @@ pub fn restore_until(
     target: PathBuf,
     cluster: [u8; 16],
     until_ms: i64,
-) -> PyResult<()> {
+) -> PyResult<Vec<(u32, i64, i64, bool)>> {
     let to_server = |ArchivedLog { directory, first, last, end, stores }| ArchivedServer {
         log: directory,
         first,
@@ -162,7 +163,8 @@ pub fn restore_until(
         stores: python_stores(stores),
     };
     let servers = archives.into_iter().map(to_server).collect();
-    py.detach(|| archive::restore_until(servers, cluster, until_ms, &target)).map_err(errors::start_error)
+    let found = py.detach(|| archive::restore_until(servers, cluster, until_ms, &target));
+    Ok(found.map_err(errors::start_error)?.iter().map(|it| (it.shard, it.from_ms, it.to_ms, it.is_passed)).collect())
 }
 
 /// Carries over the votes and acknowledgements of this server to the log of a copy that another member has made for it;

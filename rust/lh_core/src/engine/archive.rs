@@ -18,7 +18,7 @@ use crate::{
     environment::{DirectoryDisk, SystemClock, SystemEntropy},
     ports::Store,
     shard::{
-        archive::{ArchiveError, ArchivedLog, ArchivedShards, ReplayEnd, replay_until},
+        archive::{ArchiveError, ArchivedLog, ArchivedShards, ReplayEnd, ReplayOutcome, StampSetBack, replay_until},
         log::{HardState, LastWrite, Log, LogConfig, LogError, LogRecord, RecordKind},
     },
 };
@@ -36,11 +36,17 @@ pub struct ArchivedServer {
 }
 
 /// Applies everything that the archived servers of `cluster` had logged by `until_ms` to the stores. Then writes an
-/// identity and a log that continues them to the directory `target`, which has neither.
+/// identity and a log that continues them to the directory `target`, which has neither. Returns the set-backs of clocks
+/// that make the moment uncertain.
 ///
 /// # Errors
 /// The archive is damaged or ends too early, or a disk fails. The stores must be deleted then.
-pub fn restore_until(servers: Vec<ArchivedServer>, cluster: [u8; 16], until_ms: i64, target: &Path) -> io::Result<()> {
+pub fn restore_until(
+    servers: Vec<ArchivedServer>,
+    cluster: [u8; 16],
+    until_ms: i64,
+    target: &Path,
+) -> io::Result<Vec<StampSetBack>> {
     write_copy(servers, cluster, &ReplayEnd::Moment(until_ms), target, DirectoryRole::Server)
 }
 
@@ -57,7 +63,7 @@ pub fn back_up_until(
     indexes: BTreeMap<u32, u64>,
     target: &Path,
 ) -> io::Result<()> {
-    write_copy(vec![server], cluster, &ReplayEnd::Indexes(indexes), target, DirectoryRole::Backup)
+    write_copy(vec![server], cluster, &ReplayEnd::Indexes(indexes), target, DirectoryRole::Backup).map(drop)
 }
 
 fn write_copy(
@@ -66,7 +72,7 @@ fn write_copy(
     end: &ReplayEnd,
     target: &Path,
     role: DirectoryRole,
-) -> io::Result<()> {
+) -> io::Result<Vec<StampSetBack>> {
     let run_shards = servers.first().map_or(0, |server| server.stores.len().saturating_sub(1)) as u32;
     let mut sources = Vec::new();
     for server in servers {
@@ -80,11 +86,12 @@ fn write_copy(
         let stores = numbers.zip(server.stores).filter_map(|(shard, store)| Some((shard, store?))).collect();
         sources.push(ArchivedShards { log, stores });
     }
-    let ends = replay_until(sources, run_shards, end).map_err(into_io_error)?;
+    let ReplayOutcome { ends, set_backs } = replay_until(sources, run_shards, end).map_err(into_io_error)?;
     let mut identity = Identity::new(run_shards, Some(cluster), &SystemClock::new(), &SystemEntropy);
     let log_end = write_log(&ends, identity.cluster, target).map_err(|error| into_io_error(error.into()))?;
     identity.log_end = (role == DirectoryRole::Backup).then_some(log_end);
-    identity.write(target, role)
+    identity.write(target, role)?;
+    Ok(set_backs)
 }
 
 /// Writes a log without entries, which begins after those that the stores have; returns its end.

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import shutil
 from collections.abc import Iterator, Mapping
+from datetime import datetime
 from pathlib import Path
 
 from littlehorse.server import engine, ports
 from littlehorse.server._engine_values import ArchivedLog
 from littlehorse.server.backup.restore.sources import LogRange, Origin, Source
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.internal.record_pb2 import SlotTable
 from littlehorse.server.storage.data_copy import require_space
 from littlehorse.server.storage.stored_state import load_applied, write_applied
 from littlehorse.shard.store import ERASED_MARKER, Store, StoreMemory
+
+logger = logging.getLogger(__name__)
 
 # Memory for the stores while the log is applied to them.
 STORES_BYTES = 256 << 20
@@ -27,6 +32,7 @@ class Replay:
         self.origin = origin
         self.scratch = scratch
         self._logs: dict[Source, LogRange] = {}
+        self._reported: set[str] = set()
 
     @contextlib.contextmanager
     def fetched(self, targets: Mapping[int, Path]) -> Iterator[dict[int, Store]]:
@@ -60,9 +66,29 @@ class Replay:
         unused = self.scratch / "unused"
         unused.mkdir()
         try:
-            engine.restore_until(logs, str(target or unused), cluster=origin.cluster, until_ms=until_ms)
+            set_backs = engine.restore_until(logs, str(target or unused), cluster=origin.cluster, until_ms=until_ms)
         finally:
             shutil.rmtree(unused)
+        for text in (_describe_set_back(*it) for it in set_backs if until_ms == origin.until_ms):
+            if text not in self._reported:
+                self._reported.add(text)
+                # `lh` shows no lower level.
+                logger.error("%s", text)
+
+
+def _describe_set_back(shard: int, from_ms: int, to_ms: int, is_passed: bool) -> str:
+    before, after = (
+        datetime.fromtimestamp(it / 1000).astimezone().isoformat(" ", "seconds") for it in (from_ms, to_ms)
+    )
+    name = "metadata" if shard == METADATA_SHARD else shard
+    effect = (
+        "The restored state includes the entries before that step, although they have later times than the moment. "
+        f"If the clock was wrong after the step instead, it is too new: choose a moment before {after}."
+        if is_passed
+        else "The restored state lacks entries from before that step. If the clock was already ahead at the moment, "
+        "it is too old: check it, or choose a moment after the clock was corrected."
+    )
+    return f"The times in the log of shard {name} go back from {before} to {after}, so a clock was wrong. {effect}"
 
 
 def keep_slots(store: Store, copied_shards: int, run_shards: int) -> None:

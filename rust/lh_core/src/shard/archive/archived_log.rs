@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use super::set_backs::SetBackSearch;
 use crate::{
     ports::Disk,
     shard::log::{ClusterId, LogEntry, LogError, SegmentReader, segment_name, segment_sequences},
@@ -27,6 +28,8 @@ pub struct ArchivedLogReader {
     /// contains. Its own entries from that index on are void: a new leader has replaced them before they were
     /// committed.
     unread: Vec<(u64, BTreeMap<u32, u64>)>,
+    /// The set-backs in all segments.
+    pub set_backs: SetBackSearch,
 }
 
 impl ArchivedLog {
@@ -43,9 +46,10 @@ impl ArchivedLog {
             }
         }
         let mut reader = SegmentReader::new(&self.cluster);
-        let mut first_entries = Vec::new();
+        let (mut first_entries, mut set_backs) = (Vec::new(), SetBackSearch::default());
         for sequence in sequences {
             let entries = self.read(&mut reader, sequence)?;
+            entries.iter().for_each(|(shard, entries)| set_backs.add(*shard, entries));
             let first = |(shard, entries): (u32, Vec<LogEntry>)| Some((shard, entries.first()?.index));
             first_entries.push((sequence, entries.into_iter().filter_map(first).collect::<BTreeMap<u32, u64>>()));
         }
@@ -58,7 +62,7 @@ impl ArchivedLog {
             }
         }
         let reader = SegmentReader::new(&self.cluster);
-        Ok(ArchivedLogReader { log: self, reader, unread })
+        Ok(ArchivedLogReader { log: self, reader, unread, set_backs })
     }
 
     fn read(&self, reader: &mut SegmentReader, sequence: u64) -> Result<Vec<(u32, Vec<LogEntry>)>, LogError> {

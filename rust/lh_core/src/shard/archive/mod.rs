@@ -4,6 +4,7 @@
 //!   archived_log.rs   reads the log of one server, and leaves out entries that a new leader has replaced
 //!   shard_replay.rs   applies the entries of one shard to its store, as a server does after a crash
 //!   causality.rs      finds shards that lack what others have received from them
+//!   set_backs.rs      finds the entries at which the time of a shard goes back
 //! ```
 //!
 //! Each shard gets its entries up to the moment, by the clock of its leader. The clocks of servers differ a little, so a
@@ -12,6 +13,7 @@
 
 mod archived_log;
 mod causality;
+mod set_backs;
 mod shard_replay;
 #[cfg(test)]
 mod tests;
@@ -21,6 +23,7 @@ use std::{collections::BTreeMap, sync::Arc};
 pub use archived_log::ArchivedLog;
 use archived_log::ArchivedLogReader;
 use lh_machine::MachineConfig;
+pub use set_backs::StampSetBack;
 use shard_replay::ShardReplay;
 
 use crate::{
@@ -82,8 +85,16 @@ pub enum ReplayEnd {
     Indexes(BTreeMap<u32, u64>),
 }
 
-/// Applies all entries up to `end` to the stores, and persists them. Returns index and term of the last
-/// entry by shard. `run_shards` is the number of run shards.
+/// Where a replay has ended.
+#[derive(Debug)]
+pub struct ReplayOutcome {
+    /// Index and term of the last entry, by shard.
+    pub ends: BTreeMap<u32, (u64, u64)>,
+    /// The set-backs because of which a shard may be at another moment than the wanted one.
+    pub set_backs: Vec<StampSetBack>,
+}
+
+/// Applies all entries up to `end` to the stores, and persists them. `run_shards` is the number of run shards.
 ///
 /// # Errors
 /// [`ArchiveError`]. The stores must be deleted then.
@@ -91,14 +102,16 @@ pub fn replay_until(
     sources: Vec<ArchivedShards>,
     run_shards: u32,
     end: &ReplayEnd,
-) -> Result<BTreeMap<u32, (u64, u64)>, ArchiveError> {
+) -> Result<ReplayOutcome, ArchiveError> {
     let mut shards = BTreeMap::new();
     let mut readers = Vec::new();
     for (number, source) in sources.into_iter().enumerate() {
+        let mut reader = source.log.open()?;
         for (shard, store) in source.stores {
-            shards.insert(shard, (number, ShardReplay::open(MachineConfig { shard, run_shards }, store)?));
+            let replay = ShardReplay::open(MachineConfig { shard, run_shards }, store)?;
+            shards.insert(shard, (number, replay.with_set_backs(reader.set_backs.take(shard))));
         }
-        readers.push(source.log.open()?);
+        readers.push(reader);
     }
     for (number, reader) in readers.iter_mut().enumerate() {
         let mut is_complete = false;
@@ -119,7 +132,9 @@ pub fn replay_until(
             return Err(ArchiveError::Ends { shard });
         }
     }
-    shards.into_iter().map(|(shard, (_, replay))| Ok((shard, replay.finish()?))).collect()
+    let set_backs = shards.values().flat_map(|(_, replay)| replay.uncertain_set_backs()).collect();
+    let ends = shards.into_iter().map(|(shard, (_, replay))| Ok((shard, replay.finish()?)));
+    Ok(ReplayOutcome { ends: ends.collect::<Result<_, ArchiveError>>()?, set_backs })
 }
 
 /// Gives the entries of the next segment to their shards; returns false if there is none.

@@ -11,7 +11,7 @@ use lh_machine::{
 };
 use prost::Message;
 
-use super::{ArchiveError, ReplayEnd};
+use super::{ArchiveError, ReplayEnd, StampSetBack};
 use crate::{
     ports::Store,
     shard::{batching::chunks::ChunkAssembler, doctor::apply_batch, log::LogEntry, opening::open},
@@ -33,20 +33,37 @@ pub struct ShardReplay {
     /// By shard: the last message that it has confirmed to this one.
     acknowledged: BTreeMap<u32, u64>,
     unflushed: usize,
+    /// Time of the last applied entry, which may have no command.
+    last_ms: i64,
+    /// The set-backs in the whole log of the shard.
+    set_backs: Vec<StampSetBack>,
 }
 
 impl ShardReplay {
     /// Loads the state of a shard from its store.
     pub fn open(config: MachineConfig, store: Arc<dyn Store>) -> Result<Self, ArchiveError> {
+        let (shard, state) = (config.shard, open::load(config, &store)?);
         Ok(Self {
-            shard: config.shard,
-            state: open::load(config, &store)?,
+            shard,
+            last_ms: state.applied().last_stamp_ms,
+            state,
             store,
             chunks: ChunkAssembler::default(),
             pending: VecDeque::new(),
             acknowledged: BTreeMap::new(),
             unflushed: 0,
+            set_backs: Vec::new(),
         })
+    }
+
+    /// Sets the places at which the times in the shard's log go back.
+    pub fn with_set_backs(self, set_backs: Vec<StampSetBack>) -> Self {
+        Self { set_backs, ..self }
+    }
+
+    /// Returns the set-backs that make the end of the replay uncertain: those that it has passed, and those that follow.
+    pub fn uncertain_set_backs(&self) -> impl Iterator<Item = StampSetBack> {
+        self.set_backs.iter().copied().filter(|it| it.is_passed || it.index > self.applied().index + 1)
     }
 
     /// Returns the progress of the shard.
@@ -78,7 +95,9 @@ impl ShardReplay {
     pub fn apply_until(&mut self, end: &ReplayEnd) -> Result<bool, ArchiveError> {
         while let Some(entry) = self.pending.front() {
             let is_later = match end {
-                ReplayEnd::Moment(until_ms) => !entry.is_membership && stamp_ms(entry).is_some_and(|ms| ms > *until_ms),
+                ReplayEnd::Moment(until_ms) => {
+                    stamp_ms(entry).is_some_and(|ms| ms > *until_ms) && !self.pass_wrong_times(*until_ms)
+                }
                 ReplayEnd::Indexes(last) => last.get(&self.shard).is_none_or(|last| entry.index > *last),
             };
             if is_later {
@@ -87,6 +106,19 @@ impl ShardReplay {
             self.apply_next()?;
         }
         Ok(false)
+    }
+
+    /// Returns whether the next entry belongs to the moment although its time is later, and notes the reason.
+    ///
+    /// That is so if the log returns to a time between the last applied entry and the moment, as it does when a clock
+    /// that was ahead has been corrected. A return to a still earlier time suggests a clock that is behind instead.
+    fn pass_wrong_times(&mut self, until_ms: i64) -> bool {
+        let (index, last_ms) = (self.state.applied().index, self.last_ms);
+        let next = self.set_backs.iter_mut().find(|it| it.index > index && it.to_ms <= until_ms);
+        next.is_some_and(|it| {
+            it.is_passed |= last_ms <= it.to_ms || last_ms > until_ms;
+            it.is_passed
+        })
     }
 
     /// Applies the next entry; returns false if there is none.
@@ -101,6 +133,7 @@ impl ShardReplay {
             let batch = self.chunks.decode_entry(&entry.data).map_err(|error| describe(error.to_string()))?;
             apply_batch(&mut self.state, &self.store, &batch).map_err(describe)?;
             batch.commands.iter().for_each(|command| self.record_acknowledgement(command));
+            self.last_ms = batch.stamp.map_or(self.last_ms, |stamp| stamp.now_ms);
         }
         self.state.set_applied(entry.index, entry.term);
         self.unflushed += 1;
@@ -135,13 +168,16 @@ impl ShardReplay {
     }
 }
 
-/// Returns the time of an entry. The first entry of a leader has none.
-fn stamp_ms(entry: &LogEntry) -> Option<i64> {
+/// Returns the time of an entry. The first entry of a leader has none, nor has a change of the members.
+pub fn stamp_ms(entry: &LogEntry) -> Option<i64> {
     /// The part of a [`Batch`] that is needed here.
     #[derive(Clone, PartialEq, Message)]
     struct StampedEntry {
         #[prost(message, optional, tag = "1")]
         stamp: Option<lh_machine::Stamp>,
+    }
+    if entry.is_membership {
+        return None;
     }
     // An entry that cannot be decoded is reported when it is applied.
     StampedEntry::decode(entry.data.as_slice()).ok()?.stamp.map(|stamp| stamp.now_ms)

@@ -47,7 +47,7 @@ fn restore(log: ArchivedLog, until_ms: i64) -> Result<(u64, u64), ArchiveError> 
 fn replay_to(log: ArchivedLog, end: &ReplayEnd) -> Result<(u64, u64), ArchiveError> {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
     let stores = BTreeMap::from([(0, store)]);
-    replay_until(vec![ArchivedShards { log, stores }], 1, end).map(|ends| ends[&0])
+    replay_until(vec![ArchivedShards { log, stores }], 1, end).map(|outcome| outcome.ends[&0])
 }
 
 /// A moment includes the entries of its millisecond, and none of later ones, in whichever segment they are.
@@ -57,6 +57,47 @@ fn entries_are_applied_up_to_the_moment() {
     for (until_ms, last) in [(10, 1), (19, 1), (20, 2), (1_234, 123), (5_000, 200)] {
         assert_eq!(restore(archived(&writes), until_ms).unwrap(), (last, 1));
     }
+}
+
+/// Returns the last entry of a restore, and for each set-back that it reports whether it has passed it.
+fn restore_with_set_backs(writes: &[LogRecord], until_ms: i64) -> (u64, Vec<bool>) {
+    let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
+    let source = ArchivedShards { log: archived(writes), stores: BTreeMap::from([(0, store)]) };
+    let outcome = replay_until(vec![source], 1, &ReplayEnd::Moment(until_ms)).unwrap();
+    (outcome.ends[&0].0, outcome.set_backs.iter().map(|it| it.is_passed).collect())
+}
+
+/// Returns an entry for each second. The clock is wrong by `offset_ms` from the 51st to the 150th.
+fn with_wrong_clock(offset_ms: i64) -> Vec<LogRecord> {
+    let time_ms = |index: i64| 10_000_000 + index * 1_000 + if (51..=150).contains(&index) { offset_ms } else { 0 };
+    (1..=200).map(|index| entry(index, 1, time_ms(index as i64))).collect()
+}
+
+/// Entries of a leader whose clock was ahead do not end a replay to a moment after the correction.
+#[test]
+fn a_clock_that_was_ahead_does_not_end_a_replay() {
+    assert_eq!(restore_with_set_backs(&with_wrong_clock(3_600_000), 10_180_000), (180, vec![true]));
+}
+
+/// The log does not say which entries belong to a moment at which the clock was wrong.
+#[test]
+fn a_moment_before_a_set_back_is_reported() {
+    assert_eq!(restore_with_set_backs(&with_wrong_clock(3_600_000), 10_100_000), (50, vec![false]));
+    assert_eq!(restore_with_set_backs(&with_wrong_clock(0), 10_100_000), (100, vec![]));
+}
+
+/// A later leader whose clock is behind does not bring later entries into a moment.
+#[test]
+fn a_clock_that_is_behind_does_not_extend_a_replay() {
+    assert_eq!(restore_with_set_backs(&with_wrong_clock(-3_600_000), 10_030_000), (30, vec![false]));
+}
+
+/// A set-back among entries that a new leader has replaced is void.
+#[test]
+fn a_replaced_set_back_is_left_out() {
+    let mut writes = with_wrong_clock(3_600_000);
+    writes.extend((151..=160).map(|index| entry(index, 2, 14_000_000)));
+    assert_eq!(restore_with_set_backs(&writes, 10_180_000), (50, vec![]));
 }
 
 /// An index ends a replay also among entries of the same millisecond.
