@@ -144,7 +144,7 @@ def test_a_value_that_was_set_before_the_form_is_shown(staff: Staff, kind: str) 
     run = staff.client("ops").start(copying, 9000)
     if kind == "rerun":
         eventually(lambda: staff.call("ops", "GetWfRun", run.wf_run_id).thread_runs[0].current_node_position > 2, "go")
-        run = run.rerun("check", variables={"euros": 900})
+        run = run.rerun("check", variables={"euros": 900}, force=True)
     else:
         run.set_variable("euros", 900)
     run.send_event("go")

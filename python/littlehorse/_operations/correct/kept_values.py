@@ -1,8 +1,8 @@
 """Finds the places in a Python workflow that keep the old value of a corrected variable (03/E-1824).
 
 A correction replaces the variable, and the inputs of open tasks that the server reads from it. It cannot reach a value
-that the code has already computed from the variable, as in `charge(total * 2)`, or one that an inner function has
-taken. This module searches the source for such lines, so that the operator can be warned.
+that the code has already computed from the variable, as in `charge(total * 2)`, or one that an inner function, a helper
+or another variable has taken. This module searches the source for such lines, so that the operator can be warned.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 
 
 def kept_values(call: Call, id: WfSpecId, name: str) -> list[str]:
-    """Returns a sentence, without a full stop, if inner functions or calls of tasks may keep the old value."""
+    """Returns a sentence, without a full stop, if functions, variables or calls of tasks may keep the old value."""
     program = fetch_program(call, id)
     wf_spec: WfSpec | None = find(call, "GetWfSpec", id, *ABSENT_CODES) if program else None
     if program is None or wf_spec is None or (main := program.definition()) is None:
@@ -31,6 +31,7 @@ def kept_values(call: Call, id: WfSpecId, name: str) -> list[str]:
     inner = (it for it in ast.walk(main) if it is not main and isinstance(it, _FUNCTIONS))
     own = {it for each in ast.iter_child_nodes(main) for it in _mentions(each, shown)}
     kept = {it for each in inner for it in own.intersection(ast.walk(each))}
+    kept |= own.intersection(_copied(program, main, shown))
     for node in (it for it in ast.walk(main) if isinstance(it, ast.Call)):
         if (task := tasks.get((node.end_lineno or 0, node.end_col_offset or 0))) is not None:
             given = [found for it in (*node.args, *node.keywords) if (found := own.intersection(ast.walk(it)))]
@@ -41,6 +42,31 @@ def kept_values(call: Call, id: WfSpecId, name: str) -> list[str]:
         return []
     places = f"line{'s' * (len(lines) > 1)} {', '.join(map(str, lines))} of {program.functions[0].file}"
     return [f"What has already been taken from {shown} in {places} keeps the old value, also in a rescued step"]
+
+
+def _copied(program: Program, main: ast.AST, name: str) -> Iterator[ast.AST]:
+    """Yields the expressions whose values the workflow function passes to other functions or stores under other names.
+
+    The arguments of steps are left out, unless a helper gets them.
+    """
+    helpers, ends = {it.name for it in program.functions[1:]}, set(program.call_ends.values())
+    pending = [(it, False) for it in ast.iter_child_nodes(main)]
+    while pending:
+        node, is_copied = pending.pop()
+        match node:
+            case ast.Name() if is_copied:
+                yield node
+            case ast.Call():
+                names = {getattr(it, "id", getattr(it, "attr", "")) for it in (node.func, *node.args)}
+                is_step = (node.end_lineno, node.end_col_offset) in ends
+                is_copied = bool(names & helpers) or (is_copied and not is_step)
+            case ast.Assign([ast.Name(id)]) | ast.AugAssign(ast.Name(id)) | ast.AnnAssign(ast.Name(id)) if id == name:
+                is_copied = False
+            case ast.Await() | ast.NamedExpr():
+                is_copied = True
+            case ast.stmt():
+                is_copied = not isinstance(node, (ast.If, ast.While, ast.Return, ast.Raise, ast.Assert))
+        pending += ((it, is_copied) for it in ast.iter_child_nodes(node))
 
 
 def arguments_with(program: Program, step: str, name: str) -> list[ast.expr]:

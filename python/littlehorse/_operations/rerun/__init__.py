@@ -1,7 +1,7 @@
 """Starts a new run with the history of another one up to a step (03/E-755).
 
 `find_step` finds the step that a user names, and `repeated_steps` says what a rerun from there would execute again.
-`old_arguments` finds the steps that its new values would not reach.
+`old_arguments` finds the steps that its new values would not reach, and `parameters` those among them in helpers.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from littlehorse._operations import replays
+from littlehorse._operations.correct.kept_values import kept_values
 from littlehorse._operations.migrate import stored_plans
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._operations.rerun.old_arguments import OldArgument, old_arguments, refusal_of
@@ -19,7 +20,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     RerunWfRunRequest,
 )
 from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
-from littlehorse.connection.reads import ABSENT_CODES, Call, ignoring
+from littlehorse.connection.reads import ABSENT_CODES, Call, find, ignoring
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     NodeRunId,
@@ -74,6 +75,9 @@ def check(call: Call, request: RerunWfRunRequest) -> str:
     if not _check_on_server(call, request):
         return "The rerun may still be refused: a server of an earlier release cannot check that in advance."
     warnings = _check_arguments(call, request)
+    with ignoring(*ABSENT_CODES):
+        for name in sorted(request.variables):
+            warnings += kept_values(call, call("GetWfRun", request.wf_run_id).wf_spec_id, name)
     if request.uses_latest:
         warnings.append("A worker checks the new code only when the rerun starts, and may still refuse it.")
     return "\n".join(warnings)
@@ -90,7 +94,7 @@ def _check_on_server(call: Call, request: RerunWfRunRequest) -> bool:
 
 
 def _check_arguments(call: Call, request: RerunWfRunRequest) -> list[str]:
-    """Returns warnings about steps that may keep old values. Raises OperationRefused if a child run surely would."""
+    """Returns warnings about steps that may keep old values. Raises OperationRefused if a step surely would."""
     found: list[OldArgument] = []
     with ignoring(*ABSENT_CODES):
         found = _old_arguments(call, request) if request.variables else []
@@ -106,13 +110,16 @@ def _old_arguments(call: Call, request: RerunWfRunRequest) -> list[OldArgument]:
     if (program := fetch_program(call, run.wf_spec_id)) is None:
         return []
     id = NodeRunId(wf_run_id=run.id, thread_run_number=request.thread_run_number, position=request.position)
-    return old_arguments(program, list_node_runs(call, run.id), call("GetNodeRun", id), request.variables)
+    nodes, first = list_node_runs(call, run.id), call("GetNodeRun", id)
+    return old_arguments(
+        program, nodes, first, request.variables, lambda it: find(call, "GetTaskRun", it, *ABSENT_CODES)
+    )
 
 
 def execute(call: Call, request: RerunWfRunRequest) -> Outcome:
     """Starts a rerun.
 
-    Raises OperationRefused if it cannot use the latest version although it must, or a child would get an old value.
+    Raises OperationRefused if it cannot use the latest version although it must, or a step would get an old value.
     """
     warnings = _check_arguments(call, request)
     if request.uses_latest:

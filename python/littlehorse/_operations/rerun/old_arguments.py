@@ -1,18 +1,20 @@
 """Finds the steps that a rerun would repeat with old values (03/E-1826).
 
-The server repeats a step that a worker has chosen with its recorded arguments. Only those of a task are computed again.
+The server repeats a step that a worker has chosen with its recorded arguments. Only those of a task are computed again,
+and only if its call reads the variable itself, which a call in a helper cannot.
 """
 
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import takewhile
 from typing import NamedTuple
 
 from littlehorse._operations.correct.kept_values import arguments_with
+from littlehorse._operations.rerun.parameters import is_passed_as_parameter
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
-from littlehorse.model import NodeRun, VariableValue
+from littlehorse.model import NodeRun, TaskRun, TaskRunId, VariableValue
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.program import Program
 from littlehorse.runs.story.resumable.step_context import context_of
@@ -24,7 +26,7 @@ class OldArgument(NamedTuple):
     step: str
     variable: str
     is_certain: bool
-    """Whether a child run got the variable itself, with another value. A field of it, say, may be unchanged."""
+    """Whether a child run or a task got the variable itself, with another value. A field of it may be unchanged."""
 
     def sentence(self) -> str:
         """Describes it, without a full stop."""
@@ -33,15 +35,27 @@ class OldArgument(NamedTuple):
 
 
 def old_arguments(
-    program: Program, nodes: list[NodeRun], first: NodeRun, variables: Mapping[str, VariableValue]
+    program: Program,
+    nodes: list[NodeRun],
+    first: NodeRun,
+    variables: Mapping[str, VariableValue],
+    read_task: Callable[[TaskRunId], TaskRun | None],
 ) -> list[OldArgument]:
     """Returns the new values that may not reach the first steps of a rerun. `nodes` are the steps of the old run."""
     found = []
     for step in _repeated_as_recorded(nodes, first):
         for name, value in sorted(variables.items()):
-            arguments = arguments_with(program, step.node_name, name)
-            if arguments and value not in step.run_child_wf.inputs.values():
-                is_certain = step.HasField("run_child_wf") and any(isinstance(it, ast.Name) for it in arguments)
+            is_passed = is_passed_as_parameter(program, step, name)
+            if step.HasField("task"):
+                task = read_task(step.task.task_run_id) if is_passed else None
+                inputs = [] if task is None else [it.value for it in task.input_variables]
+                is_certain = is_old = bool(inputs) and value not in inputs
+            else:
+                arguments = arguments_with(program, step.node_name, name)
+                is_old = (is_passed or bool(arguments)) and value not in step.run_child_wf.inputs.values()
+                is_whole = is_passed or any(isinstance(it, ast.Name) for it in arguments)
+                is_certain = step.HasField("run_child_wf") and is_whole
+            if is_old:
                 found.append(OldArgument(node_title(step.node_name), program.variables.get(name, name), is_certain))
     return list(dict.fromkeys(found))
 
@@ -53,7 +67,7 @@ def refusal_of(found: Iterable[OldArgument]) -> str:
 
 
 def _repeated_as_recorded(nodes: list[NodeRun], first: NodeRun) -> Iterator[NodeRun]:
-    """Yields the steps other than tasks that a worker has chosen, from the first one to the next activation."""
+    """Yields the steps that a worker has chosen, from the first one to the next activation."""
     if first.HasField("wait_for_child_wf"):
         child = first.wait_for_child_wf.child_wf_run_id
         first = next((it for it in nodes if it.run_child_wf.child_wf_run_id == child), first)
@@ -61,5 +75,5 @@ def _repeated_as_recorded(nodes: list[NodeRun], first: NodeRun) -> Iterator[Node
     later = sorted((it for it in nodes if context_of(it).arrival >= arrival), key=lambda it: context_of(it).arrival)
     for node in takewhile(lambda it: it.node_name != ACTIVATION_NODE, later):
         # A step has no branch if a shortcut has chosen it, and the server then evaluates its arguments again.
-        if context_of(node).branch and not node.HasField("task"):
+        if context_of(node).branch:
             yield node

@@ -114,7 +114,7 @@ def adapt_values(services: Services, tenant: str, repair: RepairJob, run: WfRun,
 
 
 def refuse_old_arguments(services: Services, tenant: str, run: WfRun, command: RerunWfRun) -> str:
-    """Returns the refusal if a rerun would start a child run with an old value (03/E-1826)."""
+    """Returns the refusal if a rerun would start a child run or a task with an old value (03/E-1826)."""
     if not command.variables or not command.avoids_repeats:
         return ""
     from littlehorse._operations.rerun.old_arguments import old_arguments, refusal_of
@@ -124,12 +124,13 @@ def refuse_old_arguments(services: Services, tenant: str, run: WfRun, command: R
     stored = services.definitions.get(Kind.WF_SPEC_SOURCE, tenant, id.name, id.major_version, id.revision)
     if stored is None or (program := program_of(WfSpecSource.FromString(stored.value))) is None:
         return ""
-    nodes = RunReads(services, tenant).node_runs(run.id)
+    reads = RunReads(services, tenant)
+    nodes = reads.node_runs(run.id)
     step = NodeRunId(wf_run_id=run.id, thread_run_number=command.thread_run_number, position=command.position)
     first = next((it for it in nodes if it.id == step), None)
     if command.node_name:
         first = latest_step(nodes, command.node_name)
-    return "" if first is None else refusal_of(old_arguments(program, nodes, first, command.variables))
+    return "" if first is None else refusal_of(old_arguments(program, nodes, first, command.variables, reads.task_run))
 
 
 def latest_step(nodes: list[NodeRun], name: str) -> NodeRun | None:
