@@ -33,7 +33,7 @@ use serde_json::Value as Json;
 use self::{
     masked_fields::MaskedFields,
     owner_options::{DelegatedOptions, OwnerOptions},
-    rule::Schema,
+    rule::{PatternBudget, Schema},
 };
 use crate::{extensions, pb};
 
@@ -77,7 +77,7 @@ impl Schemas {
     /// The text is no JSON, or a `$ref` names none of the definitions beside it.
     pub fn parse(text: &str) -> Result<Self, String> {
         let json: Json = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        let compile = |schema: &Json| Schema::compile(schema, &json["definitions"]);
+        let compile = |schema: &Json| Schema::compile(schema, &json["definitions"], PatternBudget::DEFINITION);
         let members = |part: &str| json[part].as_object().into_iter().flatten();
         let named = |part: &str| -> Result<BTreeMap<String, Schema>, String> {
             members(part).map(|(name, schema)| Ok((name.clone(), compile(schema)?))).collect()
@@ -128,7 +128,8 @@ impl Schemas {
     /// As [`Self::parse`].
     pub fn of_job(task_def: &str, result: &str) -> Result<Self, String> {
         let result: Json = serde_json::from_str(result).map_err(|error| error.to_string())?;
-        let schema = Schema { reads_special_floats: true, ..Schema::compile(&result, &Json::Null)? };
+        let declared = Schema::compile(&result, &Json::Null, PatternBudget::CALLER)?;
+        let schema = Schema { reads_special_floats: true, ..declared };
         let expected = schema.has_rules_for_result(true).then_some(TaskResult { schema, is_external: true });
         let task_results = expected.map(|expected| (task_def.to_owned(), expected)).into_iter().collect();
         Ok(Self { task_results, ..Self::default() })

@@ -1,6 +1,10 @@
 //! Compiles a JSON Schema into rules. It knows the keywords that Python's `values/schemas/` writes, and ignores others.
 
-use std::cmp::Ordering;
+use std::{
+    cell::Cell,
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use regex_syntax::hir::{Hir, HirKind};
 use serde_json::Value as Json;
@@ -19,6 +23,31 @@ const LIMITS: [(&str, Comparison, &str); 4] = [
     ("exclusiveMinimum", Ordering::is_gt, "greater than"),
     ("exclusiveMaximum", Ordering::is_lt, "less than"),
 ];
+
+/// Limits the work for the patterns of one schema. Every replica compiles them while it applies a command, and a short
+/// pattern can take megabytes. A pattern beyond the budget is left to Python.
+#[derive(Clone, Copy)]
+pub struct PatternBudget {
+    count: usize,
+    text_bytes: usize,
+    compiled_bytes: usize,
+}
+
+impl PatternBudget {
+    /// For a definition, which only a deployer can store. Its size is the default of the `regex` crate.
+    pub const DEFINITION: Self = Self { count: usize::MAX, text_bytes: usize::MAX, compiled_bytes: 10 << 20 };
+    /// For a schema that any caller may send with a start (03/E-6307).
+    pub const CALLER: Self = Self { count: 16, text_bytes: 256, compiled_bytes: 256 << 10 };
+    /// For a schema that checks nothing.
+    pub const NONE: Self = Self { count: 0, text_bytes: 0, compiled_bytes: 0 };
+}
+
+/// What the parts of a schema share while it is compiled.
+struct Compilation<'a> {
+    /// The indexes of the definitions, by their names.
+    indexes: BTreeMap<&'a str, usize>,
+    patterns_left: Cell<PatternBudget>,
+}
 
 /// A compiled schema with its definitions.
 #[derive(Debug)]
@@ -181,15 +210,18 @@ impl Schema {
     ///
     /// # Errors
     /// A `$ref` names none of these. Nothing else is ever resolved.
-    pub fn compile(schema: &Json, shared: &Json) -> Result<Self, String> {
+    pub fn compile(schema: &Json, shared: &Json, patterns: PatternBudget) -> Result<Self, String> {
         let named = schema["$defs"].as_object().into_iter().flatten();
         let (names, bodies): (Vec<&str>, Vec<&Json>) =
             named.map(|(name, it)| (name.as_str(), it.as_u64().map_or(it, |index| &shared[index as usize]))).unzip();
         let own = schema.as_object().into_iter().flatten().filter(|(keyword, _)| *keyword != "$defs");
         let text = serde_json::to_vec(&(own.collect::<Vec<_>>(), &names, &bodies)).map_err(|it| it.to_string())?;
-        let definitions: Vec<Rule> = bodies.iter().map(|it| Rule::compile(it, &names)).collect::<Result<_, _>>()?;
+        let compilation =
+            Compilation { indexes: names.iter().copied().zip(0..).collect(), patterns_left: Cell::new(patterns) };
+        let definitions: Vec<Rule> =
+            bodies.iter().map(|it| Rule::compile(it, &compilation)).collect::<Result<_, _>>()?;
         Ok(Self {
-            root: Rule::compile(schema, &names)?,
+            root: Rule::compile(schema, &compilation)?,
             digest: xxh3_128(&text),
             class_names: names.iter().map(|name| (*name).to_owned()).collect(),
             has_files: definitions.iter().any(Rule::has_files),
@@ -226,9 +258,9 @@ impl Schema {
 }
 
 impl Rule {
-    fn compile(schema: &Json, names: &[&str]) -> Result<Self, String> {
+    fn compile(schema: &Json, compilation: &Compilation<'_>) -> Result<Self, String> {
         Ok(Self {
-            kind: kind_of(schema, names)?,
+            kind: kind_of(schema, compilation)?,
             is_lax: schema["x-lax"].as_bool(),
             is_unchecked: schema["x-unchecked"] == true,
             is_wrapped: schema["x-wrapped"] == true,
@@ -291,15 +323,16 @@ impl Rule {
     }
 }
 
-fn kind_of(schema: &Json, names: &[&str]) -> Result<RuleKind, String> {
-    let part = |keyword: &str| Rule::compile(&schema[keyword], names);
-    let parts = |keyword: &str| items(&schema[keyword]).map(|it| Rule::compile(it, names)).collect::<Result<_, _>>();
+fn kind_of(schema: &Json, compilation: &Compilation<'_>) -> Result<RuleKind, String> {
+    let part = |keyword: &str| Rule::compile(&schema[keyword], compilation);
+    let parts =
+        |keyword: &str| items(&schema[keyword]).map(|it| Rule::compile(it, compilation)).collect::<Result<_, _>>();
     let length = |noun: &str| LengthBounds {
         min: schema[format!("min{noun}")].as_u64().unwrap_or(0),
         max: schema[format!("max{noun}")].as_u64().unwrap_or(u64::MAX),
     };
     if let Some(reference) = schema["$ref"].as_str() {
-        let index = names.iter().position(|name| reference.strip_prefix("#/$defs/") == Some(name));
+        let index = reference.strip_prefix("#/$defs/").and_then(|name| compilation.indexes.get(name)).copied();
         return index.map(RuleKind::Reference).ok_or_else(|| format!("$ref {reference} is none of its $defs"));
     }
     if schema["anyOf"].is_array() {
@@ -319,7 +352,7 @@ fn kind_of(schema: &Json, names: &[&str]) -> Result<RuleKind, String> {
             Some(format) => RuleKind::Formatted(format, format_bounds_of(&schema["x-format-bounds"])),
             None => RuleKind::Text {
                 length: length("Length"),
-                pattern: schema["pattern"].as_str().and_then(pattern_of),
+                pattern: schema["pattern"].as_str().and_then(|pattern| pattern_of(pattern, compilation)),
                 is_stripped: schema["x-stripped"] == true,
             },
         },
@@ -329,7 +362,7 @@ fn kind_of(schema: &Json, names: &[&str]) -> Result<RuleKind, String> {
             length: length("Items"),
             is_set: schema["uniqueItems"] == true,
         })),
-        "object" if schema["properties"].is_object() => RuleKind::Record(record_of(schema, names)?),
+        "object" if schema["properties"].is_object() => RuleKind::Record(record_of(schema, compilation)?),
         "object" => RuleKind::Map(Box::new(MapRule {
             key: part("propertyNames")?,
             item: part("additionalProperties")?,
@@ -343,13 +376,14 @@ fn items(json: &Json) -> impl Iterator<Item = &Json> {
     json.as_array().into_iter().flatten()
 }
 
-fn record_of(schema: &Json, names: &[&str]) -> Result<RecordRule, String> {
+fn record_of(schema: &Json, compilation: &Compilation<'_>) -> Result<RecordRule, String> {
+    let required: BTreeSet<&str> = items(&schema["required"]).filter_map(Json::as_str).collect();
     let fields = schema["properties"].as_object().into_iter().flatten().map(|(name, property)| {
-        let rule = Rule::compile(property, names)?;
+        let rule = Rule::compile(property, compilation)?;
         let is_filled = !rule.is_unchecked && schema["x-own-defaults"] != true;
         Ok(FieldRule {
             name: name.clone(),
-            is_required: items(&schema["required"]).any(|it| it == name),
+            is_required: required.contains(name.as_str()),
             aliases: items(&property["x-aliases"]).filter_map(Json::as_array).cloned().collect(),
             default: property.get("default").filter(|_| is_filled).map(Json::to_string),
             rule,
@@ -389,8 +423,15 @@ fn format_bounds_of(schema: &Json) -> FormatBounds {
 
 /// Compiles a pattern with the engine of Pydantic. A pattern that the engine refuses, such as a look-ahead, is left to
 /// the worker.
-fn pattern_of(pattern: &str) -> Option<TextPattern> {
-    Some(TextPattern { size: positions(&regex_syntax::parse(pattern).ok()?), regex: regex::Regex::new(pattern).ok()? })
+fn pattern_of(pattern: &str, compilation: &Compilation<'_>) -> Option<TextPattern> {
+    let budget = compilation.patterns_left.get();
+    if budget.count == 0 || pattern.len() > budget.text_bytes {
+        return None;
+    }
+    compilation.patterns_left.set(PatternBudget { count: budget.count - 1, ..budget });
+    let size = positions(&regex_syntax::parse(pattern).ok()?);
+    let regex = regex::RegexBuilder::new(pattern).size_limit(budget.compiled_bytes).build().ok()?;
+    Some(TextPattern { regex, size })
 }
 
 fn positions(hir: &Hir) -> u64 {
@@ -402,5 +443,31 @@ fn positions(hir: &Hir) -> u64 {
             parts.iter().map(positions).fold(1, u64::saturating_add)
         }
         HirKind::Empty | HirKind::Class(_) | HirKind::Look(_) => 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn compiled_patterns(pattern: &str, copies: usize, budget: PatternBudget) -> usize {
+        let members = vec![json!({"type": "string", "pattern": pattern}); copies];
+        let schema = Schema::compile(&json!({"anyOf": members}), &Json::Null, budget).unwrap();
+        schema.root.members().iter().filter(|it| matches!(it.kind, RuleKind::Text { pattern: Some(_), .. })).count()
+    }
+
+    /// 03/E-6307.
+    #[test]
+    fn a_caller_gets_only_a_few_small_patterns() {
+        let iban = r"^[A-Z]{2}\d{2}\w+$";
+        assert_eq!(compiled_patterns(iban, 20, PatternBudget::DEFINITION), 20);
+        assert_eq!(compiled_patterns(iban, 20, PatternBudget::CALLER), 16);
+        assert_eq!(compiled_patterns(iban, 20, PatternBudget::NONE), 0);
+        for large in [r"\w{50}", &"a".repeat(300)] {
+            assert_eq!(compiled_patterns(large, 1, PatternBudget::DEFINITION), 1);
+            assert_eq!(compiled_patterns(large, 1, PatternBudget::CALLER), 0);
+        }
     }
 }

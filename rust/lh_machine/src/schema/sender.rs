@@ -10,7 +10,7 @@ use super::{
     files,
     reader::Mismatch,
     renaming,
-    rule::{Rule, Schema},
+    rule::{PatternBudget, Rule, Schema},
     unknown_fields::{self, IsDeclared},
 };
 use crate::{
@@ -58,7 +58,9 @@ impl Sender {
             _ => SenderKind::Checked,
         };
         let sent = line.get_mut("schema").map(Json::take);
-        let classes = sent.and_then(|sent| Schema::compile(&sent, &Json::Null).ok().map(|schema| (sent, schema)));
+        // This schema only tells which fields the value has.
+        let compile = |sent: &Json| Schema::compile(sent, &Json::Null, PatternBudget::NONE).ok();
+        let classes = sent.and_then(|sent| compile(&sent).map(|schema| (sent, schema)));
         Some(Self { kind, classes })
     }
 
