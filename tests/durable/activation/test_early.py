@@ -1,5 +1,6 @@
 """The worker of a task executes the next activation early, and reports both together."""
 
+import itertools
 import operator
 import re
 import time
@@ -146,6 +147,18 @@ def test_a_task_takes_one_message_and_one_log_entry(served: Served, monkeypatch:
     assert (reports, ordinary) == (40, early)
     assert entries >= 40
     assert measure(programs.pairs, 10)[2][:2] == gathered[:2]
+
+
+def test_a_key_that_is_no_id_costs_no_further_trips(served: Served) -> None:
+    """03/E-1180, E-6308: only workers read the key as it was given."""
+    keys = (f"2026/{number}#a" for number in itertools.count())
+
+    def takes_one_report_per_task() -> bool:
+        (before,) = served.counts(REPORTS)
+        served.client.workflow(programs.rounds, key=next(keys))(20).result(timeout=SECONDS)
+        return served.counts(REPORTS) == [before + 20]
+
+    eventually(takes_one_report_per_task, "20 tasks take 20 reports")
 
 
 def require_fewest_trips(served: Served) -> None:

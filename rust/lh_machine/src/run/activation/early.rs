@@ -195,6 +195,7 @@ fn confirm(
     let mut assumed = early.request.take().filter(|it| it.now_ms.abs_diff(stamp.now_ms) <= CLOCK_DIFFERENCE_MS_MAX)?;
     // Only workers read these fields, and replicas of earlier releases do not compare them.
     assumed.key.clear();
+    assumed.given_key.clear();
     assumed.accepts_small_joins = false;
     assumed.accepts_long_texts = false;
     let mut request = request::without_changes(
