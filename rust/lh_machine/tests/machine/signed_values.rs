@@ -1,4 +1,4 @@
-//! Tests that logs from before machine version 21 have no starters, and keep their corrections.
+//! Tests that logs of earlier machine versions keep their results: they have no starters, and no overrides.
 
 use std::collections::BTreeMap;
 
@@ -65,4 +65,29 @@ fn only_new_logs_protect_signed_values() {
     assert_eq!((starter(&new), correct(&mut new)), (Some("rita".to_owned()), Err(RejectionCode::FailedPrecondition)));
     new.machine_version = 20;
     assert_eq!(correct(&mut new), Ok(Reply::Done));
+}
+
+/// Fails the task of a run, and skips it with an override that is not forced.
+fn skip_with_override(machine_version: u32) -> Result<(), RejectionCode> {
+    let mut replica = start(machine_version);
+    let claim = internal::ClaimTask { task_def_name: "pay".to_owned(), poll_id: 1, ..Default::default() };
+    let claimed = replica.apply(1, &Command { tenant: TENANT.to_owned(), kind: Some(Kind::ClaimTask(claim)) });
+    let task_run_id = claimed.tasks[0].task.task_run_id.clone();
+    let failure = pb::ReportTaskRun { task_run_id, status: pb::TaskStatus::TaskFailed.into(), ..Default::default() };
+    apply(&mut replica, Kind::ReportTask(failure)).unwrap();
+    let request = pb::RescueThreadRunRequest {
+        wf_run_id: Some(id()),
+        skip_current_node: true,
+        overrides_signatures: true,
+        overrider: "root".to_owned(),
+        ..Default::default()
+    };
+    apply(&mut replica, Kind::RescueThreadRun(request)).map(drop).map_err(|rejection| rejection.code)
+}
+
+/// Replicas of 0.4.0 do not know the override, so the others must refuse too until all are upgraded.
+#[test]
+fn an_override_counts_only_in_an_upgraded_cluster() {
+    assert_eq!(skip_with_override(21), Err(RejectionCode::FailedPrecondition));
+    assert_eq!(skip_with_override(22), Ok(()));
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::{failed_because_of, origin, resumable_rescue};
+use super::{origin, resumable_rescue, revival::failed_because_of};
 use crate::{
     State, key,
     pb::{self, LhStatus, TaskStatus},
