@@ -18,6 +18,7 @@ use crate::{
     },
     outbox, pb,
     run::{NodeRunRef, Run, activation::node_request, advance, edge, waits::correlation, waits::events},
+    signatures::ledger,
 };
 
 /// The record that a message concerns.
@@ -98,6 +99,11 @@ impl CommandBehavior for internal::ReceiveMessage {
         };
         if let Some(Message::NodeRequest(request)) = &self.message {
             keys.extend(node_request::receiver_record(state, tenant, request));
+        }
+        // A refused run is deleted.
+        if matches!(&self.message, Some(Message::PermitDecision(it)) if it.kind() == permit_decision::Kind::Refused) {
+            let refused = keys.first().and_then(|key| state.run(key));
+            keys.extend(refused.and_then(ledger::key_for_deletion));
         }
         keys
     }

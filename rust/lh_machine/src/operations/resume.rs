@@ -4,7 +4,6 @@ use super::gate::{self, Access, Change, Operation};
 use crate::{
     Effects, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
-    invariants::invariant_broken,
     missing_records::ancestor_records,
     pb::{self, ThreadType, thread_halt_reason::Reason},
     run::{Run, advance, halt, is_terminal},
@@ -57,7 +56,8 @@ impl Operation for pb::ResumeWfRunRequest {
 /// Removes the manual halt. A child whose parent has ended meanwhile stays halted, because it
 /// would run as an orphan (03/E-703).
 fn release(run: &mut Run, number: i32) {
-    let Some(thread) = run.thread(number) else { return invariant_broken("the ThreadRun exists") };
+    // A rerun lacks the threads that had not begun at its moment.
+    let Some(thread) = run.thread(number) else { return };
     let parent = (thread.r#type() == ThreadType::Child).then_some(thread.parent_thread_id).flatten();
     let orphan_of = parent.filter(|parent| run.thread(*parent).is_some_and(|parent| is_terminal(parent.status())));
     // An archived thread has completed, and does not change.
