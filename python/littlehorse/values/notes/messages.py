@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import math
 from collections import abc
+from contextlib import suppress
+from copy import copy
 from datetime import UTC, datetime
 from enum import Enum, auto
 from typing import Any
@@ -121,6 +123,7 @@ class JsonWriter:
         self._shows_secrets = shows_secrets
         self._uses_aliases = uses_aliases
         self._encodes_files = encodes_files
+        self._is_in_model = False
 
     def data(self, value: Any, depth: int = 0) -> Any:
         """Returns the data of a value. Raises Unpassable."""
@@ -170,6 +173,9 @@ class JsonWriter:
 
     def key_text(self, key: object) -> str:
         """Returns the key of a JSON object. Raises Unpassable."""
+        if self._is_in_model and type(key) is bytes:
+            with suppress(UnicodeDecodeError):
+                return key.decode()  # as in Pydantic: only values can be files
         data = self.data(key)
         return str(data) if isinstance(data, str) else dump_json(data)
 
@@ -187,6 +193,7 @@ class JsonWriter:
             raise Unpassable(f"this {cls.__qualname__} cannot be read: {error}") from error
         is_model = is_pydantic_model(cls) and not self._shows_secrets
         files = fields_with_files(record) if is_model and self._encodes_files else {}
+        writer = self._for_model() if files else self
         if is_model and not (files and is_root_model(cls)):
             # Pydantic writes computed fields only without `round_trip`. If that fails, the model is tried without them.
             for is_round_trip in (False, True) if self._computed_fields.are_written(cls) else (True,):
@@ -201,10 +208,16 @@ class JsonWriter:
                 except Exception:  # its fields are written one by one below, which names the cause
                     continue
                 written = self.data(dumped, depth - 1)
-                return written | self._fields(cls, files, depth, True) if files else written
+                return written | writer._fields(cls, files, depth, True) if files else written
         has_aliases = self._uses_aliases or (is_model and bool(cls.model_config.get("serialize_by_alias")))
-        data = self._fields(cls, fields, depth, has_aliases)
+        data = writer._fields(cls, fields, depth, has_aliases)
         return data["root"] if is_root_model(cls) else data
+
+    def _for_model(self) -> JsonWriter:
+        """Returns a writer for the fields of a model that has files."""
+        writer = copy(self)
+        writer._is_in_model = True
+        return writer
 
     def _fields(self, cls: type, fields: dict[str, Any], depth: int, has_aliases: bool) -> dict[str, object]:
         data = {}

@@ -151,3 +151,13 @@ def test_an_external_task_gets_the_files_in_a_deque_as_base64(tmp_path: Path) ->
     module = module_of(FILES, tmp_path)
     written = converter_for(module.Folder).plain_writer(None, True)(module.folder(b"test"))
     assert json.loads(VariableValue.FromString(written).json_obj)["queued"] == ["dGVzdA==", "dGVzdA=="]
+
+
+def test_the_keys_of_a_model_are_no_files() -> None:
+    """03/E-6303: the receiver decodes only values."""
+
+    class Message(BaseModel):
+        headers: dict[bytes, bytes]
+
+    written = converter_for(Message).plain_writer(None, True)(Message(headers={b"abcd": b"test"}))
+    assert json.loads(VariableValue.FromString(written).json_obj) == {"headers": {"abcd": "dGVzdA=="}}
