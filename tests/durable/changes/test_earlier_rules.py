@@ -8,7 +8,7 @@ from types import ModuleType
 
 import pytest
 
-from littlehorse.client import Client, RunFailed
+from littlehorse.client import Client, Conflict, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.durable.activation import run_state
@@ -29,6 +29,14 @@ harmless = selectors.SelectSelector()  # a manager that is on no list
 @task
 async def step() -> int: return 1
 def later(): return step()
+"""
+PAUSE = """
+import threading
+has_paused, may_continue = threading.Event(), threading.Event()
+@task
+def pause() -> None:
+    has_paused.set()
+    may_continue.wait()
 """
 
 CONTEXTS = "littlehorse.durable.activation._open_contexts"
@@ -123,6 +131,34 @@ def test_workers_of_the_earlier_release_can_read_the_long_texts_of_unchanged_cod
     monkeypatch.setattr(RunCache, "take", lambda cache, run_id: None)
     monkeypatch.setattr(run_state, "STATE_VERSION", 3)
     assert result_of(lh_server, deployed_earlier(program(body, tmp_path, "len(report.title())"))) == 60_000
+
+
+@pytest.mark.parametrize("growth", ["report += piece", "pieces.append(piece)"])
+def test_unchanged_code_shows_a_growing_value_while_a_task_runs(growth: str, lh_server: Server, tmp_path: Path) -> None:
+    """03/E-1138: in changed code, a description must not pass for the text."""
+    body = f"""report, pieces = '', []
+for _ in range(3):
+    piece = str(await step()).ljust(20_000)
+    {growth}
+await pause()"""
+
+    def shown(module: ModuleType) -> str:
+        with serving(lh_server, module) as client:
+            run = client.start(module.main)
+            try:
+                assert module.has_paused.wait(SECONDS)
+                return run.variable("report") or "".join(run.variable("pieces"))
+            finally:
+                module.may_continue.set()
+                run.result(timeout=SECONDS)
+
+    def pausing(result: str) -> ModuleType:
+        return module_of(HELPERS + PAUSE + main_with(f"{body}\nreturn {result}"), tmp_path)
+
+    assert shown(deployed_earlier(pausing("len(report.title()) + len(pieces)"))) == 3 * "1".ljust(20_000)
+    if "report" in growth:
+        with pytest.raises(Conflict, match="when the run waits or ends"):
+            shown(pausing("len(report.upper())"))
 
 
 def test_a_call_that_was_checked_before_still_fails(lh_server: Server, tmp_path: Path) -> None:

@@ -28,7 +28,9 @@ from littlehorse.durable.activation.plan import VariablePlan
 from littlehorse.durable.activation.rendering import rendered
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.operations import TASK
+from littlehorse.durable.machine.scope import scope
 from littlehorse.model import VariableValue
+from littlehorse.text._described_values import WITHHELD, description
 from littlehorse.values.compiled import variable_encoder
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.passing.annotations import annotation_of, type_of_value
@@ -161,20 +163,24 @@ class Variables:
 
         A large value is always shown if the run ends, if the variable is searchable or signed, or if it was just
         assigned a value that does not continue its previous one. Otherwise it is shown only if the run rests and its
-        debt allows it.
+        debt allows it. A version with the rules of 0.4.0 shows every assigned value, and counts only items and fields.
         """
         heap = self._state.heap
         withheld = self._withheld = self._withheld or set()
-        is_free = is_last or variable.is_compared or (heap.is_written(cell) and not self._has_grown(variable, value))
+        is_free = is_last or variable.is_compared
+        if not is_free and heap.is_written(cell):
+            is_free = not self._has_grown(variable, value) or scope.has_earlier_rules()
         is_due = is_free or (self._debt < _DEBT_MAX and self._is_resting())
         if variable.name in withheld and not is_due:
             return
         size = heap.measure(cell, None if is_due else SMALL_PARTS_MAX)
-        if size is not None and (length := len(self.serialized(variable, value))) > SMALL_BYTES_MAX:
-            size = max(size, length // _BYTES_PER_PART) if is_due else None
+        if size is not None and not is_free:
+            length = len(self.serialized(variable, value))
+            if length > SMALL_BYTES_MAX and not scope.has_earlier_rules():
+                size = max(size, length // _BYTES_PER_PART) if is_due else None
         if size is None:
             withheld.add(variable.name)
-            self._add(result, variable, value, _described(value, "shown when the run waits or ends"))
+            self._add(result, variable, value, _described(value, WITHHELD))
             return
         withheld.discard(variable.name)
         if size > SMALL_PARTS_MAX and not is_free:
@@ -279,4 +285,4 @@ def _checksum(shown: str | bytes, offset: int) -> int:
 
 
 def _described(value: Any, reason: str) -> bytes:
-    return VariableValue(str=f"<{type(value).__name__}, {reason}>").SerializeToString()
+    return VariableValue(str=description(type(value), reason)).SerializeToString()

@@ -96,6 +96,8 @@ fn a_clock_that_is_behind_does_not_extend_a_replay() {
 #[test]
 fn a_replaced_set_back_is_left_out() {
     let mut writes = with_wrong_clock(3_600_000);
+    // These fill the segment, so that the new entries are in a later one.
+    writes.extend((201..=500).map(|index| entry(index, 1, 10_200_000)));
     writes.extend((151..=160).map(|index| entry(index, 2, 14_000_000)));
     assert_eq!(restore_with_set_backs(&writes, 10_180_000), (50, vec![]));
 }
