@@ -1,6 +1,5 @@
 """A release that edits a shown class changes no signed value, and hides no change."""
 
-import base64
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -95,7 +94,7 @@ REQUEST = {
     "iban": "DE01",
     "pin": "1",
     "lines": [{"item": "desk", "price": "900.00"}],
-    "offer": {"name": "offer.pdf", "content": base64.b64encode(PDF).decode()},
+    "offer": {"name": "offer.pdf", "content": PDF},
     "due": "2027-03-31T12:00:00Z",
     "term": "P30D",
     "tags": ["b", "c", "a"],
