@@ -310,13 +310,15 @@ impl Dispatcher {
                 streams.insert(reserved.poll.stream);
             }
         }
+        // The error comes first, because a half-closed stream ends with OK as soon as its last poll returns.
+        for stream in &streams {
+            self.close_with_error(&mut state, *stream, "A task may have been lost between two servers");
+        }
         drop(state);
         self.requeue(polls);
-        // Closing comes last, because it also withdraws the polls that have just returned.
         let mut state = self.lock();
-        for stream in streams {
-            self.close_with_error(&mut state, stream, "A task may have been lost between two servers");
-        }
+        let withdrawn: usize = streams.into_iter().map(|stream| state.withdraw(stream)).sum();
+        self.waiting.fetch_sub(withdrawn, Ordering::Relaxed);
     }
 
     /// Queues a poll of another server.

@@ -250,6 +250,22 @@ fn an_uncertain_claim_ends_the_stream_of_a_worker_that_reconciles() {
     }
 }
 
+/// 04/E-2302: a worker that has withdrawn its polls reconciles only if its stream ends with an error.
+#[test]
+fn an_uncertain_claim_fails_a_half_closed_stream() {
+    let mut sender = Server::new();
+    let (stream, mut deliveries) = sender.open();
+    sender.dispatcher.set_origin(stream, lh_machine::admin::PollOrigin { worker: 7, stream: 1, ..Default::default() });
+    sender.report_backlog(1, 0);
+    sender.poll(stream, "a");
+    let (_, forwarded_poll) = sender.forwarded().remove(0);
+    sender.dispatcher.half_close(stream);
+    forwarded_poll.give_up();
+    assert_eq!(sender.handle_results(), 1);
+    let received = received(&mut deliveries);
+    assert!(received[0].starts_with("closed"), "{received:?}");
+}
+
 /// 04/TW-23: a task for a poll whose server cannot be reached any more, or whose stream is gone by now, is unclaimed.
 #[test]
 fn an_undeliverable_task_is_unclaimed() {
