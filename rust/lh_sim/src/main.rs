@@ -77,8 +77,8 @@ fn main() -> ExitCode {
         (_, _, Some(seeds)) => many(number("--first").unwrap_or(1), seeds, scenario),
         _ => {
             eprintln!(
-                "usage: lh_sim --seed N [--servers N [--moves]] [--slots] [--scripts] [--late] [--history] \
-                 | --seeds N [--first N] [--servers N [--moves]] [--slots] [--scripts] [--late] \
+                "usage: lh_sim --seed N [--servers N [--moves]] [--slots] [--scripts] [--late] [--outages] [--history] \
+                 | --seeds N [--first N] [--servers N [--moves]] [--slots] [--scripts] [--late] [--outages] \
                  | check FILE [--acknowledged N] [--ended N]"
             );
             ExitCode::from(2)

@@ -390,7 +390,8 @@ async fn wait_all_finished(cluster: &SimulatedCluster, mut unblocker: RunUnblock
                 seen.insert(run, view);
             }
         }
-        if all_ended && is_checked || simulation.clock.elapsed_ms() - changed_ms > STUCK_AFTER_MS {
+        let is_stuck = simulation.clock.elapsed_ms() - changed_ms > STUCK_AFTER_MS;
+        if all_ended && is_checked || is_stuck && !clients::add_unseen_children(simulation).await {
             return;
         }
         sleep(CHECK_INTERVAL).await;

@@ -36,6 +36,17 @@ fn no_seed_finds_a_violation() {
     assert!(acknowledged > 500 && ended > 30, "the seeds did something: {acknowledged} calls, {ended} ended servers");
 }
 
+/// In these seeds, a broken stream claims again while the stamps stand still, unseen children hold all permits, the
+/// settlement of a lost attempt continues a failed run, a scripted workflow gives back an event, and its rescue
+/// includes a child.
+#[test]
+fn no_seed_with_a_rare_but_right_history_is_blamed() {
+    for (seed, has_scripts) in [(130, false), (327, false), (401, false), (43, true), (139, true)] {
+        let report = run::run(seed, Scenario { has_scripts, ..Scenario::of(1) });
+        assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
+    }
+}
+
 /// Any one of three servers may crash, pause, be isolated or be replaced: all of them keep the acknowledged work, and
 /// the cluster continues (I1 to I20).
 #[test]

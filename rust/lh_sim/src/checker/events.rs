@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{HistoryIndex, Observation, Violation, deletions, is_of_tree};
-use crate::history::{Action, CallOutcome, HistoryEvent, RunView, ThrownView};
+use super::{HistoryIndex, Observation, Violation, deletions, is_of_tree, scripts};
+use crate::history::{Action, CallOutcome, EventView, HistoryEvent, RunView, ThrownView, is_final};
 
 /// Posts of one event.
 #[derive(Default)]
@@ -128,11 +128,17 @@ fn check_claimed(run: &str, view: &RunView, violations: &mut Vec<Violation>) {
         let is_claimed_by_node = view
             .events
             .iter()
-            .any(|event| event.id == *id && event.claimed && (event.thread, event.position) == position);
+            .any(|event| event.id == *id && may_be_claimed(view, event) && (event.thread, event.position) == position);
         if !is_claimed_by_node || id.split('/').next() != awaits.split('/').next() {
             report(violations, format!("event {id} of {run} is not that of {node:?}"));
         }
     }
+}
+
+/// Returns whether an event is claimed, or may have been. A workflow that ends gives back those that it has not read
+/// (03/E-1668).
+fn may_be_claimed(view: &RunView, event: &EventView) -> bool {
+    event.claimed || scripts::is_scripted(view) && is_final(&view.status)
 }
 
 /// Checks that thrown events have numbers without gaps, one event for each NodeRun that threw one, and no others.
@@ -158,8 +164,8 @@ fn check_thrown(run: &str, view: &RunView, violations: &mut Vec<Violation>) {
 /// Checks that claimed and thrown events do not change.
 fn check_retained(run: &str, before: &RunView, now: &RunView, violations: &mut Vec<Violation>) {
     for old in before.events.iter().filter(|event| event.claimed) {
-        if !now.events.contains(old) {
-            let new = now.events.iter().find(|event| event.id == old.id);
+        let new = now.events.iter().find(|event| event.id == old.id);
+        if new.is_none_or(|new| *old != EventView { claimed: may_be_claimed(now, new), ..new.clone() }) {
             report(violations, format!("an event of {run} was {old:?} and is {new:?}"));
         }
     }

@@ -188,7 +188,16 @@ impl<'h> HistoryIndex<'h> {
 
     /// Returns whether an operator or a late report may have rescued a run before `line`.
     fn is_rescued(&self, run: &str, line: usize) -> bool {
-        self.is_rescued_by_operator(run, line) || self.has_silence(run, line)
+        self.is_rescued_by_operator(run, line) || self.has_silence(run, line) || self.is_rescued_from_above(run, line)
+    }
+
+    /// Returns whether a scripted workflow above this run was rescued, which includes its failed children (03/E-1202).
+    fn is_rescued_from_above(&self, run: &str, line: usize) -> bool {
+        let is_scripted = |above: &str| {
+            self.observations.get(above).into_iter().flatten().filter_map(|it| it.view).any(scripts::is_scripted)
+        };
+        let mut ancestors = run.match_indices('_').map(|(end, _)| &run[..end]);
+        ancestors.any(|above| self.is_rescued_by_operator(above, line) && is_scripted(above))
     }
 
     /// Returns whether a worker of this run or of one below it has lost contact before `line`.

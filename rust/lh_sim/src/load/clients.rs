@@ -235,6 +235,17 @@ pub async fn search(simulation: Arc<Simulation>, mut random: Random) {
     }
 }
 
+/// Adds the child runs whose parents were deleted before anybody saw them; returns whether there were any. Such a child
+/// may hold a permit that other runs need, while it waits for an event.
+pub async fn add_unseen_children(simulation: &Simulation) -> bool {
+    let Some(server) = simulation.server() else { return false };
+    let Ok(Some(mut runs)) = timeout(READ_TIMEOUT, find_runs(simulation, &server)).await else { return false };
+    let known = simulation.attempted();
+    runs.retain(|run| run.starts_with(RUN) && run.contains('_') && !known.contains(run));
+    runs.iter().for_each(|run| simulation.add_attempted(run));
+    !runs.is_empty()
+}
+
 /// Returns the ids of all WfRuns that a search at this server finds; `None` = no response.
 async fn find_runs(simulation: &Simulation, server: &Arc<ServerProcess>) -> Option<Vec<String>> {
     let mut stores = Vec::new();

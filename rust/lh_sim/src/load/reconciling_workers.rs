@@ -65,6 +65,8 @@ struct WorkerState {
     open_stream: u64,
     /// Streams that have ended without an error. A real worker would not reconcile because of them.
     finished_streams: BTreeSet<u64>,
+    /// Streams that are broken, but on which the server still delivers.
+    unnoticed_streams: BTreeSet<u64>,
     /// Attempts that have arrived, and whose reports are not acknowledged.
     held: BTreeMap<ClaimKey, pb::TaskRunId>,
     /// Attempts that the server has sent on a broken connection.
@@ -155,6 +157,7 @@ impl ReconcilingWorker {
                 Ok(Some(Delivery::Task { task, .. })) => {
                     if !self.simulation.is_fault_free() && random.chance(RESET_PERCENT) {
                         self.lose(&task, stream);
+                        self.state().unnoticed_streams.insert(stream);
                         let noticed = Instant::now() + Duration::from_millis(random.within(0..2_500));
                         tokio::spawn(self.clone().lose_until(noticed, served, stream));
                         break;
@@ -188,6 +191,7 @@ impl ReconcilingWorker {
             }
             self.lose(&task, stream);
         }
+        self.state().unnoticed_streams.remove(&stream);
     }
 
     fn execute(self: &Arc<Self>, task: pb::ScheduledTask, stream: u64, random: &mut Random) {
@@ -229,6 +233,10 @@ impl ReconcilingWorker {
         for (key, id) in before.lost.into_iter().chain(unlisted) {
             self.state().lost.remove(&key);
             let reconciled_ms = claims.get(&key).map(|claim| claim.claimed_ms);
+            // While a clock that was set back keeps the stamps still, a new claim of the stream looks like the old one.
+            if reconciled_ms.is_some() && before.unnoticed_streams.contains(&key.stream) {
+                continue;
+            }
             self.check_ended(&server, &key, id, reconciled_ms).await;
         }
     }
@@ -255,6 +263,8 @@ impl ReconcilingWorker {
     /// Returns whether the settlement is acknowledged. A copy of it may arrive later, as after a timeout of the call.
     async fn report_missing(&self, server: &ServerProcess, claim: &TaskClaim, random: &mut Random) -> bool {
         let run = run_of(&key_of_claim(claim).task).to_owned();
+        // If the attempt has timed out meanwhile, the settlement continues its failed run.
+        self.simulation.record(HistoryEvent::Silent { run: run.clone() });
         let kind = Kind::SettleClaim(ClaimSettlement {
             claim: Some(claim.clone()),
             outcome: Outcome::Missing as i32,
