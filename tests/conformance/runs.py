@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, timedelta
@@ -18,6 +19,9 @@ TIMER_SECONDS = 60
 """The duration of a timer on a server whose clock the test advances. On any other, it takes a second."""
 
 _POLL_SECONDS = 0.03
+# A retry adds some jitter.
+_TIMER_MAX = timedelta(seconds=2 * TIMER_SECONDS)
+_TIMER_CHECK_SECONDS = 10
 _TIMERS = ("sleep", "retry")
 _ENDS = ("COMPLETED", "ERROR", "EXCEPTION")
 
@@ -106,10 +110,14 @@ class Driver:
 
     def _skip_timer(self, case: Case) -> None:
         left = self._timer(case) if self._stage.site.has_movable_clock else None
+        # After a clock is corrected, the server needs a moment to go through its timers.
+        deadline = time.monotonic() + _TIMER_CHECK_SECONDS
+        while left is not None and left > _TIMER_MAX and time.monotonic() < deadline:
+            time.sleep(_POLL_SECONDS)
+            left = self._timer(case)
         if left is None or left <= timedelta():
             return
-        # A retry adds some jitter.
-        if left > timedelta(seconds=2 * TIMER_SECONDS):
+        if left > _TIMER_MAX:
             self._note(f"the timer of the {case.name} run, of {TIMER_SECONDS} s, has {left} left")
         self._stage.site.skip(left)
 
