@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from littlehorse.client import Client, Run
+from littlehorse.client.waiting import Status
 from tests.support.driver import eventually
 
 _PROGRAM = re.compile(r"^(LHC_CODE_KEY=\S+ )?(?:\w+=\S+ )*lh (?:dev|work|deploy)(?: --deploy)? (\w+\.py)", re.MULTILINE)
@@ -19,7 +20,7 @@ _PROJECT_COMMAND = re.compile(r"^python manage\.py lh (?:dev|work|deploy)\b", re
 _START = re.compile(
     r"^(?:if )?(?:lh (?:runs start|tasks start|schedules run)|python \w+\.py|curl )(?:.*\\\n)*.*$", re.MULTILINE
 )
-_OPEN = ("STARTING", "RUNNING")
+_OPEN: tuple[Status, ...] = ("STARTING", "RUNNING")
 
 
 def _workers_below(process_id: int) -> Iterator[int]:
