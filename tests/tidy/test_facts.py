@@ -32,6 +32,7 @@ ALLOWED = {
     "reason.removeprefix(f": "only keeps our own `not a valid Order` from being said twice",
     'removeprefix(f"not a valid': "the same",
     "first = reason.partition": "only decides whether a sentence can begin with a capital",
+    "_OF_SENDERS": "the stored code of earlier releases passes nothing but this label",
     "cli/parser.py": "argparse reports only text",
     "pydantic_ai/compat/agent_steps.py": "so does Pydantic AI",
 }
