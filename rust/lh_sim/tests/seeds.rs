@@ -40,7 +40,7 @@ fn no_seed_finds_a_violation() {
 /// settlement of a lost attempt continues a failed run, a scripted workflow gives back an event, and its rescue
 /// includes a child.
 #[test]
-fn no_seed_with_a_rare_but_right_history_is_blamed() {
+fn no_seed_finds_a_violation_in_a_rare_but_right_history() {
     for (seed, has_scripts) in [(130, false), (327, false), (401, false), (43, true), (139, true)] {
         let report = run::run(seed, Scenario { has_scripts, ..Scenario::of(1) });
         assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
