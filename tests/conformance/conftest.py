@@ -14,7 +14,7 @@ from tests.conformance.sites import Site, open_site, secured_site
 from tests.conformance.ways.released import ReleasedClient, ReleasedProcess, released_process
 from tests.durable.teams.conftest import forker
 from tests.faults import disks
-from tests.released.sdk import LAST_RELEASE, python_of_release
+from tests.released.sdk import python_of_release
 from tests.support.driver import ROOT
 
 __all__ = ["clocks", "forker", "home", "restored_logging"]
@@ -54,8 +54,8 @@ def site_for(shared_site: Callable[[Server], Site], tmp_path: Path) -> Iterator[
 
 @pytest.fixture(scope="package")
 def released_python(tmp_path_factory: pytest.TempPathFactory) -> Callable[[], Path]:
-    """Returns a Python with the SDK of the last release, which is checked out when the first row needs it."""
-    return functools.cache(lambda: python_of_release(LAST_RELEASE, tmp_path_factory.mktemp("release")))
+    """Returns what installs the SDK of 0.4.0, the last release whose values name no sender and whose starts no key."""
+    return functools.cache(lambda: python_of_release("0.4.0", tmp_path_factory.mktemp("release")))
 
 
 @pytest.fixture(scope="package", autouse=True)

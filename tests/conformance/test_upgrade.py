@@ -1,4 +1,4 @@
-"""The rows for values and searches also pass with workers of the last release, and while a cluster is upgraded.
+"""The rows for values and searches also pass with workers of release 0.4.0, and while a cluster is upgraded.
 
 The cluster needs a build of that release, with its server:
 
@@ -52,7 +52,7 @@ DURING_UPGRADE = [
     "child,start,released client,none",
     "job,read,lh,none",
 ]
-"""The last release deploys their programs. Its versions take files only from Python (03/E-6302)."""
+"""Release 0.4.0 deploys their programs. Its versions take files only from Python (03/E-6302)."""
 
 
 @pytest.fixture(scope="module")
@@ -63,7 +63,7 @@ def released_forker(released_python: Callable[[], Path]) -> Iterator["subprocess
 
 @pytest.fixture
 def released(released_forker: "subprocess.Popen[str]", tmp_path: Path) -> Iterator[ReleasedCommands]:
-    """Returns what runs the commands of the last release, with the settings of a stage."""
+    """Returns what runs the commands of release 0.4.0, with the settings of a stage."""
     with ExitStack() as stack:
 
         def commands_for(stage: Stage) -> Company:
@@ -96,7 +96,7 @@ def test_row_with_released_workers(
     assert play(row, site_for(disturbance.server), forker, tmp_path, disturbance) == []
 
 
-@pytest.mark.skipif("LH_LAST_RELEASE" not in os.environ, reason="LH_LAST_RELEASE names no `lh` of the last release")
+@pytest.mark.skipif("LH_LAST_RELEASE" not in os.environ, reason="LH_LAST_RELEASE names no `lh` of release 0.4.0")
 @pytest.mark.parametrize("finishes", [False, True], ids=["halfway", "to the end"])
 @pytest.mark.parametrize("row", [Row.parse(text) for text in DURING_UPGRADE], ids=str)
 def test_row_during_a_rolling_upgrade(
