@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -54,6 +55,11 @@ def runs_of(response: SearchInboxResponse) -> list[str]:
     return [row.task.id.wf_run_id.id for row in response.tasks]
 
 
+def let_a_millisecond_pass() -> None:
+    """Lists order tasks by times in milliseconds, and then by id. A quick server answers two calls in one."""
+    time.sleep(0.001)
+
+
 def ask(thread: WorkflowThread) -> None:
     """Offers the form to the group `team`, which has `seconds` for it."""
     thread.declare_str("customer").searchable()
@@ -102,7 +108,8 @@ class Office:
         self.call("RunWf", RunWfRequest(wf_spec_name=workflow, id=id, variables=given))
 
     def offer(self, id: str, team: str, workflow: str = "ask", **variables: Any) -> UserTaskRunId:
-        """Starts a run, and returns its task."""
+        """Starts a run, and returns its task, which is younger than all others."""
+        let_a_millisecond_pass()
         self.start(id, team, workflow, **variables)
         position = self.call("GetWfRun", WfRunId(id=id)).thread_runs[0].current_node_position
         return UserTaskRunId(wf_run_id=WfRunId(id=id), user_task_guid=f"0-{position}")
@@ -120,6 +127,7 @@ class Office:
     def change(
         self, token: str, id: UserTaskRunId, action: str, *, user: str = "", text: str = "", **form: Any
     ) -> None:
-        """Calls ChangeInboxTask."""
+        """Calls ChangeInboxTask, at a later time than all earlier changes."""
+        let_a_millisecond_pass()
         request = ChangeInboxTaskRequest(id=id, action=action, user_id=user, comment=text, results=values(**form))
         self.callers.call(token, "ChangeInboxTask", request)
