@@ -4,6 +4,8 @@ from typing import Any
 
 import pytest
 
+from littlehorse.cli.command_table import build_parser
+from littlehorse.cli.parser import LATER_FLAGS
 from tests.released.names import RELEASED, make_targets, names, read
 from tests.sdk.test_published_names import accepts
 
@@ -43,7 +45,18 @@ def broken(now: dict[str, Any], then: dict[str, Any]) -> list[str]:
         is_new = name not in then and f"command {rest.rpartition(' ')[0]}" in then
         if is_new and kind in ("flag", "argument") and definition["required"]:
             found.append(f"needed now: {name}")
+        if is_new and kind == "flag" and takes_an_abbreviation(name, then):
+            found.append(f"makes an abbreviation ambiguous, unless it is in LATER_FLAGS: {name}")
     return found
+
+
+def takes_an_abbreviation(name: str, then: dict[str, Any]) -> bool:
+    """Returns whether a new flag begins with an abbreviation that selects exactly one released flag of its command."""
+    command, _, flag = name.rpartition(" ")
+    released = [it.rpartition(" ")[2] for it in then if it.startswith(f"{command} --")]
+    abbreviations = [flag[:length] for length in range(len("--x"), len(flag) + 1)]
+    unambiguous = [short for short in abbreviations if sum(it.startswith(short) for it in released) == 1]
+    return flag not in LATER_FLAGS and any(short not in released for short in unambiguous)
 
 
 def test_released_names_stay() -> None:
@@ -54,6 +67,21 @@ def test_released_names_stay() -> None:
     assert DECIDED.keys() <= then.keys()
     assert broken(now, {name: definition for name, definition in then.items() if name not in DECIDED}) == []
     assert DECIDED.keys() <= now.keys(), "a decided change keeps the name"
+
+
+@pytest.mark.parametrize(
+    ("short", "whole"),
+    [
+        ("runs rescue a --o json", "runs rescue a --output json"),
+        ("runs rescue a --sk", "runs rescue a --skip"),
+        ("runs list order --e=2026-01-01", "runs list order --earliest=2026-01-01"),
+        ("runs rescue a --ov", "runs rescue a --override-signatures"),
+    ],
+)
+def test_released_abbreviations_stay(short: str, whole: str) -> None:
+    """A flag that a command has gained since does not make them ambiguous, and can be abbreviated itself."""
+    parser = build_parser()
+    assert parser.parse_args(short.split()) == parser.parse_args(whole.split())
 
 
 FLAG: dict[str, Any] = {"takes": None, "choices": ["a", "b"], "default": "a", "required": False}
@@ -68,6 +96,10 @@ PARAMETER = ["wait", "POSITIONAL_OR_KEYWORD", "1"]
         ({"flag lh run -a": FLAG | {"choices": ["a"]}}, {"flag lh run -a": FLAG}),
         ({"flag lh run -a": FLAG | {"required": True}}, {"flag lh run -a": FLAG}),
         ({"command lh run": None, "flag lh run -b": FLAG | {"required": True}}, {"command lh run": None}),
+        (
+            {"command lh run": None, "flag lh run --all": FLAG, "flag lh run --any": FLAG},
+            {"command lh run": None, "flag lh run --all": FLAG},
+        ),
         ({"function f": []}, {"function f": [PARAMETER]}),
         ({"function f": [["wait", "POSITIONAL_OR_KEYWORD", "2"]]}, {"function f": [PARAMETER]}),
         ({"function f": [PARAMETER, ["more", "POSITIONAL_OR_KEYWORD", None]]}, {"function f": [PARAMETER]}),
