@@ -2,13 +2,14 @@
 
 import json
 import random
+import threading
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 from pydantic import BaseModel
 
-from littlehorse.client import Client
+from littlehorse.client import Client, Conflict
 from littlehorse.connection.admin.workflow_activation_pb2 import PackedResult, StateChange
 from littlehorse.durable import receive, task, workflow
 from littlehorse.durable.activation import run_state
@@ -120,9 +121,25 @@ async def draft() -> None:
     await receive("sent")
 
 
+PRINTER_IS_FREE = threading.Event()
+
+
+@task
+def wait_for_printer() -> None:
+    assert PRINTER_IS_FREE.wait(DEADLINE_SECONDS)
+
+
+@workflow
+async def print_draft() -> None:
+    report = ""
+    for step in range(4):
+        report += (await fetch(step, 9_000)).strip()
+    await wait_for_printer()
+
+
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    with served(lh_server_of_session, ingest, tabulate, collect, edit, summarize, draft) as client:
+    with served(lh_server_of_session, ingest, tabulate, collect, edit, summarize, draft, print_draft) as client:
         # Polls from before the worker has opened its stream for activations bring no preview, so these use them up.
         for _ in range(TOTAL_CONCURRENCY_DEFAULT):
             client.start(ingest, 10).result(timeout=DEADLINE_SECONDS)
@@ -246,13 +263,25 @@ def test_a_growing_text_is_shown_at_a_wait_and_found_by_an_erasure(
     monkeypatch.setattr(run_state.RunState, "add_change", record)
     run = client.start(draft)
     pieces = [text_of(step, 9_000) for step in range(4)]
-    eventually(lambda: run.variable("report") == "".join(pieces), "the whole text is shown")
+    eventually(lambda: run.waits_for("sent"), "the run waits for the event")
+    assert run.variable("report") == "".join(pieces)
     assert run_state._decoded(changes[-1]).texts
     stored = stored_objects.text_of(ActivationRecord(parts=[VariableValue(bytes=changes[-1].rows)]))
     assert any(str(value).endswith(pieces[-1]) for _, value in stored_objects.values_in(stored))
     monkeypatch.setattr(run_state, "STATE_VERSION", 3)
     with pytest.raises(run_state.CannotExecute, match="newer release"):  # type: ignore[attr-defined]
         run_state._decoded(changes[-1])
+
+
+def test_a_growing_text_is_refused_while_a_task_runs(client: Client) -> None:
+    """03/E-1138: neither an earlier value nor the description passes for the text."""
+    run = client.start(print_draft)
+    eventually(lambda: run.waits_for("wait-for-printer"), "the last task has begun")
+    with pytest.raises(Conflict, match="is a long text that grows"):
+        run.variable("report")
+    PRINTER_IS_FREE.set()
+    run.result(timeout=DEADLINE_SECONDS)
+    assert run.variable("report") == "".join(text_of(step, 9_000) for step in range(4))
 
 
 def unpacked(packed: PackedResult, output: bytes) -> bytes:
