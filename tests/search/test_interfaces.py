@@ -70,7 +70,10 @@ def equalities(shop: Shop) -> Iterator[tuple[dict[str, str], list[str]]]:
 
 def common_parameters(filters: RunFilters) -> Iterator[tuple[str, str]]:
     yield from (("status", status) for status in filters.get("status") or ())
-    yield from ((name, text_of(filters.get(name))) for name in ("earliest", "latest") if name in filters)
+    for name, moment in (("earliest", filters.get("earliest")), ("latest", filters.get("latest"))):
+        if moment is not None:
+            # Without a fraction, the text would name a whole second (07/S-7).
+            yield name, moment.isoformat(timespec="microseconds")
 
 
 def flags_of(filters: RunFilters) -> Iterator[str]:
