@@ -3,7 +3,15 @@
 WITHHELD = "shown when the run waits or ends"
 """The reason for a value that grows while the run executes tasks."""
 
+TOO_LARGE = "too large to show"
+"""The reason for a value that the server would not accept."""
+
 
 def description(cls: type, reason: str) -> str:
     """Returns the text that stands for a value of a class."""
     return f"<{cls.__name__}, {reason}>"
+
+
+def is_description(text: str, reason: str) -> bool:
+    """Returns whether a text stands for a value of any class, for this reason."""
+    return text.startswith("<") and text.endswith(f", {reason}>")

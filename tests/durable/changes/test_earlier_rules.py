@@ -156,9 +156,8 @@ await pause()"""
         return module_of(HELPERS + PAUSE + main_with(f"{body}\nreturn {result}"), tmp_path)
 
     assert shown(deployed_earlier(pausing("len(report.title()) + len(pieces)"))) == 3 * "1".ljust(20_000)
-    if "report" in growth:
-        with pytest.raises(Conflict, match="when the run waits or ends"):
-            shown(pausing("len(report.upper())"))
+    with pytest.raises(Conflict, match="when the run waits or ends"):
+        shown(pausing("len(report.upper()) + len(pieces)"))
 
 
 def test_a_call_that_was_checked_before_still_fails(lh_server: Server, tmp_path: Path) -> None:

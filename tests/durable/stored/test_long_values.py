@@ -20,7 +20,7 @@ from littlehorse.durable.serving.cache import RunCache
 from littlehorse.model import VariableValue
 from littlehorse.server.internal.record_pb2 import ActivationRecord
 from littlehorse.server.rpc.runs.erasure import stored_objects
-from littlehorse.testing import Server
+from littlehorse.testing import Server, World
 from littlehorse.worker._concurrency.total_limit import TOTAL_CONCURRENCY_DEFAULT
 from littlehorse.worker.reporting import ReportSender
 from tests.durable.background_workers import served
@@ -132,14 +132,27 @@ def wait_for_printer() -> None:
 @workflow
 async def print_draft() -> None:
     report = ""
+    pages: list[str] = []
+    chapters: dict[str, str] = {}
     for step in range(4):
-        report += (await fetch(step, 9_000)).strip()
+        page = (await fetch(step, 9_000)).strip()
+        report += page
+        pages.append(page)
+        chapters[str(step)] = page
     await wait_for_printer()
+
+
+@workflow
+async def hold_book() -> int:
+    book = "page" * 1_000_000
+    await receive("sent")
+    return len(book)
 
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    with served(lh_server_of_session, ingest, tabulate, collect, edit, summarize, draft, print_draft) as client:
+    workflows = ingest, tabulate, collect, edit, summarize, draft, print_draft, hold_book
+    with served(lh_server_of_session, *workflows) as client:
         # Polls from before the worker has opened its stream for activations bring no preview, so these use them up.
         for _ in range(TOTAL_CONCURRENCY_DEFAULT):
             client.start(ingest, 10).result(timeout=DEADLINE_SECONDS)
@@ -273,15 +286,29 @@ def test_a_growing_text_is_shown_at_a_wait_and_found_by_an_erasure(
         run_state._decoded(changes[-1])
 
 
-def test_a_growing_text_is_refused_while_a_task_runs(client: Client) -> None:
-    """03/E-1138: neither an earlier value nor the description passes for the text."""
+def test_a_growing_value_is_refused_while_a_task_runs(client: Client) -> None:
+    """03/E-1138: neither an earlier value nor the description passes for the value."""
+    pages = [text_of(step, 9_000) for step in range(4)]
+    expected = {"report": "".join(pages), "pages": pages, "chapters": {str(at): it for at, it in enumerate(pages)}}
     run = client.start(print_draft)
     eventually(lambda: run.waits_for("wait-for-printer"), "the last task has begun")
-    with pytest.raises(Conflict, match="is a long text that grows"):
-        run.variable("report")
-    PRINTER_IS_FREE.set()
+    try:
+        for name in expected:
+            with pytest.raises(Conflict, match=f"{name} .* is large and changing.* when the run waits or ends"):
+                run.variable(name)
+    finally:
+        PRINTER_IS_FREE.set()
     run.result(timeout=DEADLINE_SECONDS)
-    assert run.variable("report") == "".join(text_of(step, 9_000) for step in range(4))
+    assert {name: run.variable(name) for name in expected} == expected
+
+
+def test_a_value_that_is_too_large_to_show_is_refused(client: Client, world: World) -> None:
+    """03/E-1138."""
+    served_run = client.start(hold_book)
+    eventually(lambda: served_run.waits_for("sent"), "the run waits for the event")
+    for run in (served_run, world.start(hold_book)):
+        with pytest.raises(Conflict, match=r"book .* is too large to show"):
+            run.variable("book")
 
 
 def unpacked(packed: PackedResult, output: bytes) -> bytes:

@@ -21,6 +21,7 @@ from littlehorse._operations.queues import retry_run_now
 from littlehorse._operations.rerun.find_step import find_step
 from littlehorse._operations.rescue.execution import is_being_rescued
 from littlehorse.client._outgoing_events import IfMissing, OutgoingEvent, Recipient
+from littlehorse.client._variables import require_shown
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import (
     ClientError,
@@ -93,7 +94,6 @@ from littlehorse.runs.story import Story, WaitReason, describe_run, fetch_run_da
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.run_data import fetch_failed_steps, fetch_history
 from littlehorse.runs.story.wait_reasons import handled_events
-from littlehorse.text._described_values import WITHHELD, description
 from littlehorse.text.definition_names import event_name
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.notes.secrets import has_replaced_fields
@@ -230,8 +230,10 @@ class Run(Generic[R]):
 
         A variable that is declared as masked, and the masked fields of a struct, are `*****`. Raises MaskedValue if
         `annotation` is not a string type in that case, or if the variable is masked only because its value comes from a
-        masked one. Raises NotFound for an unknown variable, and Conflict for a text above 16 KiB that is growing
-        while tasks run, unless it is searchable.
+        masked one. Raises NotFound for an unknown variable.
+
+        Raises Conflict for a value above 3 MB. While tasks run, it also does so for a value above 16 KiB or 1,000 items
+        that grows or changes in place, unless the variable is searchable.
 
         Args:
             name: Name of the variable, as declared by the workflow.
@@ -243,8 +245,7 @@ class Run(Generic[R]):
             raise MaskedValue(f"Variable {name} of run {self.id} is masked. {_HOW_TO_READ}")
         if annotation is not Any and has_replaced_fields(variable.value):
             raise MaskedValue(f"Variable {name} of run {self.id} has masked fields. Read it without a type")
-        if variable.value.str == description(str, WITHHELD):
-            raise Conflict(f"Variable {name} of run {self.id} is a long text that grows. It is {WITHHELD}")
+        require_shown(variable.value, name, self.id)
         return read(variable.value, annotation)
 
     def _is_declared_masked(self, name: str) -> bool:

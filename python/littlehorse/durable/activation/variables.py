@@ -30,7 +30,7 @@ from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.operations import TASK
 from littlehorse.durable.machine.scope import scope
 from littlehorse.model import VariableValue
-from littlehorse.text._described_values import WITHHELD, description
+from littlehorse.text._described_values import TOO_LARGE, WITHHELD, description
 from littlehorse.values.compiled import variable_encoder
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.passing.annotations import annotation_of, type_of_value
@@ -218,7 +218,7 @@ class Variables:
             return
         space = _VALUE_BYTES_MAX if variable.is_compared else _BYTES_MAX - self._total_bytes
         if len(shown) > space or len(shown) > _VALUE_BYTES_MAX:
-            shown = _described(value, "too large to show")
+            shown = _described(value, TOO_LARGE)
         self._total_bytes += len(shown)
         is_masked = False
         if self._masks.is_active:

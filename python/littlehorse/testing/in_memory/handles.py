@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 from typing import Any, Generic, TypeVar, cast
 
+from littlehorse.client._variables import require_shown
 from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed, NotFound, RunFailed, TimedOut
 from littlehorse.client.events import closed_handler_error, read_reply
 from littlehorse.client.values import read, to_request_value
@@ -104,10 +105,12 @@ class WorldRun(Generic[R]):
         return TimedOut(f"Run {self.id} {problem}: it waits for {', '.join(waits) or 'a condition'}")
 
     def variable(self, name: str, annotation: Any = Any) -> Any:
-        """Returns a variable of the workflow function; None if it has no value yet. Raises NotFound."""
+        """Returns a variable of the workflow function; None if it has no value yet. Raises NotFound and Conflict."""
         if name not in self._run.program.plan.variables:
             raise NotFound(f"Run {self.id} has no variable {name}")
-        return read(self._run.variables.get(name, VariableValue()), annotation)
+        value = self._run.variables.get(name, VariableValue())
+        require_shown(value, name, self.id)
+        return read(value, annotation)
 
     def emitted(self, name: str, annotation: Any = Any) -> list[Any]:
         """Returns the contents of the events of this name that the run has emitted so far."""
