@@ -37,9 +37,9 @@ def readable_data(call: Call, *other_ids: WfRunId) -> dict[str, str]:
 
     for name in {id.name for id in read("SearchWfSpec", model.SearchWfSpecRequest(limit=100)).results}:
         search = model.SearchWfRunRequest(wf_spec_name=name, limit=1000)
-        read("ListWfRuns", search)
         for id in read("SearchWfRun", search).results:
             _read_run(read, id)
+        read("ListWfRuns", search)  # after the search, which flushes the stores from which a list is read
         for id in read("SearchScheduledWfRun", model.SearchScheduledWfRunRequest(wf_spec_name=name)).results:
             read("GetScheduledWfRun", id)
             read("GetSchedule", id)
