@@ -13,6 +13,7 @@ from urllib.parse import urlencode, urlsplit
 import pytest
 
 from littlehorse.model import SearchWfRunRequest
+from littlehorse.testing.server import client_variables
 from littlehorse.web.dashboard import ServerTarget, pages
 from littlehorse.web.dashboard.response_cache import CachedResponse, ResponseCache
 from littlehorse.web.dashboard.server_client import ServerClient
@@ -90,11 +91,13 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
 
 
 def client_of(address: str, loop_thread: EventLoopThread) -> Client:
-    """Returns a client of this server; the environment, which has precedence, is set accordingly."""
-    host, _, port = address.rpartition(":")
+    """Returns a client of this server, whose workers stay with it while another test uses `lh_server`.
+
+    That fixture redirects each config whose address has come from the environment (09/E-2500).
+    """
     with pytest.MonkeyPatch.context() as environment:
-        environment.setenv("LHC_API_HOST", host)
-        environment.setenv("LHC_API_PORT", port)
+        for name in client_variables():
+            environment.delenv(name)
         return Client(address, loop_thread, "shop")
 
 
