@@ -1,6 +1,7 @@
 """Serves the order of the benchmark, and counts its Python calls. Each input line prints and resets the counts."""
 
 import asyncio
+import gc
 import json
 import logging
 import os
@@ -51,6 +52,7 @@ class CallCounter:
 
 
 async def work() -> None:
+    gc.disable()  # CPython 3.11.2 can crash if it collects garbage while a generator runs under a profile function
     counter = CallCounter()
     threading.setprofile(counter.on_event)
     async with Workers([checkout]) as workers:
