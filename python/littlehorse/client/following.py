@@ -103,8 +103,9 @@ class Progress:
     """Time of the report."""
 
 
-def _progress_of(message: TaskProgress, step_key: StepKey) -> Progress:
-    thread, position = step_key
+def progress_of(message: TaskProgress, step_key: StepKey | None = None) -> Progress:
+    """Converts a message. It belongs to the step of its own task, unless `step_key` names another."""
+    thread, position = step_key or step_key_of(message)
     return Progress(
         task=message.task_def_name,
         value=read(message.value, Any) if message.HasField("value") else None,
@@ -188,7 +189,7 @@ class StepTracker:
 
     def progress(self, messages: Iterable[TaskProgress]) -> list[Progress]:
         """Converts messages. It leaves out those of children that an earlier generation has started."""
-        return [_progress_of(each, step_key) for each in messages if (step_key := self._step_of(each)) is not None]
+        return [progress_of(each, step_key) for each in messages if (step_key := self._step_of(each)) is not None]
 
     def _step_of(self, message: TaskProgress) -> StepKey | None:
         run = message.task_run_id.wf_run_id

@@ -143,6 +143,7 @@ def cancel_run(call: Call, request: CancelWfRunRequest) -> None:
 
 preview_rescue = as_conflict()(execution.preview_rescue)
 dismiss_handlers = as_conflict()(execution.dismiss_handlers)
+ReplayListener = replays.Listener
 
 
 @as_conflict()

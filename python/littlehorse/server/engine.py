@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from littlehorse import _core
+from littlehorse.server._engine_values import ArchivedLog as ArchivedLog  # a released name of this module
+from littlehorse.server._engine_values import Identity as Identity  # a released name of this module
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.engine_settings_pb2 import EngineSettings
 from littlehorse.server.ports import ColdHandler, IdentityProvider, Store

@@ -6,6 +6,7 @@ import argparse
 
 from littlehorse._operations import correct
 from littlehorse._operations import rerun as reruns
+from littlehorse._operations.correct.copies import COPIES_MAX as COPIES_MAX  # a released name of this module
 from littlehorse._operations.correct.effects import describe_tasks, latest_correction, unreached
 from littlehorse._operations.correct.kept_values import kept_values
 from littlehorse._operations.rerun.find_step import find_step
