@@ -177,3 +177,40 @@ async def square_when_cancelled(number: int) -> None:
 @workflow
 async def compensated() -> None:
     await asyncio.gather(square(-1), *map(square_when_cancelled, range(LANES)))
+
+
+@workflow
+async def mapped(count: int) -> list[int]:
+    return await asyncio.gather(*map(square, range(count)))
+
+
+@workflow(masked="first")
+async def secretly_mapped(first: int, count: int) -> int:
+    return len(await asyncio.gather(*map(square, range(first, first + count))))
+
+
+@workflow
+async def side_by_side(middle: int, count: int) -> list[int]:
+    early = asyncio.gather(*map(square, range(middle)))
+    late = asyncio.gather(*map(square, range(middle, count)))
+    first = await early
+    late.cancel()
+    return first
+
+
+def edited_gather(name: str) -> tuple[Any, Any]:
+    """Returns two versions of a workflow."""
+
+    async def before(count: int) -> int:
+        waking = asyncio.create_task(receive("wake"))
+        found = await asyncio.gather(*map(square, range(count)))
+        waking.cancel()
+        return sum(found)
+
+    async def after(count: int) -> int:
+        waking = asyncio.create_task(receive("wake"))
+        found = await asyncio.gather(*map(square, range(count)))
+        waking.cancel()
+        return -sum(found)
+
+    return workflow(name=name)(before), workflow(name=name)(after)

@@ -47,7 +47,9 @@ from littlehorse.model import Node, VariableValue
 MAIN_BRANCH = 1
 
 OPEN_TASKS_MAX = 1_024
-"""Maximum number of a run's tasks that are open on the server at a time. Further tasks begin as these end."""
+"""Maximum number of a run's tasks that are open on the server at a time. Further tasks begin as these end.
+
+Workers of all releases must agree on it, because any of them may repeat the queued calls that the server has begun."""
 
 OPEN_CHILDREN_MAX = 10_000
 """Maximum number of a run's child runs that are open at a time. Further children begin as these end."""
@@ -138,7 +140,7 @@ def _timers_above(operation: Operation, timers: dict[Any, list[int]]) -> Iterato
         seen.add(future)
 
 
-def _is_cleaning_up(frames: list[Frame], program: Program) -> bool:
+def is_cleaning_up(frames: list[Frame], program: Program) -> bool:
     """Returns whether the user's code of a task waits in an `except` or `finally` block, or in the exit of a `with`."""
     handlers = 0
     is_called_by_user = False
@@ -308,7 +310,7 @@ class Steps:
             return self._cleaning_branch
         first = math.inf
         for task in {self._loop.main, *scope.moved.values()}:
-            if isinstance(task, Task) and (frames := frames_of(task)) and _is_cleaning_up(frames, self._program):
+            if isinstance(task, Task) and (frames := frames_of(task)) and is_cleaning_up(frames, self._program):
                 first = min(first, task.branch)
         self._cleaning_branch = first
         return first
@@ -332,7 +334,7 @@ class Steps:
         if operation.kind in (ASK, CHILD, DEADLINE):
             step.linked_operations.extend(self._linked(operation))
         if operation.branch == MAIN_BRANCH:
-            if _is_cleaning_up(frames, self._program):
+            if is_cleaning_up(frames, self._program):
                 step.is_cleanup = True
         elif task is not None and task.branch >= self._first_cleaning_branch():
             step.is_cleanup = True

@@ -132,7 +132,7 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
     if run.history.start.is_some() {
         return rerun_start::start(run, context);
     }
-    thread_limit::archive_if_crowded(run);
+    thread_limit::archive_if_crowded(run, context.machine_version);
     let mut changed = withdrawal::halt_below_failed_threads(run, context.machine_version);
     changed |= thread_limit::start_queued(run, context);
     changed |= interrupt::start_pending(run, context);

@@ -116,7 +116,7 @@ fn complete_thread(run: &mut Run, number: i32, output: Option<pb::VariableValue>
         end_run(run, pb::LhStatus::Completed, context);
     } else {
         thread_limit::schedule_archiving(run, number, context);
-        thread_limit::archive_if_crowded(run);
+        thread_limit::archive_if_crowded(run, context.machine_version);
     }
 }
 

@@ -13,3 +13,10 @@ pub const EARLY_JOINS: BehaviorChange = BehaviorChange::since(21);
 /// An early activation can have a packed result, and workers may put long texts behind the rows of a change. Before
 /// version 22, a packed result was ignored, and a request had a large value only as its first one (03/E-6100).
 pub const LONG_TEXTS: BehaviorChange = BehaviorChange::since(22);
+
+/// The joins of a result can have queued calls. Before version 22, only a worker began them (03/E-2704).
+pub const QUEUED_CALLS: BehaviorChange = BehaviorChange::since(22);
+
+/// A run with very many threads archives the completed ones in batches. Before version 22, it archived each at once
+/// (03/E-921).
+pub const ARCHIVED_BATCHES: BehaviorChange = BehaviorChange::since(22);

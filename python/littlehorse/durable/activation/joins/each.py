@@ -19,7 +19,7 @@ from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.operations import TASK, Call
 from littlehorse.durable.machine.scope import Fault, Request, scope
 
-_BYTES_MAX = 256 << 10
+ANNOUNCED_BYTES_MAX = 256 << 10
 """Maximum size of the arguments that one activation announces. Each flush of the run writes them again."""
 
 
@@ -67,7 +67,7 @@ class Announcer:
         for call in calls:
             if type(call) is not Call or call.kind != TASK or call.args is None or id(call) in self._announced:
                 break
-            if self._size > _BYTES_MAX or call.target.name in self._host.program.facts["external"]:
+            if self._size > ANNOUNCED_BYTES_MAX or call.target.name in self._host.program.facts["external"]:
                 break
             try:
                 node, arguments = REQUESTS[TASK](call, self._host)
@@ -75,7 +75,7 @@ class Announcer:
                 scope.fault = None
                 break
             self._size += len(arguments)
-            if self._size > _BYTES_MAX or self._host.sent_changes:
+            if self._size > ANNOUNCED_BYTES_MAX or self._host.sent_changes:
                 break
             self._announced.add(id(call))
             requests.append((node, arguments))

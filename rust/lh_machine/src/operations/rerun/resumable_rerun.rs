@@ -527,10 +527,15 @@ impl Past<'_> {
         let orders = self.run.nodes.keys().map(|at| (self.operation(*at).outcome_order, *at));
         let later: BTreeSet<_> = orders.filter(is_delivered).collect();
         activations.inbox.extend(later.into_iter().filter_map(|(_, at)| self.outcome_of(at)));
+        let queued = catch_up::queued_successors(self.run, self.decision.arrivals_after + 1..=self.arrival);
         let outcomes = activations.inbox.iter_mut().flat_map(|pending| &mut pending.outcome);
         for outcome in outcomes.filter(|outcome| outcome.successor == 0) {
             let at = NodeRunRef::new(outcome.thread_run_number, outcome.position);
             outcome.successor = catch_up::successor_until(self.run, at, outcome.operation, self.arrival);
+            if let Some(step) = queued.get(&outcome.operation) {
+                outcome.successor = step.operation;
+                outcome.successor_branch = step.branch;
+            }
         }
     }
 

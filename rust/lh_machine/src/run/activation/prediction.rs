@@ -46,7 +46,10 @@ struct StepOutline {
 }
 
 /// Returns the node that follows the next result of a join, if any does.
-fn next_node(join: &Join) -> Option<String> {
+fn next_node(run: &Run, join: &Join) -> Option<String> {
+    if let Some(call) = joins::next_queued_call(run).filter(|_| join.operations.len() > 1) {
+        return Some(call.node_name.clone());
+    }
     // `calls` is in reverse order. Without a listed call, only a worker can continue or end the join.
     match join.calls.last() {
         Some(call) => Some(call.node_name.clone()),
@@ -71,7 +74,7 @@ pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) 
             steps.into_iter().map(|step| step.node_name).chain(packed_names).chain(next).collect()
         }
         _ if !ends_joins && only_fills_inbox(run, at) => {
-            joins::of_node(run, at.node_run).and_then(next_node).into_iter().collect()
+            joins::of_node(run, at.node_run).and_then(|join| next_node(run, join)).into_iter().collect()
         }
         _ => match EarlyOutline::decode(report.early_activation.as_slice()).ok()? {
             EarlyOutline { packed_result: Some(packed), .. } => packed.node_names,

@@ -18,7 +18,7 @@ use crate::{
     pb::{self, variable_value::Value},
     run::{NodeRunRef, Run, VariableRef},
     value::{self, mask},
-    version::{DROPPED_EVENT_RECORDS, EARLY_JOINS, JOINS, LONG_TEXTS},
+    version::{DROPPED_EVENT_RECORDS, EARLY_JOINS, JOINS, LONG_TEXTS, QUEUED_CALLS},
 };
 
 /// Total size of the variables and outcomes in a request, in bytes, beyond which it takes no more. The first value is
@@ -46,6 +46,8 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
     }
     resumable_migration::add_to(&mut request, run);
     request.accepts_calls = crate::MachineVersion::from_stamp(stamp).is_at_least(JOINS) && joins::may_begin_calls(run);
+    request.accepts_queued_calls =
+        request.accepts_calls && crate::MachineVersion::from_stamp(stamp).is_at_least(QUEUED_CALLS);
     request.accepts_small_joins = crate::MachineVersion::from_stamp(stamp).is_at_least(EARLY_JOINS);
     request.accepts_long_texts = crate::MachineVersion::from_stamp(stamp).is_at_least(LONG_TEXTS);
     request.repeats_calls = !request.is_rescued && request.outcomes.iter().any(|outcome| outcome.successor != 0);

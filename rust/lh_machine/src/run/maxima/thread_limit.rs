@@ -10,6 +10,7 @@ use crate::{
     internal::{self, ThreadGroup, deadline::Archive, deadline::Kind},
     pb::{self, LhStatus, ThreadType, thread_retention_policy::ThreadGcPolicy},
     state::Context,
+    version::{ARCHIVED_BATCHES, MachineVersion},
 };
 
 /// Maximum number of active ThreadRuns of a WfRun, including thread 0 and completed ones that are not archived
@@ -18,6 +19,13 @@ pub const ACTIVE_THREADS_MAX: usize = 65;
 
 /// Number of active ThreadRuns from which completed ones are archived at once (03/E-921).
 const ARCHIVE_FROM: usize = ACTIVE_THREADS_MAX * 9 / 10;
+
+/// Number of active ThreadRuns from which completed ones are archived in batches, because each removal moves all later
+/// threads. Those that have not completed still exceed `ACTIVE_THREADS_MAX` then, so no queued thread starts later.
+const BATCHES_FROM: usize = 128;
+
+/// A batch is archived when one of this many active ThreadRuns has completed.
+const THREADS_PER_COMPLETED: usize = 16;
 
 /// Returns whether a new thread of this type has to wait. Handlers never wait: the threads that they serve could wait
 /// for them forever (03/E-915).
@@ -111,10 +119,18 @@ fn retention_seconds(run: &Run, thread: &pb::ThreadRun) -> Option<i64> {
 }
 
 /// Archives all completed threads while there are many. Called at the start of a pass and when a thread completes.
-pub(in crate::run) fn archive_if_crowded(run: &mut Run) {
-    if run.wf_run.thread_runs.len() >= ARCHIVE_FROM {
-        archive(run, |_, _| true);
+pub(in crate::run) fn archive_if_crowded(run: &mut Run, version: MachineVersion) {
+    let threads = &run.wf_run.thread_runs;
+    if threads.len() < ARCHIVE_FROM {
+        return;
     }
+    if threads.len() >= BATCHES_FROM && version.is_at_least(ARCHIVED_BATCHES) {
+        let completed = threads.iter().filter(|thread| thread.status == LhStatus::Completed as i32).count();
+        if completed < threads.len() / THREADS_PER_COMPLETED {
+            return;
+        }
+    }
+    archive(run, |_, _| true);
 }
 
 /// Archives threads whose retention period has ended (03/E-921). Called when the run has finished its passes.
@@ -131,17 +147,15 @@ pub(in crate::run) fn archive_expired(run: &mut Run, now_ms: i64) {
 /// Removes COMPLETED threads other than thread 0 from the public record (03/E-920).
 fn archive(run: &mut Run, applies: impl Fn(&Run, &pb::ThreadRun) -> bool) {
     // The index 0 is that of thread 0, which is never archived.
-    let mut index = 1;
-    while let Some(thread) = run.wf_run.thread_runs.get(index) {
-        if thread.status() != LhStatus::Completed || !applies(run, thread) {
-            index += 1;
-            continue;
-        }
-        let thread = run.wf_run.thread_runs.remove(index);
-        // A pass may be iterating over this list, and must not skip a thread.
-        if index < run.cursor {
-            run.cursor -= 1;
-        }
+    let threads = run.wf_run.thread_runs.iter().enumerate().skip(1);
+    let archivable = threads.filter(|(_, thread)| thread.status() == LhStatus::Completed && applies(run, thread));
+    let indices: Vec<usize> = archivable.map(|(index, _)| index).collect();
+    let Some(&first) = indices.first() else { return };
+    // A pass may be iterating over this list, and must not skip a thread.
+    run.cursor -= indices.partition_point(|index| *index < run.cursor);
+    let mut visited = first..;
+    let is_archived = |_: &mut pb::ThreadRun| visited.next().is_some_and(|index| indices.binary_search(&index).is_ok());
+    for thread in run.wf_run.thread_runs.extract_if(first.., is_archived) {
         run.archived_threads.insert(thread.number, thread);
     }
 }

@@ -4,11 +4,12 @@
 //! The next activation therefore gets the inbox (the outcomes that wait for the workflow) only up to the last result
 //! with a *successor*, which is the call that the server has begun after that result. With these results, none of the
 //! user's code runs: `each` just makes the calls that it had announced, and they get the operation numbers that the
-//! server has given them. The server then drops the steps for these calls, since it has already taken them.
+//! server has given them. Queued calls begin likewise, because each result makes room for one. The server then drops
+//! the steps for these calls, since it has already taken them.
 //!
 //! A worker thus needs no special code for catching up, and may be of an earlier release.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use crate::{
     admin::{BranchStep, branch_step::Action},
@@ -42,7 +43,8 @@ pub fn drop_repeated_steps(run: &Run, delivered: usize, steps: &mut Vec<BranchSt
         // A successor whose own result is among the delivered outcomes has ended, so the worker sends no step for it.
         branches_by_operation.remove(&outcome.operation);
         if outcome.successor != 0 {
-            branches_by_operation.insert(outcome.successor, outcome.branch);
+            let branch = if outcome.successor_branch == 0 { outcome.branch } else { outcome.successor_branch };
+            branches_by_operation.insert(outcome.successor, branch);
         }
     }
     steps.retain(|step| {
@@ -67,4 +69,13 @@ pub fn successor_until(run: &Run, at: NodeRunRef, operation: u64, arrivals: u64)
     let begun = next.filter(|(next, record)| history::arrival(**next, record) <= arrivals);
     let step = begun.and_then(|(_, record)| record.step.as_deref());
     step.filter(|step| operation != 0 && step.predecessor == operation).map_or(0, |step| step.operation)
+}
+
+/// Returns the steps with which the server began queued calls among these `arrivals`, by the operation after whose
+/// result each began. Such a step is the first of its thread, whereas a call of an `each` follows its predecessor.
+pub fn queued_successors(run: &Run, arrivals: RangeInclusive<u64>) -> BTreeMap<u64, &BranchStep> {
+    let first_nodes = run.nodes.iter().filter(|(at, _)| at.position == 1);
+    let begun = first_nodes.filter(|(at, record)| arrivals.contains(&history::arrival(**at, record)));
+    let steps = begun.filter_map(|(_, record)| record.step.as_deref());
+    steps.filter(|step| step.predecessor != 0).map(|step| (step.predecessor, step)).collect()
 }

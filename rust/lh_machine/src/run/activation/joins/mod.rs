@@ -11,6 +11,10 @@
 //! The join of an `each` also lists the calls that come next. After a result, the server begins the first of these
 //! calls in the same branch, as the *successor* of that result. `catch_up` later brings the state of the workflow up to
 //! date.
+//!
+//! A fan-out with more tasks than a run may have open keeps the others in a queue of its state. The worker lists the
+//! first of these *queued calls*, and the server begins one as the successor of each result, in the call's own branch
+//! (03/E-2704).
 
 pub(crate) mod catch_up;
 
@@ -18,9 +22,9 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 
-use super::{activations_mut, arguments, branch, early, steps};
+use super::{MAIN_BRANCH, activations_mut, arguments, branch, early, steps};
 use crate::{
-    admin::{BranchStep, Join, Joins, OperationOutcome, operation_outcome::Kind},
+    admin::{BranchStep, Join, Joins, OperationOutcome, QueuedCall, operation_outcome::Kind},
     extensions::{ACTIVATION_NODE, END_NODE},
     internal::{Activations, OpenJoins},
     operations::migrate::whole,
@@ -37,20 +41,33 @@ const QUIET_BYTES_MAX: u64 = 256 << 10;
 enum Reaction {
     /// Its branch begins the next call, or ends while the join waits for other operations.
     Step(BranchStep),
+    /// Its branch ends, and a queued call begins in another one.
+    Replace { ended_branch: u64, step: BranchStep },
     /// The workflow must get the result now.
     Activate,
 }
 
 /// Checks that the next calls of the declared joins are tasks of the WfSpec.
 ///
-/// # Errors The name of the first call that is no such task.
+/// # Errors The first call that is no such task, or that is queued without a branch and an operation of its own.
 pub(super) fn check(run: &Run, declared: &Joins) -> Result<(), String> {
     for call in declared.joins.iter().flat_map(|join| &join.calls) {
-        let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &call.node_name);
-        let chosen = node.and_then(|node| arguments::combine(node, &call.arguments));
-        if call.node_name == ACTIVATION_NODE || !matches!(chosen, Some(Node::Task(_))) {
-            return Err(format!("the WfSpec has no such task as {}", call.node_name));
+        check_task(run, &call.node_name, &call.arguments)?;
+    }
+    for call in &declared.queued_calls {
+        check_task(run, &call.node_name, &call.arguments)?;
+        if call.branch <= MAIN_BRANCH || call.operation == 0 {
+            return Err(format!("the queued call of {} has no branch or operation of its own", call.node_name));
         }
+    }
+    Ok(())
+}
+
+fn check_task(run: &Run, node_name: &str, given: &[u8]) -> Result<(), String> {
+    let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, node_name);
+    let chosen = node.and_then(|node| arguments::combine(node, given));
+    if node_name == ACTIVATION_NODE || !matches!(chosen, Some(Node::Task(_))) {
+        return Err(format!("the WfSpec has no such task as {node_name}"));
     }
     Ok(())
 }
@@ -61,10 +78,15 @@ pub(super) fn open(run: &mut Run, declared: Option<Joins>) {
     if activations.allows_shortcuts || catch_up::outcomes(activations) > 0 {
         return;
     }
+    // If results already wait for all queued calls, an activation that gets the whole inbox begins more tasks.
+    if (1..=activations.inbox.len()).contains(&declared.queued_calls.len()) {
+        return;
+    }
     // A join with an operation that gets no outcome would wait for ever.
     let steps = activations.threads.values().filter_map(|thread| branch(run, *thread)?.step.as_ref());
     let ended = activations.inbox.iter().flat_map(|pending| &pending.outcome).map(|outcome| outcome.operation);
-    let mut expected: BTreeSet<u64> = steps.map(|step| step.operation).chain(ended).collect();
+    let queued = declared.queued_calls.iter().map(|call| call.operation);
+    let mut expected: BTreeSet<u64> = steps.map(|step| step.operation).chain(ended).chain(queued).collect();
     // The number 0 stands for a step without an operation.
     expected.remove(&0);
     declared.joins.retain(|join| join.operations.iter().all(|operation| expected.remove(operation)));
@@ -81,6 +103,11 @@ pub(in crate::run) fn of_node(run: &Run, node_ref: NodeRunRef) -> Option<&Join> 
     let remaining = run.history.activations.as_deref()?.joins.as_ref()?.remaining.as_ref()?;
     let operation = run.nodes.get(&node_ref)?.operation.as_deref()?.number;
     remaining.joins.iter().find(|join| join.operations.contains(&operation))
+}
+
+/// Returns the queued call that begins after the next result of a join.
+pub(super) fn next_queued_call(run: &Run) -> Option<&QueuedCall> {
+    run.history.activations.as_deref()?.joins.as_ref()?.remaining.as_ref()?.queued_calls.last()
 }
 
 /// Returns how many outcomes at the head of the inbox must keep their positions, because the server has already acted
@@ -116,6 +143,11 @@ pub(in crate::run) fn take_results(run: &mut Run, context: &mut Context<'_>) -> 
     while let Some(reaction) = take_next(run) {
         match reaction {
             Reaction::Step(step) => has_moved |= take_step(run, step, context),
+            Reaction::Replace { ended_branch, step } => {
+                take_step(run, end_step(ended_branch), context);
+                steps::thread_of(run, step.branch, context);
+                has_moved |= take_step(run, step, context);
+            }
             Reaction::Activate => activations_mut(run).joins = None,
         }
     }
@@ -132,8 +164,7 @@ fn take_next(run: &mut Run) -> Option<Reaction> {
     if thread.is_some_and(|thread| !is_free_branch(run, thread)) {
         return Some(Reaction::Activate);
     }
-    // After a masked result, only a worker may begin the next call: it masks the result's text in later arguments.
-    let may_begin = thread.is_some() && !outcome.is_masked && may_begin_calls(run);
+    let may_begin = thread.is_some() && may_begin_calls(run);
 
     let Activations { joins: Some(joins), inbox, .. } = activations_mut(run) else { return None };
     let outcome = inbox.get_mut(place)?.outcome.as_mut()?;
@@ -161,18 +192,21 @@ fn react(remaining: &mut Joins, result: &mut OperationOutcome, may_begin: bool) 
     if !join.operations.is_empty() {
         result.happened_ms = None;
     }
+    // The user's code may continue after the last result, so that result must not have a successor.
+    if !join.operations.is_empty()
+        && let Some(call) = remaining.queued_calls.pop()
+    {
+        return if may_begin { replace(result, call) } else { Reaction::Activate };
+    }
     // `calls` is in reverse order. `has_more_calls` says that the `each` has calls that the worker has not listed.
     let Some(call) = join.calls.pop() else {
         if join.has_more_calls || join.operations.is_empty() {
             return Reaction::Activate;
         }
-        return Reaction::Step(BranchStep {
-            branch: result.branch,
-            node_name: END_NODE.to_owned(),
-            ..Default::default()
-        });
+        return Reaction::Step(end_step(result.branch));
     };
-    if !may_begin {
+    // After a masked result, only a worker may begin the next call: it masks the result's text in later arguments.
+    if !may_begin || result.is_masked {
         return Reaction::Activate;
     }
     remaining.latest_operation = remaining.latest_operation.saturating_add(1);
@@ -186,6 +220,26 @@ fn react(remaining: &mut Joins, result: &mut OperationOutcome, may_begin: bool) 
         arguments: call.arguments,
         ..Default::default()
     })
+}
+
+/// Makes a queued call the successor of a result. Its arguments were fixed when it was queued.
+fn replace(result: &mut OperationOutcome, call: QueuedCall) -> Reaction {
+    result.successor = call.operation;
+    result.successor_branch = call.branch;
+    let step = BranchStep {
+        branch: call.branch,
+        operation: call.operation,
+        predecessor: result.operation,
+        node_name: call.node_name,
+        arguments: call.arguments,
+        is_cleanup: call.is_cleanup,
+        ..Default::default()
+    };
+    Reaction::Replace { ended_branch: result.branch, step }
+}
+
+fn end_step(branch: u64) -> BranchStep {
+    BranchStep { branch, node_name: END_NODE.to_owned(), ..Default::default() }
 }
 
 /// Moves a branch to the node of a step and advances its thread once. That ends the thread at `@end`, or fails a task
