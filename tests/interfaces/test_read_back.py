@@ -137,8 +137,7 @@ def test_special_floats_pass_from_a_result_to_a_start(
     assert client.run_by_id(started["id"]["id"]).result() == repr((expected, number, [1.5, number], number))
 
     waiting = client.start(programs.await_measure)
-    ok(api.post(f"/runs/{waiting.id}/events/measure", json={"content": measure}), 201)
-    assert waiting.result() == repr(expected)
+    assert "number" in problem(api.post(f"/runs/{waiting.id}/events/measure", json={"content": measure}), 422)
     assert "number" in problem(api.post("/workflows/take-measures/runs", json=inputs | {"single": "nan"}), 422)
 
 

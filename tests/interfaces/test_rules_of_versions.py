@@ -12,7 +12,7 @@ import pytest
 from google.protobuf.json_format import MessageToDict
 
 from littlehorse.cli.main import main
-from littlehorse.client import Client, InvalidRequest
+from littlehorse.client import Client, InvalidRequest, RunFailed
 from littlehorse.durable import deploy
 from littlehorse.durable.compiler.freezing.settings import provenance
 from littlehorse.testing import Server
@@ -22,12 +22,13 @@ from littlehorse.web.dashboard.server_client import ServerClient, ServerTarget
 from tests.durable.values.modules import SECONDS, module_of
 from tests.support.driver import eventually
 from tests.web.api.conftest import ok, problem, serving
+from tests.web.api.test_webhooks import STANDARD_SECRET, standard
 from tests.web.dashboard.forms.conftest import open_task
 
 PROGRAM = """
 from typing import Annotated
 from pydantic import AwareDatetime, Field
-from littlehorse.durable import ask, receive
+from littlehorse.durable import ask, receive, send_event
 
 @dataclass
 class Visit:
@@ -58,10 +59,35 @@ async def collect() -> str:
     return f"{await receive('paid', Payment)} RELEASE"
 
 @workflow
+async def settle(number: str) -> str:
+    return f"{await receive('settled', Payment | int, key=number)} RELEASE"
+
+class Other:
+    @dataclass
+    class Payment:
+        amount: float
+        remark: str = ""
+
+@workflow
+async def notify(run: str) -> str:
+    await send_event("paid", Other.Payment(5.0, "thanks"), run_id=run)
+    return "RELEASE"
+
+@workflow
 async def meet(at: datetime) -> list[str]:
     sent = await receive("at", datetime)
     visit = await ask(Visit, group="office")
     return [time.isoformat() for time in (at, sent, visit.at, visit.zoned)] + ["RELEASE"]
+"""
+
+WEBHOOKS = """
+[shop]
+provider = "standard"
+secret_file = "secret"
+rules = [
+  { when = { "/type" = "settled" }, event = "settled", key = "/number", content = "/payment" },
+  { start = "pay", inputs = { amount = "/amount", payment = "/payment" } },
+]
 """
 
 NAIVE = "2027-03-04T09:30:00"
@@ -73,7 +99,7 @@ def program(folder: Path, release: str) -> ModuleType:
 
 
 def definitions(module: ModuleType) -> list[object]:
-    return [module.book, module.pay, module.collect, module.meet]
+    return [module.book, module.pay, module.collect, module.settle, module.notify, module.meet]
 
 
 @contextmanager
@@ -167,4 +193,60 @@ def test_changed_code_takes_nan_unless_its_annotation_excludes_it(
             for number in (math.nan, math.inf):
                 with pytest.raises(InvalidRequest, match=f"{name}: it must be a finite number"):
                     client.start("pay", inputs={name: number})
-    assert 'In pay, JSON may now have "NaN" for Payment.amount, Payment.fee, amount, and no' in caplog.text
+    assert 'In pay, a start over HTTP may now have "NaN" for Payment.amount, Payment.fee, amount, and no' in caplog.text
+    assert "In collect" not in caplog.text
+
+
+@pytest.mark.parametrize("text", ["NaN", "Infinity"])
+def test_changed_code_refuses_nan_from_whoever_passes_on_no_result(
+    lh_server: Server, api: httpx.Client, tmp_path: Path, text: str
+) -> None:
+    """03/E-6309: from an event, a Python program and a webhook."""
+    with upgraded(lh_server, tmp_path, "second") as client:
+        waiting = client.start("collect")
+        refusal = api.post(f"/runs/{waiting.id}/events/paid", json={"content": {"amount": text}})
+        assert "number" in problem(refusal, 422)
+
+        for inputs in ({"amount": text}, {"payment": {"amount": text}}):
+            with pytest.raises(InvalidRequest, match="must be a number"):
+                client.start("pay", inputs=inputs)
+        with serving(lh_server.address, webhooks_in(tmp_path)) as hooks:
+            for payload in ({"amount": text}, {"payment": {"amount": text}}, {"payment": {"fee": text}}):
+                assert "number" in problem(hooks.post(**standard("refused", payload)), 422)
+            assert ok(hooks.post(**standard("accepted", {"amount": 1.5})))["outcome"] == "started"
+
+
+def test_a_webhook_may_add_any_field_to_an_event_without_a_shared_type(lh_server: Server, tmp_path: Path) -> None:
+    """03/E-6304."""
+    with upgraded(lh_server, tmp_path, "first") as client, serving(lh_server.address, webhooks_in(tmp_path)) as hooks:
+        payload = {"type": "settled", "number": "7", "payment": {"amount": 5.0, "fees": 1}}
+        assert ok(hooks.post(**standard("settled", payload)))["outcome"] == "sent"
+        assert client.start("settle", inputs={"number": "7"}).result(timeout=SECONDS).startswith("Payment(amount=5.0")
+
+
+def webhooks_in(folder: Path) -> Path:
+    """Returns the definition of a webhook for `pay` and `settle`."""
+    (folder / "secret").write_text(STANDARD_SECRET)
+    file = folder / "webhooks.toml"
+    file.write_text(WEBHOOKS)
+    return file
+
+
+def test_unchanged_code_still_sends_a_field_that_its_receiver_lacks(
+    lh_server: Server, api: httpx.Client, tmp_path: Path
+) -> None:
+    """03/E-6305, E-6315."""
+    with upgraded(lh_server, tmp_path, "first") as client:
+        waiting = client.start("collect")
+        client.start("notify", inputs={"run": waiting.id}).result(timeout=SECONDS)
+        assert waiting.result(timeout=SECONDS).startswith("Payment(amount=5.0")
+        (entry,) = ok(api.get(f"/runs/{waiting.id}/log"))["entries"]
+        assert "has the field 'content.remark'" in entry["text"]
+
+
+def test_changed_code_cannot_send_a_field_that_its_receiver_lacks(lh_server: Server, tmp_path: Path) -> None:
+    """03/E-6305."""
+    with upgraded(lh_server, tmp_path, "second") as client:
+        sender = client.start("notify", inputs={"run": client.start("collect").id})
+        with pytest.raises(RunFailed, match="has the field remark"):
+            sender.result(timeout=SECONDS)

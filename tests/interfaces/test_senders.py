@@ -108,6 +108,35 @@ async def notify(run: str, currency: str) -> None:
 
 
 @dataclass
+class Address:
+    city: str
+
+
+@dataclass
+class Parcel:
+    address: Address
+    tag: str = ""
+    rate: float = 1.0
+    limit: int | None = 10
+
+
+@dataclass
+class Invoice:
+    address: Address
+    total: int
+
+
+@workflow
+async def ship(parcel: Parcel) -> str:
+    return f"{parcel.address.city} {(await receive('moved', Parcel)).address.city}"
+
+
+@workflow
+async def move(run: str) -> None:
+    await send_event("moved", Invoice(Address("Bern"), 7), run_id=run)
+
+
+@dataclass
 class OldClaim:
     cents: int
     broker: str = "nobody"
@@ -132,7 +161,7 @@ async def new_handle() -> NewClaim:
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    definitions = book, pay, collect, refund, own_key, keyed_runs, keys_beside_a_mask, notify, meet
+    definitions = book, pay, collect, refund, own_key, keyed_runs, keys_beside_a_mask, notify, meet, ship, move
     with served(lh_server_of_session, *definitions, prepare=lambda: deploy(earlier_refund)) as client:
         yield client
 
@@ -182,6 +211,36 @@ def test_other_unknown_fields_are_kept_and_logged_once(client: Client, caplog: p
         "The receiver of the event paid has no field 'content.remark', and ignores its value",
         "The workflow refund has no field 'payment.fees', and ignores its value",
     ]
+
+
+@pytest.mark.parametrize(
+    "other",
+    [{"tags": ["red"]}, {"tags": 3}, {"date": "2027-01-05"}, {"rates": {"EUR": 2}}, {"rates": 1}, {"tags": None}],
+)
+def test_a_similar_name_is_no_typo_if_its_value_could_not_change_the_field(
+    client: Client, api: httpx.Client, other: dict[str, object]
+) -> None:
+    """03/E-6304: it is of another kind, or it is the default."""
+    parcel = {"address": {"city": "Oslo"}} | other
+    run = client.start("ship", inputs={"parcel": parcel})
+    sent = ok(api.post(f"/runs/{run.id}/events/moved", json={"content": parcel}), 201)
+    assert sent["unknown_fields"] == [f"content.{name}" for name in other]
+    assert run.result() == "Oslo Oslo"
+
+
+@pytest.mark.parametrize("other", [{"tags": "red"}, {"rates": 2}, {"rates": "2.5"}, {"limits": None}])
+def test_a_similar_name_is_a_typo_if_its_value_would_change_the_field(client: Client, other: dict[str, object]) -> None:
+    """03/E-6304."""
+    with pytest.raises(InvalidRequest, match="looks like a typo"):
+        client.start("ship", inputs={"parcel": {"address": {"city": "Oslo"}} | other})
+
+
+def test_a_class_of_another_name_may_have_further_fields(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    """03/E-6305: also if both classes contain the same class."""
+    run = client.start("ship", inputs={"parcel": Invoice(Address("Oslo"), 7)})
+    client.start(move, run.id).result()
+    assert run.result() == "Oslo Bern"
+    assert "The workflow ship has no field 'parcel.total', and ignores its value" in caplog.messages
 
 
 def test_a_newer_class_is_renamed_and_loses_nothing(client: Client) -> None:

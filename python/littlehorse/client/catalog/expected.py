@@ -17,7 +17,13 @@ from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.values.converter.json_schema import NOT_FINITE_DECIMALS, UNCHECKED, Schema
 from littlehorse.values.notes._senders import SenderKind, with_sender
 from littlehorse.values.readers.composites import StructDefs
-from littlehorse.values.readers.schema_values import has_several_types, screened, sent_value, with_decimal_texts
+from littlehorse.values.readers.schema_values import (
+    has_several_types,
+    screened,
+    sent_value,
+    with_decimal_texts,
+    with_special_float,
+)
 from littlehorse.values.readers.timestamps import WrittenTime, local_zone, parse_time
 
 _ISO_DATE = re.compile("[0-9]{4}-[0-9]{2}-[0-9]{2}([Tt ]|$)")
@@ -39,6 +45,8 @@ class ExpectedValue:
 
     def _read(self, content: object, drops_unknown: bool) -> VariableValue:
         content = screened(content, [self.schema], self.schema, drops_unknown)
+        if not drops_unknown:
+            content = with_special_float(content, self.schema)
         if may_have_times(self.declared):
             times = TimeDescriber(_iso_time, self.schema, self.struct_defs)
             with_zones, note = times.describe(content, self.declared, self.schema)

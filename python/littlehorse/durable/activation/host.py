@@ -24,6 +24,7 @@ from littlehorse.durable.state import tracebacks
 from littlehorse.exceptions import SerdeException
 from littlehorse.logs import Log
 from littlehorse.runs._ignored_fields import dropped_fields
+from littlehorse.text._ignored_fields import ignored_field_text
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.reflection import field_annotations
 from littlehorse.values.notes.classes import class_sources
@@ -127,7 +128,7 @@ class RunHost:
             _log.debug("%s cannot be searched for unknown fields: %s", what, type(error).__name__)
             return
         for path in paths:
-            text = f"{what} has the field {path!r}, which this run ignores"
+            text = what + ignored_field_text(path)
             _log_once(text)
             if scope.logger is not None:
                 self.add_to_log(f"WARNING {text}")

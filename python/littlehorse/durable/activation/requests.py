@@ -40,7 +40,7 @@ from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.contents import form_name, recipient
 from littlehorse.values.passing.saved_rows import SentChanges, SentRows, write_for_other_run
 from littlehorse.values.passing.sending import send_from_workflow
-from littlehorse.values.schemas._own_classes import sent_by_python
+from littlehorse.values.schemas._own_classes import sent_by_workflow
 from littlehorse.worker.calling.masked_texts import MASK
 
 _LAST_MILLISECOND = 253_402_300_799_000
@@ -182,7 +182,8 @@ def _send(call: Call, context: RequestContext) -> Request:
     content, run_id, run_key, key = _given(call)
     is_masked = context.masks.hides_argument(name, "content", content)
     with converting(f"the event {call.target} cannot be stored", is_masked):
-        value = sent_by_python(written_with_numbers(send_from_workflow, content), content)
+        written = written_with_numbers(send_from_workflow, content)
+        value = sent_by_workflow(written, content, scope.has_earlier_rules)
     id, text = recipient(run_id, run_key, key)
     address = VariableValue(str=text, wf_run_id=None if id is None else run_id_of(id))
     return name, _addressed("to" if run_id is None else "to-id", address, value)

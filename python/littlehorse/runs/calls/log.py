@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import NamedTuple
 
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
-from littlehorse.runs.calls.records import AttemptRecord, RunRecords, StepKey, TaskRecord
+from littlehorse.runs.calls.records import AttemptRecord, RunRecords, StepKey, StepRecord, TaskRecord
+from littlehorse.text._ignored_fields import ignored_field_text
 from littlehorse.text.colour_codes import without_colour_codes
 from littlehorse.values.readers.timestamps import from_milliseconds
 
@@ -48,7 +49,7 @@ class LogEntry:
 
 
 def run_log(records: RunRecords) -> list[LogEntry]:
-    """Returns the entries of all attempts that have ended, the oldest first."""
+    """Returns the entries of all attempts that have ended and the server's warnings, the oldest first."""
     steps = records.steps
     logging_steps = [key for key, task in records.tasks.items() if any(attempt.log for attempt in task.attempts)]
     # Entries of the same millisecond stay in the order in which their steps have begun.
@@ -57,7 +58,22 @@ def run_log(records: RunRecords) -> list[LogEntry]:
     for key in logging_steps:
         if key in steps:
             entries += _entries_of_task(key, records.tasks[key], is_workflow=steps[key].node == ACTIVATION_NODE)
-    return sorted(entries, key=lambda entry: entry.time)
+    return sorted(_with_ignored_fields(entries, steps.values()), key=lambda entry: entry.time)
+
+
+def _with_ignored_fields(entries: list[LogEntry], steps: Iterable[StepRecord]) -> list[LogEntry]:
+    """Adds a warning for each value that the server has seen a step ignore. It replaces that of a worker."""
+    warnings: list[LogEntry] = []
+    endings: set[str] = set()
+    for step in steps:
+        if step.ignored is None:
+            continue
+        for ending in map(ignored_field_text, step.ignored.paths):
+            text = f"The event {step.ignored.event}{ending}"
+            warnings.append(LogEntry(step.ended or step.arrived, "WARNING", text, "", step.key, 1))
+            endings.add(ending)
+    repeated = tuple(endings)
+    return warnings + [entry for entry in entries if entry.task or not entry.text.endswith(repeated)]
 
 
 def _entries_of_task(key: StepKey, task: TaskRecord, *, is_workflow: bool) -> Iterator[LogEntry]:

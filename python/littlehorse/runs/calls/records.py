@@ -59,6 +59,14 @@ class StepFailure:
     function: str = ""
 
 
+@dataclass(frozen=True, slots=True)
+class IgnoredFields:
+    """The values in the event of a step that its version does not read (03/E-6315)."""
+
+    event: str
+    paths: tuple[str, ...]
+
+
 @dataclass(slots=True)
 class StepRecord:
     """A NodeRun. Times are in milliseconds since the epoch. `arrival` to `call_trace` are as in `StepContext`."""
@@ -83,6 +91,7 @@ class StepRecord:
     started_threads: tuple[int, ...] = ()
     child_run: str = ""
     arguments: str = ""
+    ignored: IgnoredFields | None = None
 
     @property
     def key(self) -> StepKey:
@@ -193,6 +202,8 @@ def step_record(node: NodeRun) -> StepRecord:
         step.failure = _failure_of(node)
     if context.HasField("raised"):
         step.raised = failure_in_output(context.raised)
+    if context.ignored_fields:
+        step.ignored = IgnoredFields(node.external_event.external_event_def_id.name, tuple(context.ignored_fields))
     if node.failures or step.kind not in ("task", "entrypoint", "exit"):
         _add_relatives(step, node)
     return step

@@ -20,6 +20,8 @@ _CONTAINERS = ("json_obj", "json_arr", "array", "map")
 class SenderKind(StrEnum):
     """The kinds of senders, by what they write."""
 
+    CHECKED = "checked"
+    """A workflow that keeps the rules of 0.4.0. Its records are renamed, but not refused for a further field."""
     PYTHON = "python"
     """A Python program that has written its own records or dicts, without the receiver's annotation (03/E-6305)."""
     JSON = "json"

@@ -6,6 +6,7 @@ import dataclasses
 import functools
 import json
 import operator
+from collections.abc import Callable
 from types import GenericAlias
 from typing import Any
 
@@ -36,6 +37,14 @@ def sent_by_python(written: VariableValue, value: object, has_schema: bool = Tru
     if annotation is None:
         return with_sender(written, SenderKind.PYTHON) if type(value) in (dict, list, tuple) else written
     return with_sender(written, SenderKind.PYTHON, _schema_text(annotation)) if has_schema else written
+
+
+def sent_by_workflow(written: VariableValue, value: object, has_earlier_rules: Callable[[], bool]) -> VariableValue:
+    """Like `sent_by_python`. Code that 0.4.0 has deployed must not fail for a field that its receiver ignores."""
+    annotation = annotation_of_records(value)
+    if annotation is not None and has_earlier_rules():
+        return with_sender(written, SenderKind.CHECKED, _schema_text(annotation))
+    return sent_by_python(written, value)
 
 
 @functools.lru_cache(256)

@@ -224,7 +224,7 @@ class EventInterface:
             return VariableValue(json_obj=write_json(data))  # a Decimal needs these digits (03/E-1381)
         if data is None or not is_typed:
             with mismatches_in("content"):
-                return _ANY_VALUE.read(data)
+                return _ANY_VALUE.read(data, drops_unknown)
         declared = self.definition.type_information.return_type
         if declared.primitive_type == VariableType.TIMESTAMP and _NAIVE_TIME.fullmatch(str(data)):
             return VariableValue(str=data)  # the server knows whether the receiver demands a zone

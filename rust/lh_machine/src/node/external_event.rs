@@ -5,6 +5,7 @@ use crate::{
     internal::deadline::{EventTimeout, Kind},
     pb::{self, node_run::NodeType, variable_value::Value},
     run::{NodeRunRef, Run, failure, is_terminal, milliseconds, scope::RunScope, waits::deadline, waits::events},
+    schema::entrances,
     state::Context,
     value::{self, VarSubError},
     version::{ANY_CORRELATION_KEY, DERIVED_MASKS, EVENTS_WHILE_HALTED},
@@ -91,13 +92,15 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Contex
     }
     deadline::clear(run, node_ref);
     let content = event.content.unwrap_or_default();
-    let content = crate::schema::entrances::claimed_event(
-        run.spec_of(node_ref.thread),
-        &definition,
-        content,
-        context.machine_version,
-    );
-    NodeProgress::Finished { output: Some(content), end_ms: context.now_ms }
+    let spec = run.spec_of(node_ref.thread);
+    let versions = context.definitions.versions_of(&run.tenant, &spec.id.name);
+    let claimed = entrances::claimed_event(spec, &definition, content, versions, context.machine_version);
+    if !claimed.ignored_fields.is_empty()
+        && let Some(record) = run.nodes.get_mut(&node_ref)
+    {
+        record.ignored_fields = claimed.ignored_fields;
+    }
+    NodeProgress::Finished { output: Some(claimed.content), end_ms: context.now_ms }
 }
 
 /// Returns whether another running thread can claim an event that arrived before this node's event. This node then

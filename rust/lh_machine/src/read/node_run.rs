@@ -62,6 +62,7 @@ fn step_context(view: &ReadView<'_>, record: &internal::NodeRecord) -> admin::St
         arrival: if view.has_activations() { history::arrival(at, record) } else { 0 },
         call_trace: record.activation.as_ref().and_then(|activation| activation.call_trace.clone()),
         raised: raised(view, node_run, at.thread),
+        ignored_fields: record.ignored_fields.clone(),
     }
 }
 

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     Schemas,
     data::{Content, Data, quoted},
-    files, masked_fields,
+    files, ignored_fields, masked_fields,
     reader::{Mismatch, MismatchStep, Strictness},
     rule::{Rule, RuleKind, Schema},
     sender::Sender,
@@ -26,8 +26,8 @@ use crate::{
         types::{self, var_def_type},
     },
     version::{
-        BASE64_FILES, DEFAULTS_AT_CLAIM, JOB_DEFAULTS, JOB_RESULTS, REPAIR_OPTIONS, REQUIRED_INPUT_DEFAULTS,
-        STRICT_SCHEMAS, STRUCT_RESULTS_AS_JSON, UNIFORM_ENCODINGS,
+        BASE64_FILES, DEFAULTS_AT_CLAIM, IGNORED_FIELDS, JOB_DEFAULTS, JOB_RESULTS, REPAIR_OPTIONS,
+        REQUIRED_INPUT_DEFAULTS, STRICT_SCHEMAS, STRUCT_RESULTS_AS_JSON, UNIFORM_ENCODINGS,
     },
 };
 
@@ -82,7 +82,8 @@ fn admit(
 ) -> Result<VariableValue, Mismatch> {
     if let Some(sender) = Sender::take(&mut value, version) {
         sender.rename_without_loss(rule, &mut value)?;
-        sender.unknown_fields(rule, &value, is_declared)?;
+        sender.refuse_typos(rule, &value, is_declared)?;
+        sender.refuse_special_floats(rule, &value, version)?;
         sender.note_files(rule, &mut value, version);
     }
     Ok(wire::read(rule, &value, declared, Strictness::Strict, version)?.unwrap_or(value))
@@ -431,7 +432,7 @@ fn read_event<'a>(
         let Some(schema) = spec.schemas().and_then(|it| it.events.get(name)) else { return Ok(content) };
         match schemas.iter_mut().find(|known| known.digest == schema.digest) {
             // The event may reach a run of either version.
-            Some(known) if !schema.reads_special_floats => *known = schema,
+            Some(known) if !schema.checks_special_floats => *known = schema,
             Some(_) => {}
             None => schemas.push(schema),
         }
@@ -454,20 +455,46 @@ fn read_event<'a>(
     }
 }
 
-/// Returns the content of an event for the node that has claimed it. The event is converted here again, because it may
-/// have been sent before the version of its run was known. If it does not fit, the workflow's own reader reports that.
-pub fn claimed_event(
+/// An event as the node that has claimed it reads it.
+pub struct ClaimedEvent {
+    /// Its content.
+    pub content: VariableValue,
+    /// The paths of the values that the run loses (03/E-6315).
+    pub ignored_fields: Vec<String>,
+}
+
+/// Converts an event for the node that has claimed it. That happens again here, because it may have been sent before
+/// the version of its run was known. If it does not fit, the workflow's own reader reports that. `versions` are all
+/// those of the workflow.
+pub fn claimed_event<'a>(
     spec: &CompiledWfSpec,
     name: &str,
     mut content: VariableValue,
+    versions: impl Iterator<Item = &'a Arc<CompiledWfSpec>>,
     version: MachineVersion,
-) -> VariableValue {
+) -> ClaimedEvent {
     let sender = Sender::take(&mut content, version).unwrap_or_default();
-    let Some(schema) = event_schema(spec, name) else { return content };
+    let Some(schema) = event_schema(spec, name) else { return ClaimedEvent { content, ignored_fields: Vec::new() } };
     let rule = (schema, &schema.root);
     sender.rename(rule, &mut content);
+    let mut paths = Vec::new();
+    if version.is_at_least(IGNORED_FIELDS) {
+        let mut writers: Vec<&Schema> = sender.classes_known_to(schema).into_iter().collect();
+        for other in versions.filter_map(|spec| event_schema(spec, name)) {
+            if other.digest != schema.digest && writers.iter().all(|known| known.digest != other.digest) {
+                writers.push(other);
+            }
+        }
+        paths = ignored_fields::find(rule, &content, &writers);
+    }
+    // As in a refusal, the path in a request already begins with that name.
+    let full_path = |path: &String| match path.strip_prefix(".content.").filter(|_| name.starts_with(REQUEST_PREFIX)) {
+        Some(inner) => format!("content.{inner}"),
+        None => format!("content{path}"),
+    };
     sender.note_files(rule, &mut content, version);
-    wire::read(rule, &content, None, Strictness::Strict, version).ok().flatten().unwrap_or(content)
+    let content = wire::read(rule, &content, None, Strictness::Strict, version).ok().flatten().unwrap_or(content);
+    ClaimedEvent { content, ignored_fields: paths.iter().map(full_path).collect() }
 }
 
 /// Returns whether [`answer`] checks the results of a form.
@@ -559,7 +586,7 @@ pub fn supplied_result(
         let rule = (schema, &schema.root);
         let message = |mismatch: Mismatch| refusal(mismatch.inside("result"), false).message;
         let is_declared = |name: &str| present.is_some_and(|schema| schema.declares(name));
-        sender.unknown_fields(rule, &given, &is_declared).map_err(message)?;
+        sender.refuse_typos(rule, &given, &is_declared).map_err(message)?;
         // The notes of files would exempt the result of a Python task from its check, so that comes first.
         if expected.is_none() && !type_notes::are_required(&given) {
             wire::read(rule, &given, None, Strictness::Python, version).map_err(message)?;

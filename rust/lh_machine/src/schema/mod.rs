@@ -15,6 +15,7 @@ pub mod entrances;
 pub mod event_types;
 mod files;
 mod formats;
+mod ignored_fields;
 pub mod masked_fields;
 mod offsets;
 pub(crate) mod owner_options;
@@ -83,8 +84,9 @@ impl Schemas {
             members(part).map(|(name, schema)| Ok((name.clone(), compile(schema)?))).collect()
         };
         // Code that 0.4.0 has deployed may rely on the refusal of NaN, and so may any task, which has no versions.
-        let reads_special_floats = json["compiler"].is_number();
-        let with_floats = |schema: Schema| Schema { reads_special_floats, ..schema };
+        let has_present_rules = json["compiler"].is_number();
+        let of_event = |schema: Schema| Schema { checks_special_floats: has_present_rules, ..schema };
+        let of_inputs = |schema: Schema| Schema { reads_special_floats: has_present_rules, ..of_event(schema) };
         let mut task_results = BTreeMap::new();
         for (name, task) in members("tasks") {
             let (schema, is_external) = (compile(&task["result"])?, task["external"] == true);
@@ -93,7 +95,7 @@ impl Schemas {
             }
         }
         Ok(Self {
-            inputs: json.get("inputs").map(compile).transpose()?.map(with_floats),
+            inputs: json.get("inputs").map(compile).transpose()?.map(of_inputs),
             result: json.get("result").map(compile).transpose()?,
             variables: named("variables")?,
             task_results,
@@ -102,7 +104,7 @@ impl Schemas {
             child_results: members("children")
                 .filter_map(|(name, child)| Some((name.clone(), compile(&child["result"]).ok()?)))
                 .collect(),
-            events: named("events")?.into_iter().map(|(name, schema)| (name, with_floats(schema))).collect(),
+            events: named("events")?.into_iter().map(|(name, schema)| (name, of_event(schema))).collect(),
             event_types: event_types::parse(&json["event_types"]),
             forms: named("forms")?,
             attributes: json["attributes"].clone(),
@@ -129,7 +131,7 @@ impl Schemas {
     pub fn of_job(task_def: &str, result: &str) -> Result<Self, String> {
         let result: Json = serde_json::from_str(result).map_err(|error| error.to_string())?;
         let declared = Schema::compile(&result, &Json::Null, PatternBudget::CALLER)?;
-        let schema = Schema { reads_special_floats: true, ..declared };
+        let schema = Schema { reads_special_floats: true, checks_special_floats: true, ..declared };
         let expected = schema.has_rules_for_result(true).then_some(TaskResult { schema, is_external: true });
         let task_results = expected.map(|expected| (task_def.to_owned(), expected)).into_iter().collect();
         Ok(Self { task_results, ..Self::default() })

@@ -2,7 +2,8 @@
 
 use super::{
     data::{Content, Data},
-    reader::has_alias,
+    decimal::ExactNumber,
+    reader::{has_alias, lax_bool},
     rule::{FieldRule, RecordRule, Rule, RuleKind, Schema},
 };
 
@@ -93,13 +94,41 @@ impl<'a> Place<'a> {
         Self::new(self.schema, rules)
     }
 
-    /// Returns a key of an object, and the other names that its field has.
-    pub fn names_of(&self, key: &'a str) -> Vec<&'a str> {
-        let fields = self.alternatives.iter().filter_map(|rule| match &rule.kind {
+    /// Like [`Self::member`], for the first of several names that the schema knows.
+    pub fn member_named(&self, names: &[&str]) -> Self {
+        let known = names.iter().map(|name| self.member(name)).find(|place| !place.is_empty());
+        known.unwrap_or_else(|| Self::new(self.schema, []))
+    }
+
+    /// Returns the fields that have a key as their name or alias, one of each record.
+    pub fn fields_named(&self, key: &str) -> impl Iterator<Item = &'a FieldRule> {
+        self.alternatives.iter().filter_map(move |rule| match &rule.kind {
             RuleKind::Record(record) => field_named(record, key),
             _ => None,
-        });
-        [key].into_iter().chain(fields.flat_map(FieldRule::names)).collect()
+        })
+    }
+
+    /// Returns whether data has the kind of the values at this place. Its parts and its bounds do not count, and a
+    /// number may be a text.
+    pub fn has_kind_of(&self, data: &Data<'_>) -> bool {
+        self.alternatives.iter().any(|rule| match (&rule.kind, &data.content) {
+            _ if rule.is_unchecked => true,
+            (RuleKind::Any, _) | (RuleKind::List(_), Content::Items(_)) => true,
+            (RuleKind::Map(_) | RuleKind::Record(_), Content::Members(_)) => true,
+            (RuleKind::List(_) | RuleKind::Map(_) | RuleKind::Record(_), _) => false,
+            (_, Content::Items(_) | Content::Members(_) | Content::Null) => false,
+            (RuleKind::Integer(_) | RuleKind::Double(_) | RuleKind::Decimal(_), _) => {
+                data.number().or(data.text()).and_then(ExactNumber::parse).is_some()
+            }
+            (RuleKind::Text { .. }, content) => matches!(content, Content::Text(_)),
+            (RuleKind::Bool, content) => matches!(content, Content::Bool(_)) || lax_bool(data).is_some(),
+            _ => true,
+        })
+    }
+
+    /// Returns a key of an object, and the other names that its field has.
+    pub fn names_of(&self, key: &'a str) -> Vec<&'a str> {
+        [key].into_iter().chain(self.fields_named(key).flat_map(FieldRule::names)).collect()
     }
 }
 

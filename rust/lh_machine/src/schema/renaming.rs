@@ -32,8 +32,8 @@ pub(crate) fn apply(result: &mut VariableValue, child: &CompiledWfSpec, parent: 
     }
 }
 
-/// Renames the fields of a value that was written by the schema `writer`. Returns the first field that the reader does
-/// not know, and that differs from the writer's default.
+/// Renames the fields of a value that was written by the schema `writer`. Returns the first field that the reader's
+/// class of the same name lacks, and that differs from the writer's default.
 pub(super) fn apply_to_sent(value: &mut VariableValue, writer: &Schema, reader: RuleInSchema<'_>) -> Option<String> {
     let rules = RulePair::new((writer, &writer.root), reader)?;
     let dropped = wire::text_of(value).and_then(|text| rules.dropped_field(&Data::parse(&text)?));
@@ -127,9 +127,9 @@ impl<'a> RulePair<'a> {
         if read.keeps_unknown || self.reader.1.is_unchecked || read.reads(name) {
             return false;
         }
-        let parsed = |text: &str| serde_json::from_str::<Json>(text).ok();
-        let is_default = field.default.as_deref().is_some_and(|default| parsed(default) == parsed(member.raw));
-        !is_default && counterpart(field, &written.fields, &read.fields).is_none()
+        // A class of another name may read only a part of the record on purpose.
+        let is_same_class = self.writer.0.class_name(self.writer.1) == self.reader.0.class_name(self.reader.1);
+        is_same_class && !field.has_default(member) && counterpart(field, &written.fields, &read.fields).is_none()
     }
 
     fn rename_value(self, value: &mut VariableValue) {

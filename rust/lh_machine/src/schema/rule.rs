@@ -10,7 +10,7 @@ use regex_syntax::hir::{Hir, HirKind};
 use serde_json::Value as Json;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{decimal::ExactNumber, formats::TextFormat};
+use super::{data::Data, decimal::ExactNumber, formats::TextFormat};
 use crate::{MachineVersion, version::SPECIAL_FLOATS};
 
 /// Returns whether a bound allows a value that compares with it in this way.
@@ -60,8 +60,10 @@ pub struct Schema {
     pub class_names: Vec<String>,
     /// Whether any of its rules `is_file`.
     pub has_files: bool,
-    /// Whether a float may be a text such as `NaN`, and must then keep its bounds (03/E-6309).
+    /// Whether a float inside a container may be a text such as `NaN` (03/E-6309).
     pub reads_special_floats: bool,
+    /// Whether NaN and the infinities must keep the bounds of their numbers.
+    pub checks_special_floats: bool,
 }
 
 /// A part of a schema.
@@ -203,6 +205,19 @@ impl FieldRule {
         let aliases = self.aliases.iter().filter(|path| path.len() == 1).filter_map(|path| path[0].as_str());
         aliases.chain([self.name.as_str()])
     }
+
+    /// Returns whether data is what the field would get if it were omitted.
+    pub fn has_default(&self, data: &Data<'_>) -> bool {
+        let null = (self.is_required && self.rule.is_optional()).then_some("null");
+        let Some(default) = self.default.as_deref().or(null) else { return false };
+        let parse = |text: &str| serde_json::from_str::<Json>(text).ok();
+        let is_numeric =
+            !self.rule.present_members().any(|it| matches!(it.kind, RuleKind::Text { .. } | RuleKind::Any));
+        match ExactNumber::parse(default.trim_matches('"')).zip(ExactNumber::parse(data.raw.trim_matches('"'))) {
+            Some((own, given)) if is_numeric => own.compare(&given).is_eq(),
+            _ => parse(default) == parse(data.raw),
+        }
+    }
 }
 
 impl Schema {
@@ -226,6 +241,7 @@ impl Schema {
             class_names: names.iter().map(|name| (*name).to_owned()).collect(),
             has_files: definitions.iter().any(Rule::has_files),
             reads_special_floats: false,
+            checks_special_floats: false,
             definitions,
         })
     }
@@ -233,6 +249,17 @@ impl Schema {
     /// Returns whether it `reads_special_floats` in a machine version.
     pub fn has_special_floats(&self, version: MachineVersion) -> bool {
         self.reads_special_floats && version.is_at_least(SPECIAL_FLOATS)
+    }
+
+    /// Returns whether it `checks_special_floats` in a machine version.
+    pub fn bounds_special_floats(&self, version: MachineVersion) -> bool {
+        self.checks_special_floats && version.is_at_least(SPECIAL_FLOATS)
+    }
+
+    /// Returns the name of the class that one of its definitions describes, without the suffix of a variant.
+    pub fn class_name(&self, definition: &Rule) -> Option<&str> {
+        let index = self.definitions.iter().position(|rule| std::ptr::eq(rule, definition))?;
+        self.class_names[index].split('-').next()
     }
 
     /// Returns whether any of its classes has a field with this name or alias.

@@ -7,11 +7,12 @@
 use serde_json::{Value as Json, json};
 
 use super::{
-    files,
+    files, ignored_fields,
     reader::Mismatch,
     renaming,
     rule::{PatternBudget, Rule, Schema},
     unknown_fields::{self, IsDeclared},
+    wire,
 };
 use crate::{
     MachineVersion,
@@ -25,7 +26,7 @@ const LINE_START: &[u8] = b"{\"sender\":";
 /// The kinds of senders, by what they write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum SenderKind {
-    /// Python, whose value needs no search for typos.
+    /// Python, whose value is refused neither for a typo nor for a loss.
     #[default]
     Checked,
     /// A Python program that has written its own records, without the receiver's annotation.
@@ -81,7 +82,8 @@ impl Sender {
     pub fn rename_without_loss(&self, rule: (&Schema, &Rule), value: &mut VariableValue) -> Result<(), Mismatch> {
         let advice = "Deploy the receiver or migrate its run first, or leave the field at its default";
         let loss = |field| Mismatch::new(format!("has the field {field}, which its receiver would drop. {advice}"));
-        self.rename(rule, value).map(loss).map_or(Ok(()), Err)
+        let dropped = self.rename(rule, value).filter(|_| self.kind != SenderKind::Checked);
+        dropped.map(loss).map_or(Ok(()), Err)
     }
 
     /// Returns the paths of the fields that the receiver ignores, and that the sender should learn about.
@@ -94,11 +96,41 @@ impl Sender {
         value: &VariableValue,
         is_declared: IsDeclared<'_>,
     ) -> Result<Vec<String>, Mismatch> {
-        let is_checked = matches!(self.kind, SenderKind::Python | SenderKind::Json);
-        if !is_checked || self.classes_known_to(rule.0).is_some() {
+        if !matches!(self.kind, SenderKind::Python | SenderKind::Json) {
             return Ok(Vec::new());
         }
-        unknown_fields::find(rule, value, is_declared)
+        let Some(classes) = self.classes_known_to(rule.0) else {
+            return unknown_fields::find(rule, value, is_declared);
+        };
+        if ignored_fields::find(rule, value, &[classes]).is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut renamed = value.clone();
+        self.rename(rule, &mut renamed);
+        Ok(ignored_fields::find(rule, &renamed, &[classes]))
+    }
+
+    /// Like [`Self::unknown_fields`], for a caller that needs only the error.
+    pub fn refuse_typos(
+        &self,
+        rule: (&Schema, &Rule),
+        value: &VariableValue,
+        is_declared: IsDeclared<'_>,
+    ) -> Result<(), Mismatch> {
+        if self.classes_known_to(rule.0).is_some() {
+            return Ok(());
+        }
+        self.unknown_fields(rule, value, is_declared).map(drop)
+    }
+
+    /// Refuses a text such as `NaN` for a float, unless the sender may be passing on a result (03/E-6309).
+    pub fn refuse_special_floats(
+        &self,
+        rule: (&Schema, &Rule),
+        value: &VariableValue,
+        version: MachineVersion,
+    ) -> Result<(), Mismatch> {
+        if self.kind == SenderKind::Json { Ok(()) } else { wire::refuse_special_floats(rule, value, version) }
     }
 
     /// Marks the files that are base64 in a value that has not got its defaults yet.
@@ -129,7 +161,7 @@ impl Sender {
 
     /// Returns the sender's schema if the receiver has a class of the same name. Otherwise the receiver may ignore
     /// fields on purpose.
-    fn classes_known_to(&self, receiver: &Schema) -> Option<&Schema> {
+    pub fn classes_known_to(&self, receiver: &Schema) -> Option<&Schema> {
         let (_, own) = self.classes.as_ref()?;
         own.class_names.iter().any(|name| receiver.class_names.contains(name)).then_some(own)
     }

@@ -4,7 +4,7 @@ use super::{
     data::{Content, Data},
     place::Place,
     reader::{Mismatch, MismatchStep},
-    rule::{RecordRule, Rule, Schema},
+    rule::{FieldRule, RecordRule, Rule, Schema},
     wire::{self, WRAPPER},
 };
 use crate::pb::VariableValue;
@@ -13,7 +13,7 @@ use crate::pb::VariableValue;
 const TYPO_LENGTH_MIN: usize = 3;
 
 /// Maximum number of unknown fields that a response lists, and of the characters of each name.
-const LISTED_MAX: usize = 10;
+pub(super) const LISTED_MAX: usize = 10;
 const NAME_LENGTH_MAX: usize = 100;
 
 /// Returns whether some deployed version has a field with this name, which is therefore no typo.
@@ -22,13 +22,13 @@ pub type IsDeclared<'a> = &'a dyn Fn(&str) -> bool;
 /// Returns the paths of the unknown fields, each with a leading dot. They have no indexes and no keys of maps.
 ///
 /// # Errors
-/// A name is one letter away from an omitted field, and `is_declared` denies it.
+/// A name is one letter away from an omitted field that its value would change, and `is_declared` denies it.
 pub(super) fn find(
     (schema, rule): (&Schema, &Rule),
     value: &VariableValue,
     is_declared: IsDeclared<'_>,
 ) -> Result<Vec<String>, Mismatch> {
-    let mut search = FieldSearch { is_declared, path: String::new(), found: Vec::new() };
+    let mut search = FieldSearch { schema, is_declared, path: String::new(), found: Vec::new() };
     let text = wire::text_of(value).unwrap_or_default();
     if let Some(whole) = Data::parse(&text) {
         let wrapped = whole.member(WRAPPER).filter(|_| rule.is_wrapped);
@@ -38,6 +38,7 @@ pub(super) fn find(
 }
 
 struct FieldSearch<'a> {
+    schema: &'a Schema,
     is_declared: IsDeclared<'a>,
     path: String,
     found: Vec<String>,
@@ -67,7 +68,7 @@ impl FieldSearch<'_> {
                         self.visit(member, place.member(key)).map_err(|mismatch| mismatch.inside(key))?;
                         self.path.truncate(length);
                     } else {
-                        self.on_unknown(key, data, &records)?;
+                        self.on_unknown((key, member), data, &records)?;
                     }
                 }
             }
@@ -76,10 +77,25 @@ impl FieldSearch<'_> {
         Ok(())
     }
 
-    fn on_unknown(&mut self, key: &str, object: &Data<'_>, records: &[&RecordRule]) -> Result<(), Mismatch> {
+    /// Returns whether the field could have a value, and would then differ from its default.
+    fn would_change(&self, field: &FieldRule, value: &Data<'_>) -> bool {
+        let fits = match value.content {
+            Content::Null => field.rule.is_optional(),
+            _ => Place::new(self.schema, [&field.rule]).has_kind_of(value),
+        };
+        fits && !field.has_default(value)
+    }
+
+    fn on_unknown(
+        &mut self,
+        (key, value): (&str, &Data<'_>),
+        object: &Data<'_>,
+        records: &[&RecordRule],
+    ) -> Result<(), Mismatch> {
         for field in records.iter().flat_map(|record| &record.fields) {
             if let Some(name) = field.names().find(|name| is_typo(key, name))
                 && field.names().all(|name| object.member(name).is_none())
+                && self.would_change(field, value)
                 && !(self.is_declared)(key)
             {
                 return Err(Mismatch::new(format!("has no field '{key}', which looks like a typo of '{name}'")));

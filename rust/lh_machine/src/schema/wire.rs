@@ -92,9 +92,7 @@ fn read_with(
     defaults: Defaults,
     version: MachineVersion,
 ) -> Result<Option<VariableValue>, Mismatch> {
-    if let Some(float) = whole_special_float((schema, rule), value, strictness, version)? {
-        return Ok(Some(value::of(Value::Double(float))));
-    }
+    check_whole_float((schema, rule), value, strictness, version)?;
     let Some(text) = text_of(value) else { return Ok(None) };
     let Some(data) = Data::parse(&text).filter(has_distinct_keys) else { return Ok(None) };
     let wrapped = match &data.content {
@@ -152,24 +150,44 @@ fn read_with(
     Ok(Some(stored))
 }
 
-/// Returns the float that a text such as `NaN` stands for, if a whole value is declared as a float (03/E-6309).
-///
-/// # Errors
-/// The value is such a float already, and its bounds exclude it.
-fn whole_special_float(
+/// Refuses NaN or an infinity as a whole value if the bounds of its float exclude it (03/E-6309).
+fn check_whole_float(
     (schema, rule): (&Schema, &Rule),
     value: &VariableValue,
     strictness: Strictness,
     version: MachineVersion,
-) -> Result<Option<f64>, Mismatch> {
-    let applies = strictness == Strictness::Strict && schema.has_special_floats(version);
+) -> Result<(), Mismatch> {
+    let applies = strictness == Strictness::Strict && schema.bounds_special_floats(version);
     match (&value.value, applies.then(|| float_bounds(rule)).flatten()) {
-        (Some(Value::Str(text)), Some(bounds)) => Ok(reader::special_float(text, bounds).map(|(float, _)| float)),
         (Some(Value::Double(float)), Some(bounds)) if !float.is_finite() && !bounds.allow_special(*float) => {
             Err(Mismatch::out_of_bounds("must be a finite number"))
         }
-        _ => Ok(None),
+        _ => Ok(()),
     }
+}
+
+/// Refuses a text such as `NaN` for a float in a value whose schema would accept it (03/E-6309).
+///
+/// # Errors
+/// The first part that does not fit.
+pub fn refuse_special_floats(
+    (schema, rule): (&Schema, &Rule),
+    value: &VariableValue,
+    version: MachineVersion,
+) -> Result<(), Mismatch> {
+    let text = schema.has_special_floats(version).then(|| text_of(value)).flatten().unwrap_or_default();
+    // Any letter of a JSON text may be written as an escape.
+    let may_have_one = ["NaN", "Infinity", r"\u004", r"\u006", r"\u007"].iter().any(|part| text.contains(part));
+    let Some(data) = may_have_one.then(|| Data::parse(&text)).flatten() else { return Ok(()) };
+    let wrapped = match &data.content {
+        Content::Members(members) if rule.is_wrapped && members.len() == 1 => data.member(WRAPPER),
+        _ => None,
+    };
+    let check = |rule, data| reader::check_without_special_floats((schema, rule), data, version);
+    if rule.is_as_sent && rule.members().iter().any(|member| check(member, &data).is_ok()) {
+        return Ok(());
+    }
+    check(rule, wrapped.unwrap_or(&data))
 }
 
 /// Returns the bounds of a rule whose only values besides null are floats.

@@ -16,6 +16,10 @@ pub const BASE64_FILES: BehaviorChange = BehaviorChange::since(22);
 /// An event gets its defaults when it is claimed. Before version 22, it got them on arrival (03/E-6306).
 pub const DEFAULTS_AT_CLAIM: BehaviorChange = BehaviorChange::since(22);
 
+/// A node records the values in its event that only other versions read. Before version 22, they left no trace
+/// (03/E-6315).
+pub const IGNORED_FIELDS: BehaviorChange = BehaviorChange::since(22);
+
 /// The result of a job is checked like that of a task in a workflow. Before version 22, any result was accepted
 /// (03/E-6307).
 pub const JOB_RESULTS: BehaviorChange = BehaviorChange::since(22);

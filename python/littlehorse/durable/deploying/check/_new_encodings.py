@@ -20,18 +20,18 @@ def changed_encodings(name: str, deployed: Mapping[str, Any], new: Mapping[str, 
 
 def changed_rules(name: str, new: Mapping[str, Any]) -> Iterator[str]:
     """Yields a note for the times and for the numbers of a workflow whose code first changes after 0.4.0."""
-    entering = [*_values_in({"": new.get("inputs", {})}), *_values_in(new.get("events", {}))]
+    inputs = list(_values_in({"": new.get("inputs", {})}))
     classes_of_forms = {name: {"$defs": form.get("$defs", {})} for name, form in new.get("forms", {}).items()}
-    typed = [*entering, *_values_in(classes_of_forms)]
+    typed = [*inputs, *_values_in(new.get("events", {})), *_values_in(classes_of_forms)]
     if times := sorted({value.name for value in typed if may_lack_zone(value.schema)}):
         yield (
             f"In {name}, a time without a zone in {', '.join(times)} now arrives without one, also from the dashboard "
             "and in an event. To get a zone, annotate it as AwareDatetime"
         )
-    if numbers := sorted({value.name for value in entering if _may_be_nan(value.schema)}):
+    if numbers := sorted({value.name for value in inputs if _may_be_nan(value.schema)}):
         yield (
-            f'In {name}, JSON may now have "NaN" for {", ".join(numbers)}, and no such float is above a limit. To '
-            "refuse it, annotate a bound such as Field(ge=0), or Field(allow_inf_nan=False)"
+            f'In {name}, a start over HTTP may now have "NaN" for {", ".join(numbers)}, and no such float is above a '
+            "limit. To refuse it, annotate a bound such as Field(ge=0), or Field(allow_inf_nan=False)"
         )
 
 

@@ -210,7 +210,10 @@ fn require_same_content(
     let sent = event.content.clone().unwrap_or_default();
     let sent = put_external_event::content(state, &run.tenant, &definition, sent, Some(&run.spec), version)?;
     // An event from before machine version 22 was stored with its defaults.
-    let claimed = |content| crate::schema::entrances::claimed_event(&run.spec, event_name(event), content, version);
+    let claimed = |content| {
+        crate::schema::entrances::claimed_event(&run.spec, event_name(event), content, std::iter::empty(), version)
+            .content
+    };
     let has_same_meaning = || compare::same_data(&claimed(stored.clone()), &claimed(sent.clone()));
     if compare::same_data(stored, &sent)
         || (version.is_at_least(crate::version::DEFAULTS_AT_CLAIM) && has_same_meaning())

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value as Json, json};
 
-pub(super) use self::{records::has_alias, scalars::special_float};
+pub(super) use self::{records::has_alias, scalars::lax_bool};
 use super::{
     data::{Content, Data, quoted},
     decimal::ExactNumber,
@@ -157,26 +157,46 @@ pub fn read(
     defaults: Defaults,
     version: MachineVersion,
 ) -> Result<StoredEncoding, Mismatch> {
-    let mut reader = Reader {
-        schema,
-        reading: StoredEncoding { text: String::with_capacity(data.raw.len()), ..StoredEncoding::default() },
-        steps: Some(STEPS_MIN + STEPS_PER_BYTE * data.raw.len()),
-        pattern_steps: PATTERN_STEPS_MAX,
-        depth: 0,
-        is_probing: false,
-        follows_hints: false,
-        defaults,
-        accepts_special_floats: schema.has_special_floats(version)
-            && strictness == Strictness::Strict
-            && data.text().is_none(),
-        version,
-    };
-    let outcome = reader.read(rule, data, strictness);
-    // A union or a lenient strictness may have swallowed the error of an exhausted budget, so it is checked again here.
-    reader.spend(0).and(outcome).map(|()| reader.reading)
+    let mut reader = Reader::new(schema, data, defaults, version);
+    reader.accepts_special_floats =
+        schema.has_special_floats(version) && strictness == Strictness::Strict && data.text().is_none();
+    reader.read_whole(rule, data, strictness)
 }
 
-impl Reader<'_> {
+/// Checks data strictly, and takes no text such as `NaN` for a float.
+///
+/// # Errors
+/// The first part that does not fit.
+pub fn check_without_special_floats(
+    (schema, rule): (&Schema, &Rule),
+    data: &Data<'_>,
+    version: MachineVersion,
+) -> Result<(), Mismatch> {
+    Reader::new(schema, data, Defaults::Omitted, version).read_whole(rule, data, Strictness::Strict).map(drop)
+}
+
+impl<'a> Reader<'a> {
+    fn new(schema: &'a Schema, data: &Data<'_>, defaults: Defaults, version: MachineVersion) -> Self {
+        Self {
+            schema,
+            reading: StoredEncoding { text: String::with_capacity(data.raw.len()), ..StoredEncoding::default() },
+            steps: Some(STEPS_MIN + STEPS_PER_BYTE * data.raw.len()),
+            pattern_steps: PATTERN_STEPS_MAX,
+            depth: 0,
+            is_probing: false,
+            follows_hints: false,
+            defaults,
+            accepts_special_floats: false,
+            version,
+        }
+    }
+
+    fn read_whole(mut self, rule: &Rule, data: &Data<'_>, strictness: Strictness) -> Result<StoredEncoding, Mismatch> {
+        let outcome = self.read(rule, data, strictness);
+        // A union or a lenient strictness may have swallowed the error of an exhausted budget, so it is checked again.
+        self.spend(0).and(outcome).map(|()| self.reading)
+    }
+
     fn spend(&mut self, steps: usize) -> Result<(), Mismatch> {
         self.steps = self.steps.and_then(|left| left.checked_sub(steps));
         self.steps.map(drop).ok_or_else(|| Mismatch::new("must be simpler: checking it would take too long"))

@@ -43,7 +43,7 @@ impl Reader<'_> {
             (RuleKind::Double(bounds), Content::Text(text))
                 if self.accepts_special_floats && special_float(text, bounds).is_some() =>
             {
-                // Pydantic reads the text itself, and an event keeps it until it is claimed.
+                // Pydantic reads the text itself, and a reading without defaults is followed by another.
                 if is_lax || self.defaults == Defaults::Omitted {
                     return self.copy(data);
                 }
@@ -91,7 +91,7 @@ impl Reader<'_> {
         let Some(number) = data.number().or(data.text()).and_then(ExactNumber::parse) else {
             // Infinity and NaN are accepted, because Python programs use them for "no limit" and "unknown".
             let is_special = matches!(data.text(), Some("Infinity" | "-Infinity" | "NaN"));
-            let must_be_finite = bounds.is_finite && self.schema.has_special_floats(self.version);
+            let must_be_finite = bounds.is_finite && self.schema.bounds_special_floats(self.version);
             if is_special && strictness != Strictness::Lax && bounds.limits.is_empty() && !must_be_finite {
                 return self.copy(data);
             }
@@ -118,7 +118,7 @@ impl Reader<'_> {
 }
 
 /// Returns the float that JSON lacks and that a text stands for, with its type note, if the bounds allow it.
-pub(in crate::schema) fn special_float(text: &str, bounds: &NumberBounds) -> Option<(f64, &'static str)> {
+fn special_float(text: &str, bounds: &NumberBounds) -> Option<(f64, &'static str)> {
     let (float, note) = match text {
         "NaN" => (f64::NAN, "nan"),
         "Infinity" => (f64::INFINITY, "inf"),
@@ -137,7 +137,8 @@ fn number_in(data: &Data<'_>, is_lax: bool) -> Option<ExactNumber> {
     }
 }
 
-fn lax_bool(data: &Data<'_>) -> Option<bool> {
+/// Returns the truth value that Pydantic reads in a number or a text.
+pub(in crate::schema) fn lax_bool(data: &Data<'_>) -> Option<bool> {
     let number = number_in(data, false).and_then(|it| it.to_integer()).map(|it| it.to_string());
     match number.or_else(|| data.text().map(str::to_ascii_lowercase))?.as_str() {
         "0" | "f" | "false" | "n" | "no" | "off" => Some(false),
