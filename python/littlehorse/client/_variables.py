@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from littlehorse.client.errors import Conflict
 from littlehorse.model import VariableValue
-from littlehorse.text._described_values import TOO_LARGE, WITHHELD, is_description
+from littlehorse.text._described_values import IN_PIECES, TOO_LARGE, WITHHELD, is_description
 
 
 def require_shown(value: VariableValue, name: str, run_id: str) -> None:
     """Raises Conflict if a Variable has a description in place of its value."""
-    if is_description(value.str, WITHHELD):
+    if is_description(value.str, WITHHELD) or is_description(value.str, IN_PIECES):
         raise Conflict(f"Variable {name} of run {run_id} is large and changing, so it is {WITHHELD}")
     if is_description(value.str, TOO_LARGE):
         raise Conflict(f"Variable {name} of run {run_id} is {TOO_LARGE}")

@@ -8,7 +8,7 @@ from types import ModuleType
 
 import pytest
 
-from littlehorse.client import Client, Conflict, RunFailed
+from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.durable.activation import run_state
@@ -134,8 +134,8 @@ def test_workers_of_the_earlier_release_can_read_the_long_texts_of_unchanged_cod
 
 
 @pytest.mark.parametrize("growth", ["report += piece", "pieces.append(piece)"])
-def test_unchanged_code_shows_a_growing_value_while_a_task_runs(growth: str, lh_server: Server, tmp_path: Path) -> None:
-    """03/E-1138: in changed code, a description must not pass for the text."""
+def test_any_code_shows_a_growing_value_while_a_task_runs(growth: str, lh_server: Server, tmp_path: Path) -> None:
+    """03/E-1138, E-6104."""
     body = f"""report, pieces = '', []
 for _ in range(3):
     piece = str(await step()).ljust(20_000)
@@ -156,8 +156,7 @@ await pause()"""
         return module_of(HELPERS + PAUSE + main_with(f"{body}\nreturn {result}"), tmp_path)
 
     assert shown(deployed_earlier(pausing("len(report.title()) + len(pieces)"))) == 3 * "1".ljust(20_000)
-    with pytest.raises(Conflict, match="when the run waits or ends"):
-        shown(pausing("len(report.upper()) + len(pieces)"))
+    assert shown(pausing("len(report.upper()) + len(pieces)")) == 3 * "1".ljust(20_000)
 
 
 def test_a_call_that_was_checked_before_still_fails(lh_server: Server, tmp_path: Path) -> None:

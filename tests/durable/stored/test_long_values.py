@@ -2,7 +2,6 @@
 
 import json
 import random
-import threading
 from collections.abc import Iterator
 from typing import Any
 
@@ -73,6 +72,7 @@ async def tabulate(count: int) -> int:
 async def collect(kind: str, steps: int) -> bool:
     items: list[str] = []
     table: dict[int, str] = {}
+    book: dict[str, list[str]] = {"pages": [], "notes": []}
     report = ""
     for step in range(steps):
         piece = (await fetch(step, 2_000)).strip()
@@ -82,9 +82,12 @@ async def collect(kind: str, steps: int) -> bool:
             items = [*items, piece]
         elif kind == "dict":
             table[step] = piece
+        elif kind == "nested":
+            book["pages"].append(piece)
         else:
             report += piece
-    return "".join((*items, *table.values(), report)) == "".join([text_of(step, 2_000) for step in range(steps)])
+    found = "".join((*items, *table.values(), *book["pages"], report))
+    return found == "".join([text_of(step, 2_000) for step in range(steps)])
 
 
 def edited(texts: list[str], seed: int, piece: str) -> None:
@@ -121,27 +124,6 @@ async def draft() -> None:
     await receive("sent")
 
 
-PRINTER_IS_FREE = threading.Event()
-
-
-@task
-def wait_for_printer() -> None:
-    assert PRINTER_IS_FREE.wait(DEADLINE_SECONDS)
-
-
-@workflow
-async def print_draft() -> None:
-    report = ""
-    pages: list[str] = []
-    chapters: dict[str, str] = {}
-    for step in range(4):
-        page = (await fetch(step, 9_000)).strip()
-        report += page
-        pages.append(page)
-        chapters[str(step)] = page
-    await wait_for_printer()
-
-
 @workflow
 async def hold_book() -> int:
     book = "page" * 1_000_000
@@ -151,7 +133,7 @@ async def hold_book() -> int:
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    workflows = ingest, tabulate, collect, edit, summarize, draft, print_draft, hold_book
+    workflows = ingest, tabulate, collect, edit, summarize, draft, hold_book
     with served(lh_server_of_session, *workflows) as client:
         # Polls from before the worker has opened its stream for activations bring no preview, so these use them up.
         for _ in range(TOTAL_CONCURRENCY_DEFAULT):
@@ -199,9 +181,9 @@ def test_a_result_with_many_brackets_has_an_early_activation(client: Client, rep
     assert len(reports) == 1, "a shortcut has begun the task"
 
 
-@pytest.mark.parametrize("kind", ["list", "new list", "dict", "text"])
+@pytest.mark.parametrize("kind", ["list", "new list", "dict", "nested", "text"])
 def test_four_times_the_steps_send_at_most_six_times_the_bytes(client: Client, reports: list[int], kind: str) -> None:
-    """03/E-1138, E-6103."""
+    """03/E-6103, E-6104."""
     totals = []
     for steps in (20, 80):
         assert client.start(collect, kind, steps).result(timeout=DEADLINE_SECONDS)
@@ -210,8 +192,11 @@ def test_four_times_the_steps_send_at_most_six_times_the_bytes(client: Client, r
     assert totals[1] <= 6 * totals[0]
 
 
-def test_a_growing_text_is_not_serialized_in_each_step(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    """03/E-1138."""
+@pytest.mark.parametrize("kind", ["list", "new list", "dict", "text"])
+def test_a_growing_value_is_not_serialized_in_each_step(
+    client: Client, monkeypatch: pytest.MonkeyPatch, kind: str
+) -> None:
+    """03/E-6104."""
     sizes: list[int] = []
     serialized = Variables.serialized
 
@@ -221,7 +206,7 @@ def test_a_growing_text_is_not_serialized_in_each_step(client: Client, monkeypat
         return shown
 
     monkeypatch.setattr(Variables, "serialized", record)
-    assert client.start(collect, "text", 40).result(timeout=DEADLINE_SECONDS)
+    assert client.start(collect, kind, 40).result(timeout=DEADLINE_SECONDS)
     assert sum(size > 30_000 for size in sizes) < 5, "only at the end"
 
 
@@ -284,22 +269,6 @@ def test_a_growing_text_is_shown_at_a_wait_and_found_by_an_erasure(
     monkeypatch.setattr(run_state, "STATE_VERSION", 3)
     with pytest.raises(run_state.CannotExecute, match="newer release"):  # type: ignore[attr-defined]
         run_state._decoded(changes[-1])
-
-
-def test_a_growing_value_is_refused_while_a_task_runs(client: Client) -> None:
-    """03/E-1138: neither an earlier value nor the description passes for the value."""
-    pages = [text_of(step, 9_000) for step in range(4)]
-    expected = {"report": "".join(pages), "pages": pages, "chapters": {str(at): it for at, it in enumerate(pages)}}
-    run = client.start(print_draft)
-    eventually(lambda: run.waits_for("wait-for-printer"), "the last task has begun")
-    try:
-        for name in expected:
-            with pytest.raises(Conflict, match=f"{name} .* is large and changing.* when the run waits or ends"):
-                run.variable(name)
-    finally:
-        PRINTER_IS_FREE.set()
-    run.result(timeout=DEADLINE_SECONDS)
-    assert {name: run.variable(name) for name in expected} == expected
 
 
 def test_a_value_that_is_too_large_to_show_is_refused(client: Client, world: World) -> None:

@@ -231,8 +231,8 @@ class AsyncRun(Generic[R]):
         `annotation` is not a string type in that case, or if the variable is masked only because its value comes from a
         masked one. Raises NotFound for an unknown variable.
 
-        Raises Conflict for a value above 3 MB. While tasks run, it also does so for a value above 16 KiB or 1,000 items
-        that grows or changes in place, unless the variable is searchable.
+        Raises Conflict for a value above 3 MB. While tasks run, it also does so for a value above 1,000 items that
+        changes in place, unless the variable is searchable.
 
         Args:
             name: Name of the variable, as declared by the workflow.

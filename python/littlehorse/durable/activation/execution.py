@@ -177,7 +177,7 @@ class _Activation:
         self._loop = state.loop
         self._masks = Masks(state.program, state.notes)
         self.host = RunHost(state.program, request, self._masks)
-        self._variables = Variables(state, self._masks)
+        self._variables = Variables(state, request, self._masks)
         self._shortcuts = Shortcuts(state, request, self._variables, self._masks)
         self._delivery = Delivery(state, request, self._masks, holds)
         self._outcomes: Sequence[OperationOutcome] = ()
@@ -237,6 +237,8 @@ class _Activation:
         notes = self._state.notes
         if "entered" in notes:
             require_own_contexts(self._state, self._request)
+        if "pieced" in notes:
+            self._variables.remember_pieced()
         if "unstarted" in notes:
             recall_unstarted_calls(self._state)
         if self._validated:

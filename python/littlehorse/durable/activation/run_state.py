@@ -15,6 +15,7 @@ import random
 import threading
 import zlib
 from collections.abc import Sequence
+from dataclasses import dataclass
 from types import CellType, FunctionType
 from typing import NamedTuple, cast
 
@@ -139,6 +140,17 @@ def content_after(base: Rows, change: StateChange) -> tuple[tuple[int, Notes, Se
     return (decoded.row_count, decoded.notes, decoded.settings), merge([base | copies, decoded.rows])
 
 
+@dataclass(slots=True)
+class SentText:
+    """The text or JSON that the pieces of a Variable make up (`_pieces.py`)."""
+
+    mark: int
+    """The mark of its latest piece."""
+    field: str
+    """The field of a VariableValue that has the text."""
+    text: bytearray
+
+
 class RunState:
     """The objects of a run, as of the state `id`. `notes` are JSON data that the activations keep beside them."""
 
@@ -163,6 +175,8 @@ class RunState:
         rows."""
         self.joined_id: bytes | None = None
         """The id of the latest state whose open operations this worker has declared as one join."""
+        self.sent_texts: dict[str, SentText] = {}
+        """What this worker has sent of the variables that are stored as pieces, by the names of the locals."""
         self._cells: dict[str, CellType] = {}
         self._step_of_cells: FunctionType | None = None
         self.shown_variables: tuple[tuple[VariablePlan, ...], tuple[CellType, ...]] | None = None

@@ -61,7 +61,9 @@ class Notes(TypedDict, total=False):
     """Digests of the worker's own objects that the run holds, by class. Variables show such an object only as the name
     of its class, because it may hold secrets (03/E-4501)."""
     withheld: list[str]
-    """The large variables that have changed, and that the server shows only when the run waits or ends."""
+    """The large variables that have changed, and whose Variables have only a description."""
+    pieced: list[str]
+    """Those of them that the server has as pieces (03/E-6104). It gets the others when the run waits or ends."""
     samples: dict[str, list[int]]
     """For each variable, the size of its latest large assigned value, and a checksum of a part of that value."""
     debt: int

@@ -5,6 +5,7 @@ use prost::Message;
 use super::{
     FetchedRecords, ReadInterrupt,
     node_run::public_node_run,
+    pieced_variables::whole_variable,
     response_size::{fit, fit_wf_run},
     view::{
         ReadView, auxiliary_record, corrupt, latest_value, nodes_at, not_found, read_wf_run, visited_node_runs,
@@ -265,7 +266,7 @@ pub(super) fn variable(
     with_run(state, tenant, wf_run_id, fetched, |view| {
         let found = view.variables.iter().find(|variable| variable.id.as_ref() == Some(id));
         let variable = found.ok_or_else(|| not_found("Variable", &id.name))?;
-        Ok(public_variable((*variable).clone()).encode_to_vec())
+        Ok(public_variable(whole_variable(&view, tenant, variable, fetched)?).encode_to_vec())
     })
 }
 

@@ -9,6 +9,7 @@ use super::{
     FetchedRecords, ReadInterrupt,
     get::public_variable,
     node_run::public_node_run,
+    pieced_variables::whole_variable,
     response_size::{Page, groups},
     view::{ReadView, nodes_at, visited_node_runs, with_run},
 };
@@ -152,8 +153,13 @@ pub(super) fn variables(
             variable.id.as_ref().map(|id| VariableRef::new(id.thread_run_number, &*id.name)).unwrap_or_default()
         };
         let mut page = Page::new(limit);
-        let mut wanted = view.variables.iter().filter(|variable| variable_ref(variable) >= from);
-        let next = wanted.find(|variable| !page.add(public_variable((**variable).clone())));
+        let mut next = None;
+        for variable in view.variables.iter().filter(|variable| variable_ref(variable) >= from) {
+            if !page.add(public_variable(whole_variable(&view, tenant, variable, fetched)?)) {
+                next = Some(variable);
+                break;
+            }
+        }
         let bookmark = next.map(|variable| {
             let VariableRef { thread, name } = variable_ref(variable);
             let mut bytes = vec![BookmarkKind::Variables as u8];

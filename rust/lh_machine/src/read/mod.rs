@@ -11,6 +11,7 @@ mod list;
 mod moment;
 mod node_run;
 pub mod permits;
+mod pieced_variables;
 mod recorded_steps;
 mod removed_step;
 pub(crate) mod response_size;

@@ -86,7 +86,11 @@ impl<'a> ReadView<'a> {
 
     /// Returns whether activations decide what the run does.
     pub(crate) fn has_activations(&self) -> bool {
-        self.history.is_some_and(|history| history.activations.is_some())
+        self.activations().is_some()
+    }
+
+    pub(super) fn activations(&self) -> Option<&'a internal::Activations> {
+        self.history?.activations.as_deref()
     }
 
     /// Returns the ThreadRun with this number: active, archived or queued.

@@ -10,8 +10,9 @@ pub const JOINS: BehaviorChange = BehaviorChange::since(19);
 /// had only the result of its own report (03/E-5080).
 pub const EARLY_JOINS: BehaviorChange = BehaviorChange::since(21);
 
-/// An early activation can have a packed result, and workers may put long texts behind the rows of a change. Before
-/// version 22, a packed result was ignored, and a request had a large value only as its first one (03/E-6100).
+/// An early activation can have a packed result, and workers may put long texts behind the rows of a change, and send
+/// variables as pieces. Before version 22, packed results and pieces were ignored, and a request had a large value only
+/// as its first one (03/E-6100, E-6104).
 pub const LONG_TEXTS: BehaviorChange = BehaviorChange::since(22);
 
 /// The joins of a result can have queued calls. Before version 22, only a worker began them (03/E-2704).

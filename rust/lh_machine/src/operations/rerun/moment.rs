@@ -22,6 +22,7 @@ use crate::{
     pb::{self, LhStatus, ThreadType, node_run::NodeType, thread_halt_reason::Reason},
     run::{
         NodeRunRef, Run, VariableRef,
+        activation::pieces,
         history::{arrival, child_result},
         is_terminal, milliseconds,
         waits::events,
@@ -478,7 +479,17 @@ impl<'a> Builder<'a> {
                 variable.value.clone_from(before);
             }
         }
+        let activations = self.committed_activations();
+        variables.values_mut().for_each(|variable| pieces::restore(variable, &activations));
         (variables.into_values().collect(), BTreeSet::new())
+    }
+
+    /// Returns the NodeRuns of the activations that had ended, in their order.
+    fn committed_activations(&self) -> Vec<&NodeRecord> {
+        let had_ended = |record| resumable_rerun::arrivals_at_end(record).is_some_and(|end| end < self.arrival);
+        let mut ended: Vec<_> = self.nodes.iter().filter(|(_, record)| had_ended(record)).collect();
+        ended.sort_by_key(|(node_ref, record)| arrival(**node_ref, record));
+        ended.into_iter().map(|(_, record)| record).collect()
     }
 
     /// Returns the variables that edges behind the step may have changed, for a run without history.

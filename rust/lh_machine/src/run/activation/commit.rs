@@ -11,7 +11,7 @@
 mod old_logs;
 
 use super::{
-    MAIN_BRANCH, SPARE_BRANCH, abandoned_children, activations_mut, arguments, has_timed_out, joins, outcomes,
+    MAIN_BRANCH, SPARE_BRANCH, abandoned_children, activations_mut, arguments, has_timed_out, joins, outcomes, pieces,
     position_of, request, retries, steps, unfinished_events,
 };
 use crate::{
@@ -304,6 +304,7 @@ fn apply(
             record.call_trace = activation.call_trace;
         }
         resumable_rescue::keep_variables(run, variables, context.machine_version);
+        pieces::store(run, node_ref, &mut result);
         let activations = activations_mut(run);
         (activations.failure, activations.assignments) = (Some(failure), result.assignments);
         write_variables(run, node_ref, result.variables, context);
@@ -318,6 +319,7 @@ fn apply(
     unfinished_events::on_committed(run, &result);
     failed_handlers::on_committed(run, &result, context.now_ms);
     store(run, node_ref, activation, &result);
+    pieces::store(run, node_ref, &mut result);
     write_variables(run, node_ref, result.variables, context);
     retries::forget_moved(run, &result.steps);
     result.steps.into_iter().for_each(|step| steps::apply(run, step, context));

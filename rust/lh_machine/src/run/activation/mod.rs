@@ -26,6 +26,7 @@
 //!
 //! * `shortcuts` continues without a worker, and `joins` waits for a whole `gather` and feeds an `each`.
 //! * `early` takes an activation together with the report that causes it.
+//! * `pieces` stores only the changes of a large variable.
 //! * `prediction` names the tasks that follow an activation, and `affinity` finds the worker that has the state.
 //!
 //! Cancellations and corrections:
@@ -50,6 +51,7 @@ pub(crate) mod node_request;
 pub(crate) mod order;
 pub mod outcomes;
 mod packed_result;
+pub(crate) mod pieces;
 pub mod prediction;
 pub mod renewal;
 pub mod request;

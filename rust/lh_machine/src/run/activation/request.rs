@@ -96,6 +96,7 @@ pub(super) fn without_changes(
         },
         assignments: activations.assignments.clone(),
         held_operations: failed_handlers::blocking_operations(&run.history),
+        pieced: super::pieces::summaries(run, activations),
         ..Default::default()
     };
     failed_handlers::add_paused(&mut request, &run.history, activations);

@@ -7,8 +7,8 @@ use crate::{
     MachineVersion,
     admin::ActivationResult,
     version::{
-        BLOCKED_TASKS, CLEANUP_CHECK, DROPPED_EVENT_RECORDS, POSTPONED_CANCELLATION, QUEUED_CALLS, REPAIR_OPTIONS,
-        REPLAYED_FIXES, RUN_DESCRIPTIONS,
+        BLOCKED_TASKS, CLEANUP_CHECK, DROPPED_EVENT_RECORDS, LONG_TEXTS, POSTPONED_CANCELLATION, QUEUED_CALLS,
+        REPAIR_OPTIONS, REPLAYED_FIXES, RUN_DESCRIPTIONS,
     },
 };
 
@@ -36,6 +36,9 @@ pub(super) fn clear_later_fields(result: &mut ActivationResult, version: Machine
     }
     if version.is_before(BLOCKED_TASKS) {
         result.has_caught_children = false;
+    }
+    if version.is_before(LONG_TEXTS) {
+        result.pieces.clear();
     }
     if version.is_before(QUEUED_CALLS)
         && let Some(joins) = &mut result.joins
