@@ -2,7 +2,8 @@
 
 A signed form is a user task with rules about who may answer it, and its signature records who has answered. Once such a
 form has opened, an operator can change the values of the run only by force, which leaves a `ForcedChange`.
-A change by the workflow itself leaves no such record, and is found by comparing the values.
+A change by the workflow itself leaves no such record, and is found by comparing the values. A deployed version
+on which a later run or generation begins leaves one without an operator (06/E-6514).
 """
 
 from __future__ import annotations
@@ -59,7 +60,7 @@ class Signature:
         return [Difference(it.name, shown.get(it.name, VariableValue()), it.value) for it in unexplained]
 
     def is_changed(self) -> bool:
-        """Returns whether a value has changed after the signature, or may have."""
+        """Returns whether a value or the version of a workflow has changed after the signature, or may have."""
         return any(self.precedes(it) and not it.is_uncovered for it in self.changes) or bool(self.differences())
 
 
@@ -73,10 +74,12 @@ class RunSignatures:
 
     def warning(self) -> str:
         """Returns the sentence that introduces the changes, without a full stop; empty if there are none."""
-        if any(it.precedes(change) and not change.is_uncovered for it in self.signatures for change in it.changes):
+        if any(it.precedes(change) and _is_forced(change) for it in self.signatures for change in it.changes):
             return "Values were changed after a signature"
-        if self.difference_texts() or not all(change.is_early or change.is_uncovered for change in self.changes):
+        if self.difference_texts() or any(_is_forced(change) and not change.is_early for change in self.changes):
             return "Values were changed after a signed form had opened"
+        if any(change.is_deployment for change in self.changes):
+            return "Newly deployed code has run after a signature"
         if any(change.is_uncovered for change in self.changes):
             return "Values that no signed form shows were changed"
         return "Values were changed before a signed form opened" if self.changes else ""
@@ -90,6 +93,11 @@ class RunSignatures:
 def precedes(signature: FormSignature, change: ForcedChange) -> bool:
     """Returns whether a signer cannot have known of a change."""
     return signature.time_ms <= change.time_ms
+
+
+def _is_forced(change: ForcedChange) -> bool:
+    """Returns whether an operator has changed something that a signature may cover."""
+    return not change.is_uncovered and not change.is_deployment
 
 
 def answer_time_ms(task: UserTaskRun) -> int:
@@ -140,6 +148,8 @@ def signer_text(signature: FormSignature) -> str:
 
 def change_text(change: ForcedChange) -> str:
     """Describes a change in a sentence, without its time and without a full stop."""
+    if change.is_deployment:
+        return _deployment_text(change)
     if not change.HasField("value"):  # the caller may not see it, or its run was deleted
         verb = "supplied the result of" if change.kind == ForcedChange.SUPPLIED_RESULT else "changed"
         return f"{change.principal} {verb} {change.name}"
@@ -152,8 +162,19 @@ def change_text(change: ForcedChange) -> str:
     return f"{text} in the rerun {run_name(change.wf_run_id)}" if change.kind == ForcedChange.RERUN else text
 
 
+def _deployment_text(change: ForcedChange) -> str:
+    run = run_name(change.wf_run_id)
+    if not change.HasField("value"):  # an erasure has removed the versions
+        return f"{run} got another version of {change.name}"
+    if change.HasField("before"):
+        return f"{run} continued as new from version {change.before.str} of {change.name} to {change.value.str}"
+    return f"version {change.value.str} of {change.name} was deployed, and {run} later started on it"
+
+
 def kind_name(change: ForcedChange) -> str:
     """Returns the kind of a change in JSON."""
+    if change.is_deployment:
+        return "deployment"
     return "uncovered_correction" if change.is_uncovered else ForcedChange.Kind.Name(change.kind).lower()
 
 

@@ -7,13 +7,16 @@ from typing import Any
 import grpc
 
 from littlehorse import model
+from littlehorse._operations.delete import delete_with_signatures
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest, ListSchedulesRequest
 from littlehorse.connection.admin.client import AdminClient, calls_on, request_class, rpc_on
 from littlehorse.connection.admin.definition_owners_pb2 import Ownership
 from littlehorse.connection.admin.owners import Owners
+from littlehorse.connection.admin.signed_forms_pb2 import ExportSignaturesRequest
 from littlehorse.connection.proxies import channel_options
-from littlehorse.connection.reads import all_results
+from littlehorse.connection.reads import UNIMPLEMENTED, Call, all_results, ignoring
 from littlehorse.connection.real_time import protect_deadlines
+from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.workflow import Workflow
 
 _CONCURRENT_CALLS = 100
@@ -26,7 +29,7 @@ _DEFINITIONS = ("WfSpec", "TaskDef", "UserTaskDef", "ExternalEventDef", "Workflo
 
 
 def forget_everything(address: str) -> None:
-    """Deletes all runs, events, schedules, definitions and limits of the server at HOST:PORT. Raises grpc.RpcError."""
+    """Deletes all runs, signatures, events, schedules, definitions and limits at HOST:PORT. Raises grpc.RpcError."""
     with grpc.insecure_channel(address, channel_options(address)) as channel:
         protect_deadlines()
         admin = AdminClient(channel)
@@ -34,7 +37,11 @@ def forget_everything(address: str) -> None:
             admin.call("DeleteLimit", DeleteLimitRequest(name=limit.name), _CALL_SECONDS)
         listed = admin.call("ListSchedules", ListSchedulesRequest(exact=True), _CALL_SECONDS).schedules
         _delete(channel, "ScheduledWfRun", [it.schedule.id for it in listed])
+        call = calls_on(channel, _CALL_SECONDS)
+        signed_runs = _signed_runs(call)
         _delete(channel, "WfRun", _search(channel, "WfRun"))
+        for run in signed_runs:
+            delete_with_signatures(call, run_id_of(run))
         for event in _search(channel, "ExternalEventDef"):
             runs = (id.wf_run_id for id in _search(channel, "ExternalEvent", external_event_def_id=event))
             _delete_early_events(channel, {run.id for run in runs if not run.HasField("parent_wf_run_id")})
@@ -42,8 +49,22 @@ def forget_everything(address: str) -> None:
         for kind in _DEFINITIONS:
             _delete(channel, kind, _search(channel, kind))
         # A transfer without an application removes the record of the owner.
-        for kind, name in Owners(calls_on(channel, _CALL_SECONDS)).by_definition:
+        for kind, name in Owners(call).by_definition:
             admin.call("TransferDefinition", Ownership(kind=kind, name=name), _CALL_SECONDS)
+
+
+def _signed_runs(call: Call) -> set[str]:
+    """Returns the runs whose signatures outlive them. A server of 0.4.0 keeps none, and lacks the RPC."""
+    runs: set[str] = set()
+    request = ExportSignaturesRequest()
+    with ignoring(UNIMPLEMENTED):
+        while True:
+            page = call("ExportSignatures", request)
+            runs.update(run_name(it.form.task.id.wf_run_id) for it in page.signatures if it.HasField("form"))
+            if not page.bookmark:
+                break
+            request.bookmark = page.bookmark
+    return runs
 
 
 def _delete_early_events(channel: grpc.Channel, runs: set[str]) -> None:

@@ -1,4 +1,4 @@
-"""Two versions of a workflow that follows a script, for `test_generated_trees.py`. The second pays more."""
+"""Two versions of a workflow that follows a script, and of its child, for `test_generated_trees.py`."""
 
 from dataclasses import dataclass
 from datetime import timedelta
@@ -62,3 +62,11 @@ async def second_deal(customer: str, euros: int, note: str, script: list[str]) -
         await perform(action, customer, euros)
     await receive("go", None)
     return await transfer(euros + SURCHARGE)
+
+
+@workflow(name="review", retention=CHILD_RETENTION)
+async def second_review(customer: str, euros: int, depth: int) -> None:
+    if depth > 0:
+        await second_review(customer, euros, depth - 1)
+    else:
+        await ask_signed(Verdict, group=customer, shows=["customer", "euros"])

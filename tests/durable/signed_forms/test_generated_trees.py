@@ -15,7 +15,7 @@ import pytest
 from littlehorse.cli.main import main
 from littlehorse.client import Client, Conflict, Run, RunFailed
 from littlehorse.durable import deploy
-from littlehorse.model import RunWfRequest, VariableValue
+from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest, VariableValue
 from littlehorse.testing import Server
 from tests.durable.background_workers import served
 from tests.durable.signed_forms import deals
@@ -34,12 +34,20 @@ def client(lh_server_of_session: Server) -> Iterator[Client]:
 
 
 @dataclass
+class Change:
+    """An accepted change. A new version of the child takes effect only once a child starts on it."""
+
+    kind: str
+    has_effect: bool = True
+
+
+@dataclass
 class Expected:
-    """A signature as the model has it: what its signer saw, and the kinds of the changes that were accepted since."""
+    """A signature as the model has it: what its signer saw, and the changes that were accepted since."""
 
     run: str
     values: dict[str, object]
-    later_changes: list[str] = field(default_factory=list)
+    later_changes: list[Change] = field(default_factory=list)
 
 
 class Scenario:
@@ -50,7 +58,8 @@ class Scenario:
         self.customer, self.euros = f"customer-{seed}", 900
         self.script = [self.random.choice(ACTIONS) for _ in range(self.random.randint(2, 5))]
         self.signatures: dict[str, Expected] = {}
-        self.is_protected = self.has_latest_version = False
+        self.is_protected = self.is_signed = self.has_latest_version = False
+        self.child_deployment = Change("deployment")
         server.skip(timedelta(seconds=1))
         self.began = server.now().isoformat()
         self.run = self._start_first_version(f"deal-{seed}")
@@ -73,11 +82,17 @@ class Scenario:
         assert [it["signer"] for it in found] == list(self.signatures)
         for signature in found:
             later = (it["kind"] for it in signature["changes"] if it["is_after_signature"] and it["time"])
-            assert Expected(signature["run"], signature["values"], list(later)) == self.signatures[signature["signer"]]
+            expected = self.signatures[signature["signer"]]
+            assert (signature["run"], signature["values"]) == (expected.run, expected.values)
+            kinds = [change.kind for change in expected.later_changes if change.has_effect]
+            assert list(later) == kinds
+            assert signature["is_changed_after_signature"] or set(kinds) <= {"uncovered_correction"}
 
-    def accepted(self, kind: str) -> None:
+    def accepted(self, kind: str, has_effect: bool = True) -> Change:
+        change = Change(kind, has_effect)
         for expected in self.signatures.values():
-            expected.later_changes.append(kind)
+            expected.later_changes.append(change)
+        return change
 
     def change(self, kind: str, needs_override: bool, attempt: Callable[[bool], object]) -> bool:
         """Tries a change, which must be refused if it needs an override. Returns whether it was made in the end."""
@@ -109,7 +124,28 @@ class Scenario:
             assert self.run.migrate(override_signatures=overrides)
 
         if not self.has_latest_version:
-            self.has_latest_version = self.change("migration", bool(self.signatures), attempt)
+            self.has_latest_version = self.change("migration", self.is_signed, attempt)
+
+    def latest_version(self, workflow: str) -> str:
+        with Callers(self.server.address) as callers:
+            id = callers.call("anonymous", "GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow)).id
+        return f"{id.major_version}.{id.revision}"
+
+    def release(self) -> None:
+        """Deploys without a migration. A deal brings the first version of its child along."""
+        deal, review = self.latest_version("deal"), self.latest_version("review")
+        deploy(self.random.choice([deals.first_deal, deals.second_deal, deals.review, deals.second_review]))
+        if self.latest_version("deal") != deal:
+            self.has_latest_version = False
+        if self.latest_version("review") != review:
+            self.child_deployment = self.accepted("deployment", has_effect=False)
+
+    def await_renewal(self) -> None:
+        self.server.skip(timedelta(seconds=1))
+        self.await_pause()
+        if not self.has_latest_version:
+            self.accepted("deployment")
+        self.has_latest_version = True
 
     def outlast_children(self) -> None:
         self.server.skip(3 * deals.CHILD_RETENTION)
@@ -125,13 +161,11 @@ class Scenario:
             child = self.random.choice(children)
             assert main(["runs", "delete", child, "--override-signatures"]) == 0
             self.signatures = {signer: it for signer, it in self.signatures.items() if it.run != child}
-            self.has_latest_version = True  # the tree still counts as signed, which the model no longer knows
 
     def disturb(self) -> None:
         operations = [self.correct_amount, self.correct_note, self.migrate, self.outlast_children, self.delete_child]
-        for operation in self.random.choices(
-            [*operations, self.delete_child_with_override], k=self.random.randint(0, 2)
-        ):
+        operations += [self.delete_child_with_override, self.release, self.release, self.release]
+        for operation in self.random.choices(operations, k=self.random.randint(0, 3)):
             operation()
             self.check()
 
@@ -150,6 +184,7 @@ class Scenario:
         self.server.skip(timedelta(seconds=1))  # a change in the same millisecond would count as a later one
         form.complete(signer, deals.Verdict(True))
         self.signatures[signer] = Expected(form.id.partition("/")[0], values)
+        self.is_signed = True
 
     def supply_result(self) -> None:
         with pytest.raises(RunFailed):
@@ -167,11 +202,11 @@ class Scenario:
             self.disturb()
             self.run.send_event("go", wait=0 if action == "renew" else DEADLINE_SECONDS)
             if action == "renew":
-                self.server.skip(timedelta(seconds=1))
-                self.has_latest_version = True
+                self.await_renewal()
             elif action == "book":
                 self.supply_result()
             else:
+                self.child_deployment.has_effect |= action != "sign"
                 self.sign()
             self.check()
         self.await_pause()
@@ -208,7 +243,7 @@ class Scenario:
 def test_each_signature_is_exported_and_each_later_change_is_refused_or_listed(
     client: Client, lh_server_of_session: Server, seed: int
 ) -> None:
-    """06/E-6510, E-6511, E-6512, E-6520, E-6521, E-6522."""
+    """06/E-6510, E-6511, E-6512, E-6520, E-6521, E-6522, E-6514."""
     scenario = Scenario(seed, client, lh_server_of_session)
     scenario.play()
     scenario.end()

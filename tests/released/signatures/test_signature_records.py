@@ -7,6 +7,8 @@ import pytest
 
 from littlehorse.cli.main import main
 from littlehorse.client import Client, Conflict
+from littlehorse.model import RunWfRequest
+from littlehorse.workflow import Workflow
 from tests.durable.signed_forms.forms import exported, open_form
 from tests.released import copies
 from tests.released.configured.scenes import functions_of
@@ -14,6 +16,7 @@ from tests.released.noted.scenes import serving
 from tests.released.saving import running_server
 from tests.released.signatures import make, program, unindexed
 from tests.released.test_data import doctor
+from tests.security.callers import Callers
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
 pytestmark = pytest.mark.locked
@@ -66,3 +69,16 @@ def test_signatures_from_before_the_index_are_in_the_same_export(tmp_path: Path)
             ("cem", {"euros": 11}),
         ]
         assert signatures[0] == ann
+
+
+def test_a_deployment_is_listed_with_a_signature_from_before_the_index(tmp_path: Path) -> None:
+    """06/E-6514. Release 0.4.0 has not told the parent when its child was signed."""
+    folder = copies.unpack(unindexed.ARCHIVE, tmp_path)
+    refund = Workflow("refund", lambda thread: thread.sleep(1), parent_wf="purchase")
+    with running_server(folder) as server, Client() as client, Callers(server.address) as callers:
+        callers.call("anonymous", "PutWfSpec", refund.compile())
+        parent = client.run("purchase").wf_run_id
+        callers.call("anonymous", "RunWf", RunWfRequest(wf_spec_name="refund", parent_wf_run_id=parent))
+        [ann] = exported("purchase")
+        assert [(it["kind"], it["name"]) for it in ann["changes"]] == [("deployment", "refund")]
+        assert ann["is_changed_after_signature"]

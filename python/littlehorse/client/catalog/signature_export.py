@@ -30,10 +30,12 @@ from littlehorse.values.readers.timestamps import from_milliseconds
 PAGE_SIZE = 100
 _WHOLE_EXPORT_PAGE_SIZE = 1000
 """The largest page. Each page makes the server flush its stores."""
+UNCHECKED = "the code of tasks and agents"
+"""What an entry says nothing about, because workers execute it without a version (06/E-6515)."""
 
 
 class ExportedChange(TypedDict):
-    """A change by an operator, or a shown value that the workflow has changed."""
+    """A change by an operator or a deployment, or a shown value that the workflow has changed."""
 
     kind: str
     time: str | None
@@ -68,6 +70,7 @@ class ExportedSignature(TypedDict):
     is_changed_after_signature: bool | None
     changes: list[ExportedChange]
     remark: str | None
+    unchecked: str
 
 
 COLUMNS = tuple("time (UTC)" if name == "time" else name for name in ExportedSignature.__annotations__)
@@ -182,9 +185,10 @@ def _deleted_signatures(found: FoundSignature, earliest_ms: int, latest_ms: floa
                 "answer": None,
                 "replaced_prefill": None,
                 "is_refused": None,
-                "is_changed_after_signature": True if changes else None,
+                "is_changed_after_signature": any(change["is_after_signature"] for change in changes) or None,
                 "changes": changes,
                 "remark": remark,
+                "unchecked": UNCHECKED,
             }
 
 
@@ -216,6 +220,7 @@ def _exported(found: Signature, answer: dict[str, object]) -> ExportedSignature:
         "is_changed_after_signature": found.is_changed(),
         "changes": changes,
         "remark": None,
+        "unchecked": UNCHECKED,
     }
 
 
@@ -223,7 +228,7 @@ def _exported_change(change: ForcedChange, signature: FormSignature) -> Exported
     return {
         "kind": kind_name(change),
         "time": _time_text(change.time_ms),
-        "by": change.principal,
+        "by": None if change.is_deployment else change.principal,
         "run": run_name(change.wf_run_id),
         "name": change.name,
         "before": _json(change.before),

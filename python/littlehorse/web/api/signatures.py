@@ -57,14 +57,14 @@ def _optional_text(description: str) -> Schema:
     return schemas.described(or_null(schemas.TEXT), description)
 
 
-_KINDS = ["correction", "uncovered_correction", "rerun", "supplied_result", "migration", "present_value"]
+_KINDS = ["correction", "uncovered_correction", "rerun", "supplied_result", "migration", "deployment", "present_value"]
 _DAY_OR_TIME: Schema = {"anyOf": [text_schema("date"), schemas.TIME]}
 _CHANGE = schemas.object_of(
     {
         "kind": {"type": "string", "enum": _KINDS},
         "time": or_null(schemas.TIME),
         "by": or_null(schemas.TEXT),
-        "run": schemas.described(schemas.TEXT, "The run that got the new value"),
+        "run": schemas.described(schemas.TEXT, "The run that got the new value or version"),
         "name": schemas.described(schemas.TEXT, "The variable, the task with the supplied result, or the workflow"),
         "before": {},
         "value": {},
@@ -88,9 +88,12 @@ _SIGNATURE = schemas.object_of(
         "answer": schemas.described(or_null({"type": "object"}), "A file appears as its `size` and its `sha256`"),
         "replaced_prefill": schemas.described(or_null({"type": "object"}), "What the form had in the changed fields"),
         "is_refused": schemas.described(or_null(schemas.BOOLEAN), "The workflow's validator refused the answer"),
-        "is_changed_after_signature": or_null(schemas.BOOLEAN),
+        "is_changed_after_signature": schemas.described(
+            or_null(schemas.BOOLEAN), "A value or the version of a workflow has changed; see `unchecked`"
+        ),
         "changes": schemas.described(schemas.array_of(_CHANGE), "The changes in the tree of runs, oldest first"),
         "remark": _optional_text("Says that release 0.4.0 has deleted the form when its run continued as new"),
+        "unchecked": schemas.described(schemas.TEXT, "What may have changed without being listed"),
     }
 )
 _QUERY = {

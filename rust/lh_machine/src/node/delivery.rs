@@ -13,6 +13,7 @@ use crate::{
         NodeRunRef, Run, activation::renewal, failure, history::signed_values, scope::RunScope, timestamp,
         waits::events,
     },
+    signatures::deployments,
     state::Context,
     trace,
     value::{self, VarSubError},
@@ -60,10 +61,15 @@ fn start(
 ) -> Result<(), pb::Failure> {
     let id = run_child_wf::child_id(run, node_ref, node, context).map_err(invalid)?.id;
     let target_shard = context.slots.route(&run.tenant, &id);
-    let mut start = run_child_wf::command(run, node_ref, node, pb::WfRunId { id, parent_wf_run_id: None }, context)?;
+    let id = pb::WfRunId { id, parent_wf_run_id: None };
+    let mut start = run_child_wf::command(run, node_ref, node, id.clone(), context)?;
     start.trace = trace::of_child(run, node_ref, context.now_ms).and_then(|it| it.context).map(Box::new);
     start.starter.clone_from(&run.history.starter);
     start.follows_signed_form = signed_values::follows_signed_form(run, &context.related_runs);
+    if start.follows_signed_form {
+        let spec = run_child_wf::spec(run, node_ref.thread, node, context)?;
+        deployments::on_started(run, &id, &spec, context);
+    }
     let request = NodeRequest { target: Some(Target::Start(start)), ..Default::default() };
     send(run, node_ref, target_shard, request, context);
     Ok(())

@@ -18,6 +18,7 @@ use crate::{
         waits::early_events::EarlyEvents,
     },
     schema::{entrances, masked_fields::MaskedFields},
+    signatures::deployments,
     spec::CompiledWfSpec,
     state::Context,
     trace,
@@ -194,6 +195,7 @@ pub(super) fn arrive(
     }
     record_start(run, node_ref, &id, inputs.spec.id.clone(), &mut inputs);
     let CheckedInputs { spec, values, masked, .. } = inputs;
+    deployments::on_started(run, &id, &spec, context);
     let entrypoint = spec.wf_spec.entrypoint_thread_name.clone();
     let below = related_runs::register_child(run, &id.id);
     if is_keyed && let Some(registered) = run.children.get_mut(&id.id) {
@@ -237,7 +239,7 @@ fn child_with_key(run: &Run, id: &pb::WfRunId) -> Option<(pb::WfRunId, pb::WfSpe
 
 /// Returns the latest revision of the pinned major version, or, if the name is computed at run time, of the major
 /// version that the node specifies; -1 = the latest version (03/E-481).
-fn spec(
+pub(super) fn spec(
     run: &Run,
     thread: i32,
     node: &pb::RunChildWfNode,

@@ -11,10 +11,12 @@
 //! ```
 //!
 //! `kept` builds a record · `ledger` stores the records and lets them expire · `delete` removes them early · `index`
-//! derives the index entries · `coverage` says which corrections a form with `shows=` permits.
+//! derives the index entries · `coverage` says which corrections a form with `shows=` permits · `deployments`
+//! lists the versions that a signed tree gets without a migration.
 
 pub(crate) mod coverage;
 mod delete;
+pub(crate) mod deployments;
 pub(crate) mod index;
 pub(crate) mod kept;
 pub(crate) mod ledger;

@@ -132,15 +132,19 @@ class SignatureReader:
         return without_repetitions(changes)
 
     def _moves_of_reruns(self, shard: int, origin: RunRecord) -> Iterator[ForcedChange]:
-        """Yields the moves of a run's reruns to other code. Only the rerun records that, once a worker accepts it."""
+        """Yields the moves and deployments that gave other code to a run's reruns. Only the rerun records them."""
         waiting, visited = list(origin.history.reruns), set[str]()
         while waiting:
             id = waiting.pop()
             if id.id not in visited:
                 visited.add(id.id)
                 history = self.record(shard, id).history
-                changes = history.signed_values.forced_changes
-                yield from (it for it in changes if it.kind == ForcedChange.MIGRATION and it.wf_run_id == id)
+                changes = list(history.signed_values.forced_changes)
+                for left in self.record(shard, ledger_id(id)).signature_ledger.changes:
+                    if left.start_ms >= origin.wf_run.start_time.ToMilliseconds():
+                        changes += left.changes
+                moves = (it for it in changes if it.kind == ForcedChange.MIGRATION)
+                yield from (it for it in moves if it.is_deployment or it.wf_run_id == id)
                 waiting += history.reruns
 
 

@@ -180,7 +180,7 @@ class TaskReader:
     def moved_schemas(self, workflow: str, changes: Iterable[ForcedChange], variable: str) -> list[Schema]:
         """Returns the schemas of a variable in the versions to which these changes have moved runs of a workflow."""
         moves = (it for it in changes if it.kind == ForcedChange.MIGRATION and it.name == workflow)
-        versions = dict.fromkeys(move.value.str for move in moves)
+        versions = dict.fromkeys(move.value.str for move in moves if not move.is_deployment)
         return [shown_schema(self._version_schemas(workflow, version), variable) for version in versions]
 
     def _version_schemas(self, workflow: str, version: str) -> Mapping[str, Schema]:

@@ -71,13 +71,14 @@ class ValueChange(TypedDict):
 
 
 class ForcedValueChange(ValueChange):
-    """A change by an operator."""
+    """A change by an operator or a deployment."""
 
     by: str
     how: str
     circumstance: str
     isEarly: bool
     isUncovered: bool
+    isDeployment: bool
     time: int
 
 
@@ -179,11 +180,12 @@ def forced_changes(found: InboxTask) -> Iterator[ForcedValueChange]:
         change = _change(forced.name, before, forced.value if forced.HasField("value") else None)
         yield ForcedValueChange(
             **change,
-            by=forced.principal,
+            by="A deployment" if forced.is_deployment else forced.principal,
             how=_HOW.get(forced.kind, "changed"),
             circumstance=circumstance(forced),
             isEarly=forced.is_early,
             isUncovered=forced.is_uncovered,
+            isDeployment=forced.is_deployment,
             time=forced.time_ms,
         )
 

@@ -29,6 +29,8 @@ class SignatureRow(TypedDict):
     isChanged: bool
     changedBefore: list[str]
     """The values that operators had changed before this signature. Its form may have shown the old ones."""
+    deployedAfter: list[str]
+    """The workflows that have run on another version after this signature, without a migration."""
 
 
 def view(client: ServerClient, query: Query) -> dict[str, object]:
@@ -41,7 +43,10 @@ def _row(signature: ExportedSignature) -> SignatureRow:
     signer, actor = signature["signer"], signature["actor"]
     values = [row for name, content in (signature["values"] or {}).items() for row in rows_of(name, content)]
     answer = [row for name, content in (signature["answer"] or {}).items() for row in rows_of(name, content)]
-    earlier = (change["name"] for change in signature["changes"] or () if not change["is_after_signature"])
+    by_operators = (change for change in signature["changes"] if change["kind"] != "deployment")
+    earlier = (change["name"] for change in by_operators if not change["is_after_signature"])
+    later = (change for change in signature["changes"] if change["is_after_signature"])
+    deployed = (change["name"] for change in later if change["kind"] == "deployment")
     return SignatureRow(
         time=round(datetime.fromisoformat(signature["time"]).timestamp() * 1000),
         signer=f"{actor} on behalf of {signer}" if actor else signer,
@@ -53,4 +58,5 @@ def _row(signature: ExportedSignature) -> SignatureRow:
         isRefused=bool(signature["is_refused"]),
         isChanged=bool(signature["is_changed_after_signature"]),
         changedBefore=list(dict.fromkeys(earlier)),
+        deployedAfter=list(dict.fromkeys(deployed)),
     )

@@ -177,7 +177,7 @@ pub(super) fn sign(
     // A form that opened before the upgrade to `SIGNED_VALUES` has not protected the values yet.
     protect_values(run, node_ref, context);
     if context.machine_version.is_at_least(LASTING_SIGNATURES) {
-        signed_values::count_signature(run, &mut context.related_runs);
+        signed_values::count_signature(run, context.now_ms, &mut context.related_runs);
     } else if context.machine_version.is_at_least(SIGNED_VALUES) {
         signed_values::record_signature(run, node_ref);
     }

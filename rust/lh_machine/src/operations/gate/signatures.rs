@@ -281,19 +281,22 @@ pub(crate) fn of_migration(
     is_listed.then(|| version_change(run, destination, principal, stamp.now_ms))
 }
 
-fn version_change(run: &Run, destination: &pb::WfSpecId, principal: &str, now_ms: i64) -> ForcedChange {
-    let version = |id: &pb::WfSpecId| pb::VariableValue {
-        value: Some(pb::variable_value::Value::Str(format!("{}.{}", id.major_version, id.revision))),
-        ..Default::default()
-    };
+/// Returns a version as a change has it.
+pub(crate) fn version_value(id: &pb::WfSpecId) -> pb::VariableValue {
+    let text = format!("{}.{}", id.major_version, id.revision);
+    pb::VariableValue { value: Some(pb::variable_value::Value::Str(text)), ..Default::default() }
+}
+
+/// Describes the move of a run to the version `destination`.
+pub(crate) fn version_change(run: &Run, destination: &pb::WfSpecId, principal: &str, now_ms: i64) -> ForcedChange {
     ForcedChange {
         kind: Kind::Migration.into(),
         time_ms: now_ms,
         principal: principal.to_owned(),
         wf_run_id: Some(run.id()),
         name: destination.name.clone(),
-        before: Some(version(&run.spec.id)),
-        value: Some(version(destination)),
+        before: Some(version_value(&run.spec.id)),
+        value: Some(version_value(destination)),
         ..Default::default()
     }
 }
@@ -432,6 +435,7 @@ pub(crate) fn add(run: &mut Run, changes: &[ForcedChange]) {
 
 fn is_same_migration(first: &ForcedChange, second: &ForcedChange) -> bool {
     let is_in_child = |change: &ForcedChange| change.wf_run_id.iter().any(|id| id.parent_wf_run_id.is_some());
-    [first, second].into_iter().all(|change| change.kind() == Kind::Migration && is_in_child(change))
+    let is_move = |change: &ForcedChange| change.kind() == Kind::Migration && change.before.is_some();
+    [first, second].into_iter().all(|change| is_move(change) && is_in_child(change))
         && (&first.principal, &first.name, &first.value) == (&second.principal, &second.name, &second.value)
 }

@@ -17,6 +17,7 @@ use crate::{
         self, NodeRunRef, Run, control::abandonment, history::signed_values, scope::masking, start, timestamp,
         waits::events,
     },
+    signatures::deployments,
     state::Context,
     version::UNFINISHED_EVENTS,
 };
@@ -97,6 +98,7 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     run.history.scheduled = old.history.scheduled.take();
     run.history.starter = old.history.starter.take();
     run.history.signed_values = signed_values::of_next_generation(&old, context.machine_version);
+    deployments::on_renewed(&mut run, &old, context);
     run.history.early_changes = std::mem::take(&mut old.history.early_changes);
     run.history.is_watched_by_schedule = old.history.is_watched_by_schedule;
     run.history.key = std::mem::take(&mut old.history.key);

@@ -18,7 +18,7 @@ use crate::{
     key,
     node::user_task::{is_open, signers},
     pb,
-    run::{NodeRunRef, Run, related_runs::RelatedRuns},
+    run::{NodeRunRef, Run, milliseconds, related_runs::RelatedRuns},
     signatures::kept,
     version::LASTING_SIGNATURES,
 };
@@ -39,7 +39,7 @@ pub fn lineage_ids(id: &pb::WfRunId) -> impl Iterator<Item = &pb::WfRunId> {
 }
 
 /// Yields a run, and then those of its ancestors that exist.
-fn lineage<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> impl Iterator<Item = &'a Run> {
+pub fn lineage<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> impl Iterator<Item = &'a Run> {
     let above = run.wf_run.id.iter().flat_map(lineage_ids).skip(1);
     std::iter::once(run).chain(above.filter_map(|id| related_runs.get(&key::run(&run.tenant, id))))
 }
@@ -72,6 +72,14 @@ pub fn has_signature(run: &Run) -> bool {
     has_signed_form(run) && !run.history.signed_values.as_ref().is_some_and(|signed| signed.awaits_first_signature)
 }
 
+/// Returns a time before which nobody has signed in a run or below it; `None` if nobody has signed. Without a recorded
+/// time, that is the start of the run, unless it is a rerun and so has the signatures of its origin.
+pub fn signed_since_ms(run: &Run) -> Option<i64> {
+    let signed = run.history.signed_values.as_ref().filter(|signed| !signed.awaits_first_signature)?;
+    let start = run.wf_run.start_time.as_ref().filter(|_| run.history.origin.is_none());
+    signed.signed_since_ms.or(Some(start.map_or(0, milliseconds)))
+}
+
 /// Lets `change` work on the signed values of a run and of each of its ancestors.
 pub fn change_lineage(run: &mut Run, related_runs: &mut RelatedRuns, mut change: impl FnMut(&mut Run)) {
     change(run);
@@ -93,9 +101,13 @@ pub fn count_form(run: &mut Run, coverage: Option<Coverage>, related_runs: &mut 
 }
 
 /// Records that a form has been answered.
-pub fn count_signature(run: &mut Run, related_runs: &mut RelatedRuns) {
+pub fn count_signature(run: &mut Run, now_ms: i64, related_runs: &mut RelatedRuns) {
     change_lineage(run, related_runs, |run| {
-        run.history.signed_values.get_or_insert_default().awaits_first_signature = false
+        let signed = run.history.signed_values.get_or_insert_default();
+        if signed.awaits_first_signature {
+            signed.signed_since_ms = Some(now_ms);
+        }
+        signed.awaits_first_signature = false;
     });
 }
 
@@ -180,8 +192,15 @@ pub fn correction_authors<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> im
 /// Returns the signed values that a run keeps when it continues as new. Its signatures and its forced changes have moved
 /// to records of their own, or else were dropped.
 pub fn of_next_generation(old: &Run, version: MachineVersion) -> Option<Box<SignedValues>> {
-    let SignedValues { signers, signatures, mut deleted_signatures, awaits_first_signature, opened_forms, .. } =
-        *old.history.signed_values.clone()?;
+    let SignedValues {
+        signers,
+        signatures,
+        mut deleted_signatures,
+        awaits_first_signature,
+        opened_forms,
+        listed_spec_uids,
+        ..
+    } = *old.history.signed_values.clone()?;
     if let Some(signatures) = signatures.filter(|_| version.is_before(LASTING_SIGNATURES)) {
         let deleted = deleted_signatures.get_or_insert_default();
         deleted.unlisted += signatures.unlisted;
@@ -195,6 +214,8 @@ pub fn of_next_generation(old: &Run, version: MachineVersion) -> Option<Box<Sign
         deleted_signatures,
         awaits_first_signature,
         opened_forms,
+        signed_since_ms: signed_since_ms(old).filter(|_| version.is_at_least(LASTING_SIGNATURES)),
+        listed_spec_uids,
         ..Default::default()
     }))
 }

@@ -35,7 +35,7 @@ export interface TaskDetails extends Task {
   /** Why the previous answer was refused. */
   reason: string;
   signedAt: number | null; hasRecordedValues: boolean; signatures: Signature[];
-  changedValues: ValueChange[]; forcedChanges: (ValueChange & { by: string; how: string; circumstance: string; isEarly: boolean; isUncovered: boolean; time: number })[];
+  changedValues: ValueChange[]; forcedChanges: (ValueChange & { by: string; how: string; circumstance: string; isEarly: boolean; isUncovered: boolean; isDeployment: boolean; time: number })[];
   /** Why the user may not answer, and who has answered on behalf of `user`. Both are usually empty. */
   refusal: string; actor: string;
   comments: Comment[];

@@ -75,13 +75,14 @@ function Change({ of: { name, before, after } }: { of: ValueChange }) {
 export function ChangedValues({ task }: { task: TaskDetails }) {
   const { forcedChanges, changedValues, signedAt, signatures } = task;
   if (!forcedChanges.length && !changedValues.length) return null;
-  const isChangedAfter = (time: number | null | undefined) => Boolean(time) && forcedChanges.some((change) => !change.isUncovered && change.time >= time!);
+  const isChangedAfter = (time: number | null | undefined) => Boolean(time) && forcedChanges.some((change) => !change.isUncovered && !change.isDeployment && change.time >= time!);
   const when = isChangedAfter(signedAt) ? "this signature" : isChangedAfter(signatures[0]?.time) ? "an earlier signature" : "the signing had begun";
   const isEarly = !changedValues.length && forcedChanges.every((change) => change.isEarly);
   const isUncovered = !isEarly && !changedValues.length && forcedChanges.every((change) => change.isEarly || change.isUncovered);
+  const isDeployed = !isEarly && !isUncovered && !changedValues.length && forcedChanges.every((change) => change.isEarly || change.isUncovered || change.isDeployment);
   return (
     <div class="trouble changed-values" role="alert">
-      <p><strong>{isUncovered ? "Other values were changed" : `Values were changed ${isEarly ? "before the signing began" : `after ${when}`}`}.</strong></p>
+      <p><strong>{isDeployed ? "Newly deployed code has run after a signature" : isUncovered ? "Other values were changed" : `Values were changed ${isEarly ? "before the signing began" : `after ${when}`}`}.</strong></p>
       <ul>
         {forcedChanges.map((change, index) => (
           <li key={index}><bdi>{change.by}</bdi> {change.how} <Change of={change} />, {change.circumstance} (<Moment at={change.time} />).</li>
