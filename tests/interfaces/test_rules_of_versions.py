@@ -198,7 +198,7 @@ def test_changed_code_takes_nan_unless_its_annotation_excludes_it(
 
 
 @pytest.mark.parametrize("text", ["NaN", "Infinity"])
-def test_changed_code_refuses_nan_from_whoever_passes_on_no_result(
+def test_changed_code_refuses_nan_outside_a_start_in_json(
     lh_server: Server, api: httpx.Client, tmp_path: Path, text: str
 ) -> None:
     """03/E-6309: from an event, a Python program and a webhook."""

@@ -89,11 +89,12 @@ def _argument_plan(
 
 
 def _external_writer(converter: Converter, encodes_files: bool) -> Writer:
-    """Returns the writer for an argument of an external task. Code of 0.4.0 sends only the instants of times."""
-    plain, zoned = converter.plain_writer(None, encodes_files), converter.zoned_writer(encodes_files)
-    if zoned is None:
-        return plain
-    return lambda value: plain(value) if scope.has_earlier_rules() else zoned(value)
+    """Returns the writer for an argument of an external task. Code of 0.4.0 sends files as text, and no zones."""
+    earlier, zoned = converter.plain_writer(None, encodes_files=False), converter.zoned_writer(encodes_files)
+    if zoned is None and not encodes_files:
+        return earlier
+    present = zoned or converter.plain_writer(None, encodes_files)
+    return lambda value: earlier(value) if scope.has_earlier_rules() else present(value)
 
 
 @dataclass(frozen=True)

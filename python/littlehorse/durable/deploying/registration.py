@@ -44,6 +44,7 @@ from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.values.converter.json_schema import FORMAT_BOUNDS, Schema
 from littlehorse.values.raised.writer import attributes_of
+from littlehorse.values.schemas._files import without_files
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_registration import ExplainedRefusal
 from littlehorse.workflow import Workflow, create_task_def
@@ -314,6 +315,8 @@ def keep_earlier_rules(schemas: dict[str, Schema]) -> None:
     """Changes the compiler's schemas to those of code that a release up to 0.4.0 has deployed (03/E-6450)."""
     for name, schema in schemas.get("events", {}).items():
         schemas["events"][name] = _with_zone(schema)
+    # The files of forms have always been base64.
+    schemas |= {part: without_files(content) for part, content in schemas.items() if part != "forms"}
 
 
 def _with_zone(event: Schema) -> Schema:

@@ -18,6 +18,7 @@ from littlehorse.durable.deploying.check.exceptions import current_names, raised
 from littlehorse.durable.deploying.job_workflow import stored_options
 from littlehorse.model import TaskDef, TaskDefId
 from littlehorse.values.converter.json_schema import Schema
+from littlehorse.values.schemas._files import has_files, without_files
 from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.worker.task_definition import put_task_def_request, request_with_defaults
 from littlehorse.worker.task_registration import TaskDefDiffers, put_task_def
@@ -45,7 +46,7 @@ def put_with_schemas(
     stored = stored_schemas(task.name, config, timeout)
     known = _deployment_facts(task, release)
     try:
-        _put(task, _with_earlier(task.task_def_schemas(), stored) | known, config, timeout, replaces=False)
+        _put(task, _next_schemas(task, stored) | known, config, timeout, replaces=False)
     except TaskDefDiffers:
         if not may_replace:
             raise
@@ -57,7 +58,7 @@ def is_unchanged(task: AnyTask, release: int | None, stored: StoredDefinitions) 
     schema = stored.known("GetTaskDefSchema", task.name)
     if schema is None or not has_task_def(task.implementation, task.name, stored):
         return False
-    schemas = _with_earlier(task.task_def_schemas(), json.loads(schema.json or "{}"))
+    schemas = _next_schemas(task, json.loads(schema.json or "{}"))
     return bool(schema.json == json.dumps(schemas | _deployment_facts(task, release)))
 
 
@@ -108,6 +109,20 @@ def _put(task: AnyTask, schemas: Mapping[str, Any], config: LHConfig, timeout: f
 def function_id(stored: Mapping[str, Any]) -> str:
     """Returns the id of the schemas of the function that was deployed last."""
     return str(stored.get("id", "")).removesuffix(FOR_ALL_WORKERS)
+
+
+def keeps_text_bytes(schemas: Mapping[str, Any], stored: Mapping[str, Any]) -> bool:
+    """Returns whether a task's files stay text, because 0.4.0 has deployed the same types (03/E-6302)."""
+    if not has_files(schemas) or has_files(stored):
+        return False
+    pairs = [(stored.get(part), schemas[part]) for part in ("inputs", "result")]
+    return all(old is not None and not differences(old, new) and not differences(new, old) for old, new in pairs)
+
+
+def _next_schemas(task: AnyTask, stored: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the schemas that replace the stored ones."""
+    schemas = task.task_def_schemas()
+    return _with_earlier(without_files(schemas) if keeps_text_bytes(schemas, stored) else schemas, stored)
 
 
 def _with_earlier(schemas: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:

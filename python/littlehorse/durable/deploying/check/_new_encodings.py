@@ -11,11 +11,19 @@ from littlehorse.values.schemas._files import has_files
 _EXCLUDING_NAN = frozenset(("minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", FINITE))
 
 
-def changed_encodings(name: str, deployed: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
-    """Yields a note for the files of a workflow or a task. The arguments are its stored schemas."""
-    known_files = dict(_bytes_fields(deployed))
-    files = {field for field, is_file in _bytes_fields(new) if is_file and known_files.get(field) is False}
-    yield from _new_files(name, files)
+def changed_encodings(
+    name: str, deployed: Mapping[str, Any], new: Mapping[str, Any], keeps_text: bool
+) -> Iterator[str]:
+    """Yields a note for the files in the schemas of a workflow or a task. `keeps_text` says that they stay text."""
+    files = {field for field, is_file in _bytes_fields(new) if is_file}
+    if not keeps_text:
+        known_files = dict(_bytes_fields(deployed))
+        yield from _new_files(name, {field for field in files if known_files.get(field) is False})
+    elif files:
+        yield (
+            f"In {name}, the bytes of {', '.join(sorted(files))} stay text outside Python, until a later change. To "
+            'choose now, set val_json_bytes and ser_json_bytes to "base64" or "utf8" in the configuration of the model'
+        )
 
 
 def changed_rules(name: str, new: Mapping[str, Any]) -> Iterator[str]:

@@ -53,7 +53,7 @@ from littlehorse.durable.deploying.check.shared_events import check_receivers, n
 from littlehorse.durable.deploying.check.task_defs import TaskDefCheck
 from littlehorse.durable.deploying.plan import Plan
 from littlehorse.durable.deploying.stored_code import has_source
-from littlehorse.durable.deploying.task_schemas import function_id
+from littlehorse.durable.deploying.task_schemas import function_id, keeps_text_bytes
 from littlehorse.model import (
     ExternalEventDefId,
     GetLatestWfSpecRequest,
@@ -171,12 +171,15 @@ class DeploymentCheck:
             if name in self._outdated_tasks:
                 del self._tasks[name]
             else:
-                self._findings.notes += changed_encodings(name, self._stored.schemas.get(name, {}), self._tasks[name])
+                stored, new = self._stored.schemas.get(name, {}), self._tasks[name]
+                self._findings.notes += changed_encodings(name, stored, new, keeps_text_bytes(new, stored))
         for name in self._requests:
             if latest := self._replaced(name):
                 self._findings.breaking_changes += self._broken_stored_events(latest)
-                self._findings.notes += changed_encodings(name, schemas_of(latest), self._workflows[name])
-                if self._gets_present_rules(latest):
+                stored, gets_rules = schemas_of(latest), self._gets_present_rules(latest)
+                keeps_text = not gets_rules and not has_present_rules(stored)
+                self._findings.notes += changed_encodings(name, stored, self._workflows[name], keeps_text)
+                if gets_rules:
                     self._findings.notes += changed_rules(name, self._workflows[name])
                 if not self._workflows[name]:
                     new_inputs = inputs_schema_of(self._requests[name])
