@@ -7,7 +7,7 @@ import time
 import weakref
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, ClassVar
 
 import grpc
 
@@ -55,9 +55,11 @@ def _establish(config: LHConfig, server: str, is_async: bool) -> DirectChannel |
 
 
 class _Rpcs:
-    def __init__(self, config: LHConfig, is_async: bool) -> None:
+    _is_async: ClassVar[bool]
+    """A constant of the class, because a client creates an instance for every call."""
+
+    def __init__(self, config: LHConfig) -> None:
         self._config = config
-        self._is_async = is_async
 
     def _rpc(self, name: str) -> Any:
         direct = direct_channel(self._config, name, self._is_async)
@@ -77,8 +79,7 @@ class _Rpcs:
 class Rpcs(_Rpcs):
     """All RPCs by name. A call that has had no effect, or a read whose server fails, is repeated with another one."""
 
-    def __init__(self, config: LHConfig) -> None:
-        super().__init__(config, is_async=False)
+    _is_async = False
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         def call(request: Any, timeout: float, **options: Any) -> Any:
@@ -100,8 +101,7 @@ class Rpcs(_Rpcs):
 class AsyncRpcs(_Rpcs):
     """Does the same for the running event loop."""
 
-    def __init__(self, config: LHConfig) -> None:
-        super().__init__(config, is_async=True)
+    _is_async = True
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         async def call(request: Any, timeout: float, **options: Any) -> Any:
