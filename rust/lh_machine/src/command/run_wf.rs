@@ -93,11 +93,8 @@ impl CommandBehavior for internal::RunWf {
         if let Some(early_events) = early_events {
             early_events.move_to(&mut run);
         }
+        deployments::on_requested(&mut run, &mut context);
         let spec = run.spec.clone();
-        if request.is_some_and(|request| request.parent_wf_run_id.is_some()) {
-            let id = run.id();
-            deployments::on_started(&mut run, &id, &spec, &mut context);
-        }
         let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());
         start::start_thread(&mut run, entrypoint, pb::ThreadType::Entrypoint, None, values, &mut context);
         masking::mask_inputs(&mut run, 0, &self.masked_inputs, &context);

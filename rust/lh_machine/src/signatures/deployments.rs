@@ -40,6 +40,14 @@ pub(crate) fn on_started(run: &mut Run, started: &pb::WfRunId, spec: &CompiledWf
     });
 }
 
+/// Lists the version of a run that a client has started, if it is a child in a signed tree.
+pub(crate) fn on_requested(run: &mut Run, context: &mut Context<'_>) {
+    if run.wf_run.id.as_ref().is_some_and(|id| id.parent_wf_run_id.is_some()) {
+        let (id, spec) = (run.id(), run.spec.clone());
+        on_started(run, &id, &spec, context);
+    }
+}
+
 /// Lists the version of `run`, the generation after `old`, if that is another one and the tree has a signature.
 pub(crate) fn on_renewed(run: &mut Run, old: &Run, context: &mut Context<'_>) {
     if run.spec.uid == old.spec.uid || signed_top(run, context).and_then(signed_values::signed_since_ms).is_none() {
