@@ -20,6 +20,9 @@ from tests.durable.background_workers import served
 from tests.support.driver import eventually
 
 RUNS = 400
+# Enough rejections for a list to consider the keys, and so many other runs that their keys take longer.
+RARE_BILLS = 70
+COMMON_BILLS = 2300
 NOON = datetime(2026, 12, 20, 12, tzinfo=UTC)
 
 
@@ -50,6 +53,12 @@ def inputs_of(seed: int) -> dict[str, Any]:
     return {"customer": random.choice(("ann", "bob", "open")), "number": number, "at": at, "sale": sale}
 
 
+@workflow(searchable=["customer", "euros"])
+async def bill(customer: str, euros: int) -> None:
+    if customer == "rare":
+        await receive("never")
+
+
 INPUTS = {f"run-{seed}": inputs_of(seed) for seed in range(RUNS)}
 
 
@@ -60,7 +69,7 @@ def values_of(inputs: dict[str, Any], name: str) -> list[Any]:
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    with served(lh_server_of_session, sell) as client:
+    with served(lh_server_of_session, sell, bill) as client:
         client.start_many(client.workflow(sell, key=key).prepare(**inputs) for key, inputs in INPUTS.items())
         ended = sum(inputs["customer"] != "open" for inputs in INPUTS.values())
         eventually(lambda: client.count_runs(sell, status="COMPLETED") == ended, "the runs have ended")
@@ -95,3 +104,19 @@ def test_a_rare_range_examines_few_runs(client: Client, name: str, above_all: An
         request = search_request("sell", variables={name: Range(ge=above_all)})
         response = rpc_on(config.channel(), "ListWfRuns")(request)
     assert (len(response.rows), response.bookmark, response.looked_at) == (0, b"", 64)
+
+
+def test_a_range_beside_a_narrow_filter_reads_no_keys(client: Client) -> None:
+    """Its cost then follows the runs that the filter leaves, and not all runs of the workflow."""
+    customers = ["common"] * COMMON_BILLS + ["rare"] * RARE_BILLS
+    client.start_many(client.workflow(bill).prepare(customer, 1) for customer in customers)
+    eventually(lambda: client.count_runs(bill, status="COMPLETED") == COMMON_BILLS, "the runs have ended")
+    above_all = {"euros": Range(ge=2)}
+    requests = {
+        "rare customer": search_request("bill", variables=above_all | {"customer": "rare"}),
+        "rare status": search_request("bill", variables=above_all, status="RUNNING"),
+        "common customer": search_request("bill", variables=above_all | {"customer": "common"}),
+    }
+    with LHConfig() as config:
+        examined = {name: rpc_on(config.channel(), "ListWfRuns")(it).looked_at for name, it in requests.items()}
+    assert examined == {"rare customer": RARE_BILLS, "rare status": RARE_BILLS, "common customer": 64}

@@ -235,8 +235,7 @@ class WfRunSearch:
             descendants = {found.position: found for found in self._descendants(self._parent)}
             positions = self._in_order(descendants, start, newest_first)
             return (self._child(descendants[position]) for position in positions)
-        streams = [stream for shard in self._index.shards for stream in self._streams(shard, start, newest_first)]
-        candidates = heapq.merge(*streams, key=lambda candidate: candidate.position, reverse=newest_first)
+        candidates = self._merged_streams(start, newest_first)
         has_range = any(condition.bounds for condition in self._conditions)
         return self._until_keys_are_quicker(candidates, newest_first) if has_range else candidates
 
@@ -249,10 +248,7 @@ class WfRunSearch:
         request = self._selection.request
         if not searches or request.bookmark or request.HasField("wf_spec_major_version"):
             return None
-        if any(search.untested for search in searches.values()):
-            return None
-        equal_runs = [search.equal_runs for search in searches.values()]
-        if None not in equal_runs and sum(map(len, filter(None, equal_runs))) * KEYS_PER_RECORD < self._stored_runs:
+        if any(search.untested for search in searches.values()) or self._has_few_candidates:
             return None
         count = 0
         uncertain: list[tuple[int, Position]] = []
@@ -271,7 +267,7 @@ class WfRunSearch:
             is_wasteful = self._rejected >= REJECTED_MIN and (
                 self._rejected * KEYS_PER_RECORD >= self._stored_runs * REJECTED_SHARE
             )
-            if is_wasteful and self._range_searches:
+            if is_wasteful and self._range_searches and not self._has_few_candidates:
                 streams = [self._by_ranges(shard, candidate.position, newest_first) for shard in self._index.shards]
                 yield from heapq.merge(*streams, key=lambda candidate: candidate.position, reverse=newest_first)
                 return
@@ -301,6 +297,18 @@ class WfRunSearch:
         return searches if all(search.ranges for search in searches.values()) else {}
 
     @cached_property
+    def _has_few_candidates(self) -> bool:
+        """Whether the other filters leave so few runs that their records are read sooner than the keys of all runs."""
+        has_value = any(not condition.bounds for condition in self._conditions)
+        if not (has_value or self._is_restricted() or self._times != TimeRange()):
+            return False
+        for count, _ in enumerate(self._merged_streams(LAST, newest_first=True), 1):
+            if count * KEYS_PER_RECORD >= self._stored_runs:
+                return False
+            self._share_lock()
+        return True
+
+    @cached_property
     def _stored_runs(self) -> int:
         views = map(self._index.view, self._index.shards)
         days = counts_in(self._keys, views, self._index.tenant, self._versions.name)
@@ -312,9 +320,7 @@ class WfRunSearch:
 
     def match(self, candidate: Candidate) -> WfRunId | None:
         """Returns the id of a candidate if it passes all filters."""
-        if time.monotonic() > self._slice_end:
-            time.sleep(0)  # releases the global lock
-            self._slice_end = time.monotonic() + TIME_SLICE_SECONDS
+        self._share_lock()
         # The index has the unmasked values, so with masks every condition is tested again on the record.
         untested = self._conditions if self.values.has_masks else candidate.untested
         is_match = candidate.id is not None and self.values.satisfy(
@@ -326,6 +332,16 @@ class WfRunSearch:
     def match_at(self, shard: int, position: Position) -> WfRunId | None:
         """Returns the id of the run at this position if it passes all filters."""
         return self.match(self._look_up(shard, position, self._conditions)) if self._is_in_period(position) else None
+
+    def _share_lock(self) -> None:
+        """Releases the global lock for a moment if the time slice has ended."""
+        if time.monotonic() > self._slice_end:
+            time.sleep(0)
+            self._slice_end = time.monotonic() + TIME_SLICE_SECONDS
+
+    def _merged_streams(self, start: Position, newest_first: bool) -> Iterator[Candidate]:
+        streams = [stream for shard in self._index.shards for stream in self._streams(shard, start, newest_first)]
+        return heapq.merge(*streams, key=lambda candidate: candidate.position, reverse=newest_first)
 
     def _streams(self, shard: int, start: Position, newest_first: bool) -> list[Iterator[Candidate]]:
         """Returns ordered streams that together have each matching run of a shard once.
