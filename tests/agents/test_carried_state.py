@@ -17,7 +17,7 @@ import pytest
 from pydantic import SecretStr
 
 from littlehorse.agents import DurableLoop, Loop
-from littlehorse.agents._built_deps import UNRECORDABLE, BuiltDeps
+from littlehorse.agents._built_deps import BuiltDeps
 from littlehorse.cli.main import main
 from littlehorse.config import LHConfig
 from tests.agents.libraries import Shop
@@ -122,7 +122,7 @@ LOST_CHANGES = {
     "added object": lambda deps: deps.cart.append(Item()),
     "changed object": lambda deps: vars(deps.cart[0]).update(count=2),
     "assigned object": lambda deps: vars(deps).update(cart=Item()),
-    "data of a library": lambda deps: vars(deps).update(cart=array("i", [1])),
+    "data of a library": lambda deps: vars(deps).update(cart=UserDict(key=len)),
 }
 
 
@@ -196,7 +196,8 @@ def test_a_change_inside_a_standard_container_is_seen(kind: str) -> None:
     before = deps.snapshot()
     change(value["own"])
     change(shared)
-    assert deps.change_since(before) == ({"own": {UNRECORDABLE: True}}, [])
+    changed, deleted = deps.change_since(before)
+    assert (list(changed), deleted) == (["own"], [])
 
 
 def test_a_change_inside_a_namespace_is_recorded() -> None:

@@ -9,22 +9,35 @@ from __future__ import annotations
 
 import hashlib
 import json
-import sys
-from array import array
-from collections import UserDict, UserList, deque
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import is_dataclass
 from enum import Enum
 from functools import cached_property
-from io import BytesIO, StringIO
 from types import BuiltinFunctionType, MethodType, SimpleNamespace
 from typing import Any, NamedTuple
-from xml.etree.ElementTree import Element
 
 from pydantic import BaseModel
 
+from littlehorse.agents._database_rows import (
+    discard_change,
+    is_loaded_relation,
+    is_mapped,
+    is_row,
+    is_tracked_row,
+    uncommitted_fields,
+)
+from littlehorse.agents._library_data import (
+    can_be_closed,
+    encode_data,
+    has_declared_fields,
+    holds_data,
+    ids_of_parts,
+    is_applications,
+    is_data,
+    is_table,
+    slots_of,
+)
 from littlehorse.agents.recorded_values import SECRETS, attributes_of, encode_exactly
-from littlehorse.text.installed import is_in_library_folder
 
 DEPTH_MAX = 4
 """Levels of objects whose fields are compared one by one. A deeper object is compared as a whole."""
@@ -44,11 +57,10 @@ _HOLDER = "holder"
 _ENCODING_ERRORS = (TypeError, ValueError, RuntimeError)  # the last also if another thread changes a shared object
 _COLLECTIONS = (list, set, dict, deque)
 _FUNCTIONS = (MethodType, BuiltinFunctionType)
-_TABLE_LIBRARIES = ("numpy", "pandas")
 _RESOURCE = object()
 
-_CONTAINERS = (UserDict, UserList, Element, array, bytearray, BytesIO, StringIO)
-"""The classes of the standard library that have no JSON form, but whose content can be read without an effect."""
+_WHOLE = "deps"
+"""The path of dependencies that are a collection themselves."""
 
 _DOT = "\0"
 """Stands for a dot within a name of a path."""
@@ -74,7 +86,9 @@ class Part(NamedTuple):
         """Removes the field, if it exists."""
         if (fields := self._dict()) is not None:
             fields.pop(self.name, None)
-        elif self.name in attributes_of(self.holder):
+        elif is_mapped(self.holder, self.name):
+            discard_change(self.holder, self.name)
+        elif self.name in _fields_of(self.holder):
             object.__delattr__(self.holder, self.name)
 
     def _dict(self) -> dict[str, object] | None:
@@ -92,6 +106,10 @@ class BuiltDeps:
         self._rebuild = rebuild
         self._entries_max = entries_max
         self._ignored: set[str] | None = None
+        is_collection = isinstance(value, _COLLECTIONS) or is_data(type(value))
+        self._is_whole = is_collection and not isinstance(value, dict) and entries_max >= 0
+        self._root = self._as_root(value)
+        self._shared_parts: dict[str, frozenset[int]] = {}
 
     def with_whole_dicts(self) -> BuiltDeps:
         """Returns the same dependencies, in which only fields with an annotation have paths."""
@@ -99,7 +117,7 @@ class BuiltDeps:
 
     def snapshot(self) -> Snapshot:
         """Returns what `change_since` compares. It is valid only in this process."""
-        found = {path: data for path, data in self._walk(self.value, "", DEPTH_MAX) if data is not _RESOURCE}
+        found = {path: data for path, data in self._walk(self._root, "", DEPTH_MAX) if data is not _RESOURCE}
         if self._ignored is None:
             large = (path for path, data in found.items() if len(json.dumps(data)) > SHARED_BYTES_MAX)
             self._ignored = {path for path in large if not self.is_own(path)}
@@ -118,13 +136,15 @@ class BuiltDeps:
             assert part is not None  # `is_own` has found it
             if part.name not in _fields_of(part.holder):
                 deleted.append(path)
-            elif (data := self._data_of(part.value)) is not _RESOURCE:  # a connection may be opened on first use
+            elif (
+                data := self._data_of_field(path, part.value)
+            ) is not _RESOURCE:  # a connection may be opened on first use
                 changed[path] = {UNRECORDABLE: True} if _has_only_key(data, UNRECORDABLE) else data
         return changed, sorted(deleted)
 
     def find(self, path: str) -> Part | None:
-        """Returns a field, also one that a step has added to an object."""
-        holder, name = _holder_in(self.value, path), path.rpartition(".")[2].replace(_DOT, ".")
+        """Returns a field, also one that a step has added to an object. It loads the related rows on the way."""
+        holder, name = _holder_in(self._root, path, may_load=True), path.rpartition(".")[2].replace(_DOT, ".")
         can_have_it = isinstance(holder, dict) or self._has_fields(holder)
         return Part(holder, name, _fields_of(holder).get(name)) if can_have_it else None
 
@@ -136,10 +156,20 @@ class BuiltDeps:
         is_shared = self._is_same(part.value, _fields_of(_holder_in(self._twin, path)).get(part.name))
         return not is_shared and id(part.holder) not in self._shared
 
+    def shared_parts(self, path: str) -> frozenset[int]:
+        """Returns the ids of the objects that a second call of the function has in a field."""
+        if path not in self._shared_parts:
+            name = path.rpartition(".")[2].replace(_DOT, ".")
+            self._shared_parts[path] = ids_of_parts(_fields_of(_holder_in(self._twin, path)).get(name))
+        return self._shared_parts[path]
+
     @cached_property
     def _twin(self) -> object:
         """Kept, so that no new object gets the id of one of its parts."""
-        return self._rebuild and self._rebuild()
+        return self._rebuild and self._as_root(self._rebuild())
+
+    def _as_root(self, value: object) -> object:
+        return {_WHOLE: value} if self._is_whole else value
 
     @cached_property
     def _shared(self) -> set[int]:
@@ -157,7 +187,7 @@ class BuiltDeps:
     def _is_same(self, value: object, other: object) -> bool:
         """Returns whether two runs have the same mutable object, or their own lists of such objects."""
         if value is other and not isinstance(value, tuple):
-            return isinstance(value, (*_COLLECTIONS, *_CONTAINERS)) or self._has_fields(value) or _is_table(value)
+            return isinstance(value, _COLLECTIONS) or self._has_fields(value) or _may_be_large(value)
         if not (isinstance(value, (*_COLLECTIONS, tuple)) and type(other) is type(value)):
             return False
         items, others = _items_of(value), _items_of(other)
@@ -166,13 +196,15 @@ class BuiltDeps:
     def _walk(self, holder: object, prefix: str, depth: int) -> Iterator[tuple[str, object]]:
         for name, value in self._own_fields(holder).items():
             path = prefix + name.replace(".", _DOT)
-            if path in (self._ignored or ()) or (_is_table(value) and not self.is_own(path)):
+            if path in (self._ignored or ()) or (_may_be_large(value) and not self.is_own(path)):
                 continue
-            if depth and (self._has_fields(value) or self._is_record(value)):
+            if is_loaded_relation(holder, name):
+                yield from self._walk(value, f"{path}.", depth - 1) if depth else ()
+            elif depth and (self._has_fields(value) or self._is_record(value)):
                 yield path, {_HOLDER: id(value)}
                 yield from self._walk(value, f"{path}.", depth - 1)
             else:
-                yield path, self._data_of(value)
+                yield path, self._data_of_field(path, value)
 
     def _is_record(self, value: object) -> bool:
         return type(value) is dict and len(value) <= self._entries_max and all(isinstance(key, str) for key in value)
@@ -182,36 +214,44 @@ class BuiltDeps:
         is_open = isinstance(holder, dict) or is_applications(type(holder))
         return {name: value for name, value in _fields_of(holder).items() if is_open or not name.startswith("_")}
 
+    def _data_of_field(self, path: str, value: object) -> object:
+        """Returns the record of a library's data, or of a value with such data; otherwise like `_data_of`."""
+        if not (is_data(type(value)) or (self._is_whole and value is self.value)):
+            data = self._data_of(value)
+            if not ((data is _RESOURCE or _has_only_key(data, UNRECORDABLE)) and holds_data(value)):
+                return data
+        return encode_data(value, self.shared_parts(path))
+
     def _data_of(self, value: object, depth: int = DEPTH_MAX) -> object:
         """Returns the JSON of a value, or else what shows its changes, or _RESOURCE."""
+        if is_data(type(value)):
+            return encode_data(value)
         try:
             return encode_exactly(value)
         except _ENCODING_ERRORS:
-            if not depth or (_can_be_closed(value) and type(value) not in _CONTAINERS):
+            if not depth or can_be_closed(type(value)):
                 return _RESOURCE
         if isinstance(value, (*_COLLECTIONS, tuple, frozenset)):
             parts = [self._data_of(item, depth - 1) for item in _items_of(value)]
             has_data = any(part is not _RESOURCE for part in parts)
         elif self._has_fields(value):
             parts = [self._data_of(item, depth - 1) for item in self._own_fields(value).values()]
-            has_data = is_applications(type(value)) or isinstance(value, SimpleNamespace)
-        elif isinstance(value, _CONTAINERS):
-            parts = [id(value), *(self._data_of(item, depth - 1) for item in _content_of(value))]
-            has_data = True
+            has_data = is_applications(type(value)) or isinstance(value, SimpleNamespace) or is_row(value)
         else:  # a table or an image is compared by its content, and a client by its identity
-            parts = [id(value), _digest_of_table(value) if _is_table(value) else None]
+            parts = [id(value), _digest_of_table(value) if is_table(type(value)) else None]
             has_data = type(value).__eq__ is not object.__eq__ and not isinstance(value, _FUNCTIONS)
         return {UNRECORDABLE: [None if part is _RESOURCE else part for part in parts]} if has_data else _RESOURCE
 
     def _has_fields(self, value: object) -> bool:
-        """Returns whether a value is a model, a dataclass, a namespace, or an object of the application's classes."""
+        """Returns whether a value has declared fields, or is a row or an object of the application's classes."""
         kind = type(value)
         if isinstance(value, (type, Enum, str, int, tuple, *_COLLECTIONS, *SECRETS)):
             return False
-        is_declared = (
-            kind is type(self.value) or isinstance(value, BaseModel | SimpleNamespace) or is_applications(kind)
-        )
-        return is_dataclass(kind) or (is_declared and hasattr(value, "__dict__"))
+        if is_data(kind) and (self._is_whole or value is not self._root):
+            return False
+        has_attributes = hasattr(value, "__dict__") or (is_applications(kind) and hasattr(kind, "__slots__"))
+        is_open = kind is type(self.value) or is_applications(kind) or is_row(value)
+        return has_declared_fields(kind) or (is_open and has_attributes)
 
 
 def data_below(snapshot: Mapping[str, object], path: str) -> Snapshot:
@@ -224,16 +264,9 @@ def _has_only_key(data: object, *keys: str) -> bool:
     return isinstance(data, dict) and next(iter(data)) in keys
 
 
-def is_applications(kind: type) -> bool:
-    """Returns whether a class is defined outside the installed libraries."""
-    file = getattr(sys.modules.get(kind.__module__), "__file__", None)
-    return kind.__module__ == "__main__" or (file is not None and not is_in_library_folder(file))
-
-
-def _is_table(value: object) -> bool:
-    """Returns whether a value is an array or a data frame in memory. Those of other libraries may be lazy."""
-    is_known = any(kind.__module__.partition(".")[0] in _TABLE_LIBRARIES for kind in type(value).__mro__)
-    return is_known and hasattr(type(value), "__array__") and hasattr(type(value), "__setitem__")
+def _may_be_large(value: object) -> bool:
+    """Returns whether a value is read only if it belongs to the run."""
+    return is_table(type(value)) or is_data(type(value))
 
 
 def _digest_of_table(table: Any) -> str:
@@ -245,35 +278,25 @@ def _digest_of_table(table: Any) -> str:
     return digest.hexdigest()
 
 
-def _content_of(container: Any) -> list[object]:
-    """Returns the parts of one of the _CONTAINERS."""
-    if isinstance(container, Element):
-        return [repr([(each.tag, each.attrib, each.text, each.tail, len(each)) for each in container.iter()])]
-    if isinstance(container, BytesIO | StringIO):
-        data = b"" if container.closed else container.getvalue()
-    elif isinstance(container, array | bytearray):
-        data = bytes(container)
-    else:
-        return [part for attribute in vars(container).items() for part in attribute]
-    return [hashlib.sha256(data.encode(errors="replace") if isinstance(data, str) else data).hexdigest()]
-
-
-def _can_be_closed(value: object) -> bool:
-    return any(callable(getattr(type(value), name, None)) for name in ("close", "aclose"))
-
-
 def _holders_of(path: str) -> list[str]:
     return [path[:index] for index, character in enumerate(path) if character == "."]
 
 
-def _holder_in(root: object, path: str) -> object:
-    for name in path.split(".")[:-1]:
-        root = _fields_of(root).get(name.replace(_DOT, "."))
+def _holder_in(root: object, path: str, *, may_load: bool = False) -> object:
+    for part in path.split(".")[:-1]:
+        name = part.replace(_DOT, ".")
+        root = getattr(root, name) if may_load and is_mapped(root, name) else _fields_of(root).get(name)
     return root
 
 
 def _fields_of(holder: object) -> dict[str, object]:
+    if is_tracked_row(holder):
+        return uncommitted_fields(holder)
     fields = dict(holder) if isinstance(holder, dict) else attributes_of(holder)
+    if not isinstance(holder, dict | BaseModel) and (
+        has_declared_fields(type(holder)) or is_applications(type(holder))
+    ):
+        fields |= slots_of(holder)
     return {name: value for name, value in fields.items() if isinstance(name, str)}
 
 

@@ -7,6 +7,7 @@ therefore restored only to fields that have begun with the same value as before 
 from __future__ import annotations
 
 from littlehorse.agents._built_deps import UNRECORDABLE, BuiltDeps, data_below
+from littlehorse.agents._library_data import can_restore_data, is_data_record
 from littlehorse.agents._paths import digest_of
 from littlehorse.agents.journal import Record
 from littlehorse.agents.state_changes import StateChanges, change_since
@@ -34,8 +35,14 @@ class InnerContext:
             return False
         if any(isinstance(value, dict) and UNRECORDABLE in value for value in change["set"].values()):
             return False
+        if not all(self._can_restore(path, value) for path, value in change["set"].items()):
+            return False
         self._changes.restore({"context": self.state}, {"context": change})
         return True
+
+    def _can_restore(self, path: str, encoded: object) -> bool:
+        part = self.state.find(path)
+        return part is None or not is_data_record(encoded) or can_restore_data(encoded, part.value)
 
     def _start_of(self, change: Record) -> str:
         return digest_of([data_below(self._first, path) for path in sorted([*change["set"], *change["deleted"]])])

@@ -34,8 +34,9 @@ from weakref import WeakKeyDictionary
 
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._built_deps import BuiltDeps, is_applications
+from littlehorse.agents._built_deps import BuiltDeps
 from littlehorse.agents._inner_contexts import InnerContext
+from littlehorse.agents._library_data import is_applications
 from littlehorse.agents._paths import Call, EnclosingStep, Positions, digest_of, enclosing_step, scope_of
 from littlehorse.agents._renamed_fields import Renamed
 from littlehorse.agents.agent_workflow import AgentOptions

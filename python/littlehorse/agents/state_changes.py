@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any
 
@@ -12,6 +12,14 @@ from pydantic import BaseModel
 from pydantic_core import PydanticSerializationError
 
 from littlehorse.agents._built_deps import UNRECORDABLE, BuiltDeps
+from littlehorse.agents._library_data import (
+    Unrestorable,
+    encode_data,
+    holds_data,
+    is_data,
+    is_data_record,
+    restore_data,
+)
 from littlehorse.agents._renamed_fields import Renamed, layout_of, present_path
 from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.journal import IS_SECRET, Record
@@ -76,7 +84,8 @@ class StateChanges:
                 with _reporting_loss(is_strict):
                     _restore_built(target, key, change)
             elif key in change["set"]:
-                _assign(target, key, decode(change["set"][key]))
+                with _reporting_loss(is_strict):
+                    _assign(target, key, _decode_field(key, change["set"][key], _fields(target).get(key)))
             else:
                 _holder(target, key).pop(key, None)
 
@@ -131,9 +140,23 @@ def _restore_built(deps: BuiltDeps, path: str, change: Record) -> None:
     if (part := deps.find(path)) is None:  # a release has removed the object
         return
     if path in change["set"]:
-        part.assign(_with_factory(decode(encoded), part.value))
+        shared = deps.shared_parts(path) if is_data_record(encoded) else ()
+        part.assign(_with_factory(_decode_field(path, encoded, part.value, shared), part.value))
     else:
         part.delete()
+
+
+def _decode_field(path: str, encoded: object, present: object, shared: Collection[int] = ()) -> object:
+    """Returns the recorded value of a field, which may be the present object with its recorded content."""
+    if not is_data_record(encoded):
+        return decode(encoded)
+    try:
+        return restore_data(encoded, present, shared)
+    except Unrestorable as error:
+        raise Unsupported(
+            f"A step has changed {path} in the dependencies, which cannot be restored, because {error}. Keep such "
+            "changes as JSON data, or store the object elsewhere"
+        ) from error
 
 
 def _with_factory(value: object, old: object) -> object:
@@ -158,12 +181,18 @@ def snapshot(target: Any) -> dict[str, Any]:
         return target.snapshot()
     found = {}
     for key, value in _fields(target).items():
+        if is_data(type(value)):
+            found[key] = encode_data(value)
+            continue
         if isinstance(value, Iterator):
             continue
         try:
             found[key] = encode_state(value)
         # An attribute of the object cannot be recorded, but the object's own JSON may leave that attribute out.
         except _UNRECORDABLE:
+            if holds_data(value):
+                found[key] = encode_data(value)
+                continue
             with suppress(*_UNRECORDABLE):  # a resource, such as a connection, is no state of the run
                 found[key] = encode(value)
     return found
@@ -180,6 +209,8 @@ def _holder(target: Any, key: str) -> dict[Any, Any]:
 
 def _assign(target: Any, key: str, value: Any) -> None:
     value = _with_factory(value, _fields(target).get(key))
+    if value is target:  # it was restored in place
+        return
     if isinstance(target, list):
         target[:] = value
     elif isinstance(target, set):
