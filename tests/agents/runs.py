@@ -12,7 +12,7 @@ from typing import Any
 
 from littlehorse.agents import StepOptions
 from littlehorse.agents.definition import AgentDefinition
-from littlehorse.client import AsyncClient, AsyncRun, AsyncUserTask
+from littlehorse.client import AsyncClient, AsyncRun, AsyncUserTask, Progress
 from littlehorse.model import ExponentialBackoffRetryPolicy
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers
@@ -110,3 +110,14 @@ async def failure(run: AsyncRun) -> str:
     """Returns why a run has failed."""
     assert await run.wait(timeout=90) == "ERROR"
     return await run.explain()
+
+
+async def progress_of(run: AsyncRun) -> list[Progress]:
+    """Follows a run to its end."""
+    return [news async for news in run.follow() if isinstance(news, Progress)]
+
+
+def text_on_page(reports: list[Progress]) -> str:
+    """Returns what remains on the page of `examples/agent`, which discards the text of earlier attempts."""
+    last = reports[-1]
+    return "".join(each.value for each in reports if (each.position, each.attempt) == (last.position, last.attempt))

@@ -12,7 +12,17 @@ import pytest
 from littlehorse.client import Progress
 from tests.agents.libraries import Shop
 from tests.agents.provider import MAIL, Provider
-from tests.agents.runs import PATIENT, Crashes, answer, failure, in_event_loop, open_form, started
+from tests.agents.runs import (
+    PATIENT,
+    Crashes,
+    answer,
+    failure,
+    in_event_loop,
+    open_form,
+    progress_of,
+    started,
+    text_on_page,
+)
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 KINDS = ("input", "tool input", "tool output", "output")
@@ -121,14 +131,14 @@ async def test_a_crash_does_not_skip_a_guardrail_that_runs_beside_the_model(prov
 
 @pytest.mark.parametrize("verdict", ["allow", "trip"])
 @in_event_loop
-async def test_followers_see_only_an_accepted_output(verdict: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_followers_keep_only_an_accepted_output(verdict: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """11/E-6608."""
     monkeypatch.setattr("littlehorse.worker.settings.PROGRESS_FLUSH_SECONDS", 60)
     shop = Shop(needs_approval=False)
     async with started(lambda: guarded(shop, ["output"], verdict)) as run:
         status = await run.wait(timeout=90)
         accepted = await run.result() if status == "COMPLETED" else ""
-        text = "".join([news.value async for news in run.follow() if isinstance(news, Progress)])
+        text = text_on_page(await progress_of(run))
     assert bool(accepted) == (verdict == "allow")
     assert text == accepted
 
@@ -159,12 +169,12 @@ async def followed(create: Any) -> tuple[object, str]:
     """Returns the result of a run, and what its followers read."""
     async with started(create) as run:
         result = await run.result(timeout=90)
-        return result, "".join([news.value async for news in run.follow() if isinstance(news, Progress)])
+        return result, text_on_page(await progress_of(run))
 
 
 @pytest.mark.parametrize("library", ["pydantic_ai", "langgraph"])
 @in_event_loop
-async def test_followers_miss_a_replaced_text(
+async def test_followers_end_with_a_replaced_text(
     library: str, provider: Provider, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """11/E-6608."""
@@ -216,7 +226,7 @@ def talking_model(provider: Provider, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("kind", ["function", "class", "prompt"])
 @in_event_loop
 async def test_followers_read_what_a_wrapper_of_the_model_returns(kind: str) -> None:
-    """11/E-6608: a dynamic prompt changes no text, which therefore arrives in pieces."""
+    """11/E-6608: a dynamic prompt changes no text."""
     from langchain.agents import create_agent
     from langchain.agents.middleware import AgentMiddleware, ModelRetryMiddleware, dynamic_prompt, wrap_model_call
 
@@ -239,17 +249,16 @@ async def test_followers_read_what_a_wrapper_of_the_model_returns(kind: str) -> 
     graph = create_agent("openai:fake", tools, middleware=[ModelRetryMiddleware(), middleware], name="support")
     async with started(partial(DurableGraph, graph)) as run:
         await run.result(timeout=90)
-        pieces = [news.value async for news in run.follow() if isinstance(news, Progress)]
-    if kind == "prompt":
-        assert ("".join(pieces), len(pieces) > 2) == ("Is it lost?Done: order 7 is lost", True)
-    else:
-        assert "".join(pieces) == "Is it ***?Done: order 7 is ***"
+        reports = await progress_of(run)
+    expected = "Is it lost?Done: order 7 is lost" if kind == "prompt" else "Is it ***?Done: order 7 is ***"
+    assert text_on_page(reports) == expected
+    assert len(reports) > 2
 
 
 @pytest.mark.usefixtures("talking_model")
 @pytest.mark.parametrize("library", ["pydantic_ai", "langgraph"])
 @in_event_loop
-async def test_a_held_text_includes_that_beside_tool_calls(library: str) -> None:
+async def test_a_guarded_text_includes_that_beside_tool_calls(library: str) -> None:
     """11/E-6608."""
     from langchain.agents import create_agent
     from langchain.agents.middleware import after_model

@@ -10,11 +10,13 @@ loop runs again, and recorded steps return their results without being executed.
 | `agent_tasks`, `failures` | the task functions, and what follows an exception of the loop |
 | `_paths`, `_recorder` | find a step by its path; decide whether it is replayed, executed or retried |
 | `steps`, `journal` | execute or replay a step; store its record |
+| `_followed_text` | shows the model's text to followers, and withdraws what the agent rejects |
 | `_kept_passes` | keeps a pass that waits for people in memory, so that it needs no replay |
 | `supervisor` | ends a pass that waits for people, has left its recorded path, or hangs |
 | `approvals` | describes calls to approvers, and reads their decisions |
 | `recorded_values`, `state_changes` | convert results, exceptions and changes of the dependencies to JSON |
 | `step_context`, `dependencies`, `_built_deps` | the WorkerContext of a tool; the input `deps`, and its state |
+| `_library_data`, `_database_rows` | the state in the objects of other libraries, and in the rows of an ORM |
 | `in_memory` | the same workflow for a test world |
 
 Only programs with durable agents import this package, since it needs Pydantic.

@@ -10,6 +10,7 @@ import asyncio
 import hashlib
 import json
 import math
+import re
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Callable
@@ -40,6 +41,9 @@ from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES
 
 _INTEGERS = range(-(2**63), 2**63)
 """The integers that variables can have."""
+
+_LONG_NUMBER = re.compile("[0-9]{19}")
+"""The digits of any integer beyond these."""
 
 _STATE_BYTES_MAX = 128 * 1024
 """Space in the result of a task for everything but the conversation and the output."""
@@ -103,6 +107,8 @@ class AgentTasks:
         loop.steps.may_park = self._keeps_passes and bool(decisions)
         loop.returns_files = "returns_files" in deps
         loop.expected_output = ExpectedOutput(self.output_type, deps.get("expected", ""))
+        if journal.failure:  # the attempt that has failed may have crashed before it could withdraw its text
+            loop.steps.text.withdraw_earlier_attempts()
         outcome = {} if journal.failure else await loop.run(prompt, deps_in(deps))
         if loop.steps.is_parked:
             journal.tasks[-1]["kept"] = self._kept.keep(loop, inputs, decisions)
@@ -162,6 +168,8 @@ class LoopPass(ABC):
             if self.steps.is_parked:
                 self.steps.abandon()
             seconds, milliseconds = divmod(await self._after_error(error), 1000)
+            if self.steps.journal.failure:
+                self.steps.text.withdraw_drafts()
             await asyncio.sleep(milliseconds / 1000)  # the server sleeps for whole seconds only
             return {"delay_seconds": seconds}
 
@@ -237,7 +245,8 @@ class LoopPass(ABC):
         return {"output": _storable(data)}
 
     def _stored(self) -> StoredConversation:
-        stored: StoredConversation = _storable(self._current_conversation())
+        current = self._current_conversation()
+        stored: StoredConversation = current if _is_plainly_storable(current) else _storable(current)
         return stored
 
     def _check_size(self, output_size: int) -> None:
@@ -277,6 +286,15 @@ def _state(tasks: list[Any], **fields: Any) -> dict[str, Any]:
 
 def _size(value: Any) -> int:
     return len(json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode())
+
+
+def _is_plainly_storable(value: object) -> bool:
+    """Returns whether `_storable` would surely change nothing. Each task checks the whole conversation."""
+    try:
+        text = json.dumps(value, ensure_ascii=False, allow_nan=False)
+    except ValueError:  # an infinity
+        return False
+    return sendable(text) == text and not _LONG_NUMBER.search(text)
 
 
 def _storable(value: Any) -> Any:

@@ -102,7 +102,7 @@ class Loop(StepRecorder):
 
     def stream(self, text: str) -> None:
         """Shows a piece of the model's text to the followers of the run. Call it in `send`, which a replay skips."""
-        self._steps.stream(text)
+        self._steps.text.send(text)
 
     # The adapters of this package use or override the following methods.
 

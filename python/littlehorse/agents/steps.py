@@ -23,12 +23,12 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, NoReturn, TypeVar
 
+from littlehorse.agents._followed_text import FollowedText
 from littlehorse.agents._paths import enclosing_step
 from littlehorse.agents.agent_workflow import StepOptions
 from littlehorse.agents.approvals import Review
 from littlehorse.agents.journal import ConversationTooLarge, Entry, Journal, Record
 from littlehorse.agents.recorded_values import decode, encode
-from littlehorse.utils import sendable
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.attempt import Cancellation
 
@@ -101,6 +101,7 @@ class Steps:
     def __init__(self, journal: Journal, context: WorkerContext) -> None:
         self.journal = journal
         self.context = context
+        self.text = FollowedText(lambda: self.context._attempt.progress())
         self.errors: list[StepError] = []
         self._running: dict[asyncio.Future[None], Step] = {}
         """The steps that are being executed. The future of each is done once the outcome has been recorded."""
@@ -144,6 +145,7 @@ class Steps:
         assert self._loop is not None
         self._parked = asyncio.get_running_loop().create_future()
         self._has_executed = False
+        self.text.begin_task()
         self._resumed.set()
         self._resumed = asyncio.Event()
         return await self._outcome_of(self._loop)
@@ -174,11 +176,6 @@ class Steps:
             # A hook may have turned the cancellation into an exception. Retrieving it keeps asyncio from logging it.
             task.exception()
         raise self._interruption
-
-    def stream(self, text: str) -> None:
-        """Shows the model's text to the followers of the run, and to those of the workflows that await it."""
-        if text and (progress := self.context._attempt.progress()) is not None:
-            progress.send(sendable(text), None, is_for_ancestors=True)
 
     async def interrupt(self, reason: BaseException) -> NoReturn:
         """Ends the loop by a cancellation, because hooks of the agent would handle an exception."""

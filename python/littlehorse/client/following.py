@@ -19,6 +19,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.client.values import moment, read
 from littlehorse.client.waiting import Status
+from littlehorse.connection._progress_numbers import followed_attempt, followed_number
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, LHStatus, NodeRun, NodeRunId, WfRun, WfRunId
 from littlehorse.runs.fallback.names import is_internal, is_renewal, node_title, visible_kind, without_edges
 
@@ -92,7 +93,8 @@ class Progress:
     fraction: float | None
     """Part of the work that is done, from 0 to 1, if the task says so."""
     attempt: int
-    """Number of earlier attempts of the task. A retry starts its report again."""
+    """Number of earlier attempts of the task. A retry starts its report again. So does an agent that withdraws a
+    text, which adds 1000."""
     number: int
     """Number of the report within its attempt, starting at 1. Gaps mean that reports were lost."""
     thread: int
@@ -110,8 +112,8 @@ def progress_of(message: TaskProgress, step_key: StepKey | None = None) -> Progr
         task=message.task_def_name,
         value=read(message.value, Any) if message.HasField("value") else None,
         fraction=message.fraction if message.HasField("fraction") else None,
-        attempt=message.attempt_number,
-        number=message.number,
+        attempt=followed_attempt(message),
+        number=followed_number(message),
         thread=thread,
         position=position,
         time=moment(message.time),

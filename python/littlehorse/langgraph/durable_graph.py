@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Unpack
 
-from langchain_core.messages import AIMessageChunk, BaseMessage
+from langchain_core.messages import BaseMessage
 from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.serde.types import ERROR, INTERRUPT
 from langgraph.errors import is_invalid_resume
@@ -18,17 +18,11 @@ from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Diverged, Unsupported
 from littlehorse.agents.step_context import context_of_node
 from littlehorse.langgraph._carried_state import CarriedState, is_carried
-from littlehorse.langgraph._followed_text import (
-    MODEL_NODE,
-    FollowedText,
-    accepted_text,
-    has_model_wrapper,
-    may_change_text,
-)
+from littlehorse.langgraph._followed_text import GraphText, Middleware
 from littlehorse.langgraph._plain_middleware import wrap_nodes
 from littlehorse.langgraph.checkpointer import JournalCheckpointer
 from littlehorse.langgraph.interrupts import answer
-from littlehorse.langgraph.recorded_calls import GraphLoop, current_loop, is_in_hook, wrap_langchain
+from littlehorse.langgraph.recorded_calls import GraphLoop, current_loop, wrap_langchain
 
 Graph = Pregel[Any, Any, Any, Any]
 
@@ -44,7 +38,7 @@ class DurableGraph(DurableLoop):
         input: Builds the input of the graph from the prompt and the dependencies. The result of the run is then the
             whole output of the graph. By default, the prompt is appended to `messages`, and the result is the
             structured response or the text of the last message.
-        streams: Whether followers of a run see the model's text as it arrives, or once middleware has checked it.
+        streams: Whether followers of a run see the model's text as it arrives.
         options: The options of `littlehorse.agents.DurableLoop`.
     """
 
@@ -71,11 +65,9 @@ class DurableGraph(DurableLoop):
             raise ValueError("The graph has no name: give it one, as in DurableGraph(graph, name='support')")
         self._graph = graph
         self._input = input
-        self._modes: Any = ["values", "messages"] if streams else ["values"]
-        self._holds_text = streams and any(map(may_change_text, graphs))
-        self._holds_responses = streams and any(map(has_model_wrapper, graphs))
-        if self._holds_responses:
-            self._modes.append("updates")
+        self._modes: Any = ["values", "messages", "updates"] if streams else ["values"]
+        self._streams = streams
+        self._middleware = Middleware.of(graphs)
         nodes = [node.bound for each in graphs for node in getattr(each, "nodes", {}).values()]
         self._tools = {name: tool for node in nodes for name, tool in getattr(node, "tools_by_name", {}).items()}
         self._state = CarriedState(graphs)
@@ -108,8 +100,6 @@ class DurableGraph(DurableLoop):
                 if not state.tasks and has_run:
                     self._state.keep(loop, checkpointer, config, state.values)
                     output = state.values if output is None else output
-                    if self._holds_text:
-                        loop.stream(accepted_text(loop.messages))
                     return _declared_output(graph, output) if self._input else _final_answer(output)
                 waiting = [each for each in state.interrupts if each.id not in checkpointer.used_answers]
                 if has_run and not waiting:
@@ -134,24 +124,20 @@ class DurableGraph(DurableLoop):
         events: Any = graph.astream(
             start, config, context=context, stream_mode=self._modes, subgraphs=True, durability="sync"
         )
-        text = FollowedText(loop.stream)
-        held = set[tuple[str, ...]]()  # the graphs whose model has written what a wrapper may still replace
+        text = GraphText(loop._steps.text, self._middleware)
         async for namespace, mode, content in events:
-            if mode == "messages" and isinstance(content[0], AIMessageChunk):
-                if self._holds_text or is_in_hook(content[1]):
-                    continue
-                if self._holds_responses and content[1].get("langgraph_node") == MODEL_NODE:
-                    held.add(namespace)
-                else:
-                    text.add(content[0])
-            elif mode == "updates" and namespace in held and MODEL_NODE in content:
-                held.remove(namespace)
-                text.add_update(content[MODEL_NODE])
-            elif mode == "values" and not namespace:
-                text.flush()
+            if mode == "messages":
+                text.on_message(namespace, *content)
+            elif mode == "updates":
+                text.on_update(namespace, content)
+            elif self._streams:
+                text.on_state(namespace, content)
+            if mode == "values" and not namespace:
                 output = content
                 _keep_messages(loop, output)
         text.flush()
+        if loop._steps.context.attempt_number:
+            text.repeat_answer()
         return output
 
 

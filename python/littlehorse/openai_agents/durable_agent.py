@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Unpack
 
 import agents
-from agents import Agent, AgentOutputSchemaBase, ItemHelpers, RunConfig, Runner, RunState, ToolApprovalItem
+from agents import Agent, AgentOutputSchemaBase, RunConfig, Runner, RunState, ToolApprovalItem
 from agents.result import RunResult, RunResultStreaming
 from pydantic_core import to_jsonable_python
 
@@ -101,7 +101,7 @@ class DurableAgent(DurableLoop):
         agent: The first agent. Its name is the default name of the workflow.
         run_config: As in `Runner.run`.
         max_turns: As in `Runner.run`.
-        streams: Whether followers of a run see the model's text as it arrives, or once output guardrails accept it.
+        streams: Whether followers of a run see the model's text as it arrives.
         options: The options of `littlehorse.agents.DurableLoop`.
     """
 
@@ -137,8 +137,6 @@ class DurableAgent(DurableLoop):
         context = loop.carried_context()
         loop.restore_context(context)
         recorded = RecordedAgents(loop)
-        is_guarded = self._config.output_guardrails or any(each.output_guardrails for each in self._agents)
-        recorded.shows_text = not is_guarded
         agent = self._starting_agent(recorded, loop._carried.get("agent"))
         config = recorded.config(self._config)
         loop.messages.append({"role": "user", "content": prompt})
@@ -155,8 +153,6 @@ class DurableAgent(DurableLoop):
         last_agent = self._name_of(original_of(result.last_agent))
         state_parts = {"agent": last_agent, "context": changes, "declared": loop.declared_fields(changes)}
         loop._carried = {key: part for key, part in (loop._carried | state_parts).items() if part or key == "deps"}
-        if self._streams and not recorded.shows_text:  # the guardrails have now accepted it
-            loop.stream(ItemHelpers.text_message_outputs(result.new_items))
         return result.final_output
 
     def _name_of(self, agent: Agent[Any]) -> str:

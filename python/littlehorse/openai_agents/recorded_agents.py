@@ -23,8 +23,9 @@ from agents import Agent, FunctionTool, Handoff, Model, ModelProvider, ModelResp
 from agents.items import TResponseOutputItem, TResponseStreamEvent
 from agents.tool_context import ToolContext
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
-from openai.types.responses import ResponseTextDeltaEvent
+from openai.types.responses import Response, ResponseTextDeltaEvent
 
+from littlehorse.agents._followed_text import Passage
 from littlehorse.agents._paths import Call, EnclosingStep, InnerRunPath, enclosing_step
 from littlehorse.agents._recorder import StepRecorder
 from littlehorse.agents.approvals import Decision, InvalidAnswer, changed_names
@@ -134,13 +135,12 @@ class RecordedAgents:
         self.place = place
         self.recorder = recorder
         self.path = path
-        self.shows_text = not path
-        """Whether followers see the model's text as it arrives."""
         self.edited_calls: set[str] = set()
         self._caller = caller
         self._copies: dict[int, Agent[Any]] = {}
         self._inner_runs: dict[str, RecordedAgents] = {}
         self._guardrails = RecordedGuardrails(self)
+        self._passage: Passage | None = None
         self._turn = 0
 
     def unique_id(self, call_id: str) -> str:
@@ -231,7 +231,9 @@ class RecordedAgents:
         async def stream_response(*arguments: Any, **options: Any) -> AsyncIterator[TResponseStreamEvent]:
             events: list[TResponseStreamEvent] = []
             send = partial(model.stream_response, *arguments, **options)
-            last = await self._request(partial(self._read_stream, send, events))
+            passage = self._begin_passage()
+            last = await self._request(partial(self._read_stream, send, events, passage))
+            self._end_passage(passage, last.response)
             self._begin_turn(last.response.output)
             # A tool may read the events of its agent. It gets them only now, so that a retry repeats none.
             for event in (events or _text_events(last.response.output)) if self.path else ():
@@ -242,8 +244,31 @@ class RecordedAgents:
         vars(own).update(get_response=get_response, stream_response=stream_response)
         return copy_of(model, own)
 
+    def _begin_passage(self) -> Passage | None:
+        """Returns the place for the text of a response; None in an inner run, whose text followers do not see."""
+        if self.path:
+            return None
+        text = self.recorder._steps.text
+        if self._passage is not None:
+            self._passage.is_draft = False
+            if not self._passage.is_complete:  # the SDK retries a request
+                text.settle(self._passage, "")
+                text.complete(self._passage)
+        self._passage = text.begin(Passage(is_draft=True))
+        return self._passage
+
+    def _end_passage(self, passage: Passage | None, response: Response) -> None:
+        """Guardrails judge only a response without calls of tools."""
+        if passage is not None:
+            passage.written = response.output_text
+            passage.is_draft = all(item.type != "function_call" for item in response.output)
+            self.recorder._steps.text.complete(passage)
+
     async def _read_stream(
-        self, send: Callable[[], AsyncIterator[TResponseStreamEvent]], events: list[TResponseStreamEvent]
+        self,
+        send: Callable[[], AsyncIterator[TResponseStreamEvent]],
+        events: list[TResponseStreamEvent],
+        passage: Passage | None,
     ) -> TResponseStreamEvent:
         """Returns the event that has the whole response, and puts the others into `events`."""
         events.clear()
@@ -253,8 +278,8 @@ class RecordedAgents:
                 last = event
                 continue
             events.append(event)
-            if event.type == "response.output_text.delta" and self.shows_text:
-                self.recorder._steps.stream(event.delta)
+            if event.type == "response.output_text.delta" and passage is not None:
+                self.recorder._steps.text.add(passage, event.delta)
         if last is None:
             raise ConnectionAbortedError("The stream of the model has ended without a complete response")
         items = [event.item for event in events if event.type == "response.output_item.done"]

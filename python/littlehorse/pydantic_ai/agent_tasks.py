@@ -12,7 +12,7 @@ from copy import copy
 from dataclasses import dataclass, field
 from typing import Any
 
-from pydantic_ai import Conversation, ModelMessage, ModelRequest, ModelResponse, RunContext, UsageLimits
+from pydantic_ai import Conversation, ModelRequest, RunContext, UsageLimits
 from pydantic_ai.agent import AbstractAgent, WrapperAgent
 from pydantic_ai.capabilities import AbstractCapability
 from pydantic_ai.conversation import ConversationTypeAdapter
@@ -22,8 +22,9 @@ from pydantic_ai.providers import infer_provider_class
 from littlehorse.agents.agent_tasks import LoopPass, LoopSettings, StoredConversation
 from littlehorse.agents.approvals import Review
 from littlehorse.agents.journal import Journal
+from littlehorse.pydantic_ai._turn_streaming import TurnStreaming
 from littlehorse.pydantic_ai.approvals import Decisions
-from littlehorse.pydantic_ai.durability import Durability, Streaming
+from littlehorse.pydantic_ai.durability import Durability
 from littlehorse.pydantic_ai.failures import after_error
 from littlehorse.pydantic_ai.run_changes import RunChanges
 from littlehorse.pydantic_ai.steps import TurnSteps
@@ -66,7 +67,6 @@ class AgentPass(LoopPass):
         self._settings = settings
         self._decisions = Decisions(reviews)
         self._latest: Conversation | None = None
-        self._holds_text = _has_validators(settings.agent)
 
     def take_answers(self, reviews: list[Review]) -> None:
         """See `LoopPass`."""
@@ -81,8 +81,9 @@ class AgentPass(LoopPass):
         capabilities: list[AbstractCapability[Any]] = [
             Durability(settings.name, self.steps, settings.options, self._decisions, changes, self._on_turn)
         ]
+        streaming = TurnStreaming(self.steps)
         if settings.streams:
-            capabilities.append(Streaming(self._stream))
+            capabilities.append(streaming)
         earlier = ConversationTypeAdapter.validate_python(self._history) if self._history else None
         result = await settings.agent.run(
             prompt,
@@ -94,9 +95,8 @@ class AgentPass(LoopPass):
             capabilities=capabilities,
         )
         self._latest = result.conversation
-        if settings.streams and self._holds_text:  # the validators have now accepted it
-            self.steps.stream(_text_beside_calls(result.new_messages()))
-            self.steps.stream(result.output if isinstance(result.output, str) else result.response.text or "")
+        if isinstance(result.output, str) and (settings.agent.output_type is str or _has_validators(settings.agent)):
+            streaming.settle_output(result.output)
         return result.output
 
     async def _import_provider(self) -> None:
@@ -109,10 +109,6 @@ class AgentPass(LoopPass):
 
     async def _after_error(self, error: Exception) -> int:
         return await after_error(self.steps, error, self._settings.options)
-
-    def _stream(self, text: str) -> None:
-        if self.steps.is_streaming and not self._holds_text:
-            self.steps.stream(text)
 
     def _on_turn(self, ctx: RunContext[Any], *requests: ModelRequest) -> None:
         self._latest = Conversation(
@@ -127,12 +123,6 @@ class AgentPass(LoopPass):
             return self._history
         stored: StoredConversation = ConversationTypeAdapter.dump_python(self._latest, mode="json")
         return stored
-
-
-def _text_beside_calls(messages: list[ModelMessage]) -> str:
-    """Returns the text of the responses before the last that call tools. Any other text is a rejected output."""
-    responses = [each for each in messages if isinstance(each, ModelResponse)]
-    return "".join(each.text or "" for each in responses[:-1] if each.tool_calls)
 
 
 def _has_validators(agent: AbstractAgent[Any, Any]) -> bool:

@@ -28,7 +28,7 @@ from pydantic_ai import (
     ToolDenied,
 )
 from pydantic_ai.agent import AbstractAgent
-from pydantic_ai.capabilities import AbstractCapability
+from pydantic_ai.capabilities import AbstractCapability, CapabilityOrdering
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
     BaseDurabilityCapability,
@@ -202,6 +202,10 @@ class Streaming(AbstractCapability[Any]):
 
     def __init__(self, stream: Callable[[str], None]) -> None:
         self._stream = stream
+
+    def get_ordering(self) -> CapabilityOrdering:
+        """Followers get the events that the caller of the agent would, after other capabilities have changed them."""
+        return CapabilityOrdering(position="outermost")
 
     async def wrap_run_event_stream(
         self, ctx: RunContext[Any], *, stream: AsyncIterable[AgentStreamEvent]

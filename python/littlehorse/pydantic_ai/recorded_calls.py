@@ -125,6 +125,7 @@ class RecordedModel(WrapperModel):
         if record is not None:
             recorded = record["partial"] if "partial" in record else await self._steps.replay(step)
             response = JSON_CODEC.load(ModelResponse, recorded)
+            self._steps.streamed_responses.append(response)
             yield CompletedStreamedResponse(
                 response, model_request_parameters=model_request_parameters, replay_events=True
             )
@@ -141,6 +142,8 @@ class RecordedModel(WrapperModel):
                 except (Exception, GeneratorExit):
                     record["partial"] = JSON_CODEC.dump(ModelResponse, stream.get())
                     raise
+                finally:
+                    self._steps.streamed_responses.append(stream.get())
             record["result"] = JSON_CODEC.dump(ModelResponse, stream.get())
 
     async def count_tokens(

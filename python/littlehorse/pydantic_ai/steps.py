@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Coroutine
 from contextlib import asynccontextmanager
 from typing import Any
 
-from pydantic_ai import ApprovalRequired, CallDeferred, ModelRetry, ToolFailed
+from pydantic_ai import ApprovalRequired, CallDeferred, ModelResponse, ModelRetry, ToolFailed
 from pydantic_ai.durable_exec import durable_unit_scope, record_durable_unit, replay_scope
 
 from littlehorse.agents.agent_workflow import StepOptions
@@ -28,6 +28,8 @@ class TurnSteps(Steps):
         self._occurrences = Counter[str]()
         self.is_streaming = False
         """Whether the latest response of the model is a new one, as opposed to a recorded one."""
+        self.streamed_responses: list[ModelResponse] = []
+        """What the models have written in this turn, before any hook has changed it."""
 
     @property
     def is_past(self) -> bool:

@@ -17,6 +17,7 @@ import grpc
 
 import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
+from littlehorse.connection._progress_numbers import after_restart
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.values.passing.sending import send_for_display
@@ -203,6 +204,10 @@ class TaskProgressStream:
             )
         self._last_number += 1
         self._sender.push(message)
+
+    def restart(self) -> None:
+        """Lets the next message begin the report again, so that followers discard the earlier ones."""
+        self._last_number = after_restart(self._last_number)
 
     async def flush(self) -> None:
         """See `ProgressSender`."""

@@ -67,6 +67,8 @@ class RunFeed:
 
     def _show_progress(self, progress: Progress) -> None:
         step_key = progress.thread, progress.position
+        if progress.number == 1 and self._writer == step_key:  # the task starts its report again
+            self._end_line()
         if isinstance(progress.value, str):
             self._write_text(step_key, progress.task, progress.value)
         elif progress.value is not None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from littlehorse.client.following import step_key_of
+from littlehorse.connection._progress_numbers import followed_attempt
 from littlehorse.connection.admin.admin_pb2 import FollowWfRunRequest, FollowWfRunResponse, TaskProgress
 from littlehorse.web.dashboard.json_view import value_text
 from littlehorse.web.dashboard.query import Query
@@ -42,7 +43,7 @@ def _row(message: TaskProgress) -> dict[str, Any]:
         "thread": thread,
         "position": position,
         "task": message.task_def_name,
-        "attempt": message.attempt_number,
+        "attempt": followed_attempt(message),
         "text": value_text(message.value) + ("" if is_text else "\n") if message.HasField("value") else "",
         "fraction": message.fraction if message.HasField("fraction") else None,
     }
