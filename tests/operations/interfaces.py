@@ -19,6 +19,9 @@ CLIENT: dict[str, Callable[[Run[Any]], object]] = {
     "skip": lambda run: run.rescue(skip=True),
     "skip origin": lambda run: run.rescue(skip="origin"),
     "skip own": lambda run: run.rescue(skip="own"),
+    "migrate": lambda run: run.migrate(),
+    "migrate and retry": lambda run: run.migrate(rescue=True),
+    "retry on latest": lambda run: run.rescue(migrate=True),
     "rerun": lambda run: run.rerun("fulfil"),
     "correct": lambda run: run.set_variable("euros", 7),
     "cancel": lambda run: run.cancel(),
@@ -31,6 +34,7 @@ LH = {
     "skip": "runs rescue {run} --skip",
     "skip origin": "runs rescue {run} --skip-origin",
     "skip own": "runs rescue {run} --skip-own",
+    "retry on latest": "runs rescue {run} --migrate",
     "rerun": "runs rerun {run} --from fulfil",
     "correct": "variables set {run} euros 7",
     "cancel": "runs cancel {run}",
@@ -39,14 +43,17 @@ LH = {
     "delete": "runs delete {run}",
 }
 BULK = {
-    "retry": "rescue {workflow}",
-    "skip": "rescue {workflow} --skip",
-    "skip origin": "rescue {workflow} --skip-origin",
-    "rerun": "rerun {workflow} --status error --from fulfil",
-    "cancel": "cancel {workflow} --status {status}",
-    "stop": "stop {workflow}",
-    "resume": "resume {workflow}",
-    "delete": "delete {workflow} --status {status}",
+    "retry": "repairs rescue {workflow}",
+    "skip": "repairs rescue {workflow} --skip",
+    "skip origin": "repairs rescue {workflow} --skip-origin",
+    "migrate": "runs migrate {workflow} --from 0.0",
+    "migrate and retry": "runs migrate {workflow} --from 0.0 --rescue",
+    "retry on latest": "repairs rescue {workflow} --migrate",
+    "rerun": "repairs rerun {workflow} --status error --from fulfil",
+    "cancel": "repairs cancel {workflow} --status {status}",
+    "stop": "repairs stop {workflow}",
+    "resume": "repairs resume {workflow}",
+    "delete": "repairs delete {workflow} --status {status}",
 }
 # The end of the path, and the body.
 HTTP: dict[str, tuple[str, dict[str, object]]] = {
@@ -54,6 +61,7 @@ HTTP: dict[str, tuple[str, dict[str, object]]] = {
     "skip": ("rescue", {"skip": True}),
     "skip origin": ("rescue", {"skip": "origin"}),
     "skip own": ("rescue", {"skip": "own"}),
+    "retry on latest": ("rescue", {"migrate": True}),
     "cancel": ("cancel", {}),
 }
 # The RPC of a button, and the fields beside the id of the run.
@@ -61,6 +69,7 @@ DASHBOARD: dict[str, tuple[str, dict[str, object]]] = {
     "retry": ("RescueThreadRun", {}),
     "skip origin": ("RescueThreadRun", {"skipsOrigin": True}),
     "skip own": ("RescueThreadRun", {"skipCurrentNode": True}),
+    "retry on latest": ("RescueThreadRun", {"migrate": True}),
     "rerun": ("RerunWfRun", {}),
     "correct": ("SetVariable", {"name": "euros"}),
     "cancel": ("CancelWfRun", {}),
@@ -104,7 +113,7 @@ class Interfaces:
         """The trial of a repair takes one run, and the variable selects this one."""
         workflow = self.browser.view("run", id=run.id)["workflow"]["name"]
         command = BULK[operation].format(workflow=workflow, status=run.status().lower())
-        result = self.lh(f"repairs {command} --var name={run.id} -o json")
+        result = self.lh(f"{command} --var name={run.id} -o json")
         assert result.exit_code == 0, result.err
         assert [it["run"] for it in json.loads(result.out)["told"]] == [run.id], result
         return DONE

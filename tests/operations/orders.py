@@ -63,4 +63,34 @@ async def quote(name: str, euros: int) -> int:
     return euros
 
 
-WORKFLOWS = fulfil, order, export, foreign_order, quote
+@workflow(searchable=["name"])
+async def lenient_order(name: str, euros: int) -> int:
+    """Stays open after its child has failed."""
+    try:
+        await fulfil(name)
+    except Exception:
+        await receive("accepted", bool)
+    return euros
+
+
+@workflow(searchable=["name"])
+async def priced_order(name: str, euros: int) -> int:
+    await fulfil(name)
+    return euros
+
+
+@workflow(name="delivery", searchable=["name"])
+async def first_delivery(name: str) -> None:
+    """Version 0.0 of `delivery`. It waits first, and may then fail in its child."""
+    await receive("accepted", bool)
+    await fulfil(name)
+
+
+@workflow(searchable=["name"])
+async def delivery(name: str) -> None:
+    await receive("accepted", bool)
+    await fulfil(name)
+    await insure(name)
+
+
+WORKFLOWS = fulfil, order, export, foreign_order, quote, lenient_order, priced_order, delivery

@@ -12,6 +12,7 @@ import pytest
 from littlehorse.cli.commands import control
 from littlehorse.client import Client, NotFound, Run
 from littlehorse.config import LHConfig
+from littlehorse.durable import deploy
 from littlehorse.testing import Server
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve_with
@@ -20,7 +21,7 @@ from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
 from tests.operations.interfaces import DONE, REFUSED, Interfaces, offering
-from tests.operations.orders import CALLS, REPAIRED, WORKFLOWS
+from tests.operations.orders import CALLS, REPAIRED, WORKFLOWS, first_delivery
 from tests.support.driver import eventually
 from tests.web.api.conftest import client_of, ok
 from tests.web.dashboard.conftest import Browser
@@ -30,7 +31,7 @@ _NUMBERS = itertools.count()
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    with served(lh_server_of_session, *WORKFLOWS) as client:
+    with served(lh_server_of_session, *WORKFLOWS, prepare=lambda: deploy(first_delivery)) as client:
         yield client
 
 
@@ -58,6 +59,28 @@ def reach(run: Run[Any], status: str) -> Run[Any]:
 
 def failed(client: Client, workflow: str) -> Run[Any]:
     return reach(start(client, workflow), "ERROR")
+
+
+def waiting_after_a_failed_child(interfaces: Interfaces) -> Run[Any]:
+    run = start(interfaces.client, "lenient-order", euros=5)
+    eventually(lambda: "accepted" in run.explain(), f"{run.id} has caught the failure")
+    assert child_of(interfaces, run).status() == "ERROR"
+    return run
+
+
+def child_of(interfaces: Interfaces, run: Run[Any]) -> Run[Any]:
+    (child,) = json.loads(interfaces.lh(f"runs search --parent {run.id} -o json").out)["results"]
+    return interfaces.client.run_by_id(f"{run.id}_{child['id']}")
+
+
+def old_delivery(interfaces: Interfaces) -> Run[Any]:
+    """Returns a run of version 0.0, which waits for its event."""
+    name = f"run-{next(_NUMBERS)}"
+    started = interfaces.lh(f"runs start delivery --major 0 --revision 0 --id {name} --var name={name}")
+    assert started.exit_code == 0, started.err
+    run = interfaces.client.run_by_id(name)
+    eventually(lambda: "accepted" in run.explain(), f"{name} waits")
+    return run
 
 
 def cases(*operations: str) -> list[tuple[str, str]]:
@@ -99,8 +122,7 @@ def test_a_cancellation_ends_the_failed_child_too(interfaces: Interfaces, interf
     run = failed(interfaces.client, "order")
     assert interfaces.ask(interface, "cancel", run) == DONE
     reach(run, "EXCEPTION")
-    (child,) = json.loads(interfaces.lh(f"runs search --parent {run.id} -o json").out)["results"]
-    assert interfaces.client.run_by_id(f"{run.id}_{child['id']}").status() == "EXCEPTION"
+    assert child_of(interfaces, run).status() == "EXCEPTION"
 
 
 @pytest.mark.parametrize("interface", offering("stop"))
@@ -110,6 +132,61 @@ def test_stop_and_resume(interfaces: Interfaces, interface: str) -> None:
     reach(run, "HALTED")
     assert interfaces.ask(interface, "resume", run) == DONE
     reach(run, "RUNNING")
+
+
+@pytest.mark.parametrize("interface", offering("stop"))
+def test_stop_and_resume_leave_a_failed_child_alone(interfaces: Interfaces, interface: str) -> None:
+    run = waiting_after_a_failed_child(interfaces)
+    REPAIRED.add(run.id)
+    assert interfaces.ask(interface, "stop", run) == DONE
+    reach(run, "HALTED")
+    assert interfaces.ask(interface, "resume", run) == DONE
+    run.send_event("accepted", True)
+    assert run.result(timeout=60) == 5
+    assert (child_of(interfaces, run).status(), CALLS[run.id]) == ("ERROR", [])
+
+
+@pytest.mark.parametrize(("interface", "operation"), [it for it in cases("stop", "resume") if it[0] != "bulk"])
+def test_stop_and_resume_do_not_revive_a_run_that_its_child_has_failed(
+    interfaces: Interfaces, interface: str, operation: str
+) -> None:
+    """A bulk repair does not select such a run."""
+    run = failed(interfaces.client, "order")
+    assert interfaces.ask(interface, operation, run) == DONE
+    assert (run.status(), child_of(interfaces, run).status()) == ("ERROR", "ERROR")
+
+
+@pytest.mark.parametrize("interface", offering("correct"))
+def test_a_correction_of_a_run_with_a_failed_child_counts_after_the_rescue(
+    interfaces: Interfaces, interface: str
+) -> None:
+    run = reach(start(interfaces.client, "priced-order", euros=5), "ERROR")
+    assert interfaces.ask(interface, "correct", run) == DONE
+    assert (run.status(), child_of(interfaces, run).status()) == ("ERROR", "ERROR")
+    REPAIRED.add(run.id)
+    run.rescue()
+    assert run.result(timeout=60) == 7
+    assert CALLS[run.id] == ["notify", "ship"]
+
+
+@pytest.mark.parametrize("interface", offering("migrate"))
+def test_migrations(interfaces: Interfaces, interface: str) -> None:
+    """Only the latest version insures."""
+    run = old_delivery(interfaces)
+    REPAIRED.add(run.id)
+    assert interfaces.ask(interface, "migrate", run) == DONE
+    run.send_event("accepted", True)
+    assert CALLS[reach(run, "COMPLETED").id] == ["notify", "ship", "insure"]
+
+
+@pytest.mark.parametrize(("interface", "operation"), cases("migrate and retry", "retry on latest"))
+def test_migrations_of_a_run_with_a_failed_child(interfaces: Interfaces, interface: str, operation: str) -> None:
+    run = old_delivery(interfaces)
+    run.send_event("accepted", True)
+    reach(run, "ERROR")
+    REPAIRED.add(run.id)
+    assert interfaces.ask(interface, operation, run) == DONE
+    assert CALLS[reach(run, "COMPLETED").id] == ["notify", "ship", "insure"]
 
 
 @pytest.mark.parametrize("interface", offering("correct"))
