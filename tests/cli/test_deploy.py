@@ -201,3 +201,24 @@ def test_mistakes_that_are_no_errors_are_shown(
     program.write_text(text)
     assert lh(f"deploy {program}").exit_code == 0
     assert len([message for message in caplog.messages if "The condition of a branch is True" in message]) == 1
+
+
+def test_a_call_with_options_inside_a_task_is_named_by_its_line(
+    real_lh: Lh, program: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """09/E-6441"""
+    source = """\
+        from littlehorse.durable import task, workflow
+        @task
+        async def weigh() -> None: ...
+        @task
+        async def pack() -> None:
+            await weigh.with_options(retries=3)()
+        @workflow
+        async def parcel() -> None:
+            await pack()
+    """
+    program.write_text(dedent(source))
+    result = real_lh(f"deploy {program}")
+    assert result.exit_code == 0, result.err
+    assert "deployed_program.py:6: the task pack calls weigh as a plain function" in caplog.text
