@@ -29,6 +29,8 @@ class StoredValues:
         self._journal = journal
         self._masked = MaskedInputs(journal._context._scheduled_task.variables)
         self._objects: dict[tuple[int, bytes], str] = {}
+        self._unfolded: dict[str, ormsgpack.Ext] = {}
+        """The objects by their keys. A pass reads each message in several checkpoints."""
 
     def encode(self, value: object, serde: SerializerProtocol) -> object:
         """Returns the JSON of a value. Raises TypeError if LangGraph cannot serialize it."""
@@ -69,8 +71,10 @@ class StoredValues:
     def _unfold(self, encoded: object) -> object:
         match encoded:
             case {"object": key}:
-                code, content = self._journal.records[key]["value"]
-                return ormsgpack.Ext(code, ormsgpack.packb(self._unfold(content), option=_OPTIONS))
+                if key not in self._unfolded:
+                    code, content = self._journal.records[key]["value"]
+                    self._unfolded[key] = ormsgpack.Ext(code, ormsgpack.packb(self._unfold(content), option=_OPTIONS))
+                return self._unfolded[key]
             case {"masked": parts}:
                 return self._masked.join(parts)
             case {"dict": pairs}:
