@@ -6,21 +6,26 @@ A page or a command either works, perhaps without some parts, or is refused as a
 import json
 import os
 import shlex
-from collections.abc import Iterator
+import threading
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import grpc
 import pytest
 
+from littlehorse.cli import grammar
 from littlehorse.client import NotAllowed
 from littlehorse.connection.admin.admin_pb2 import CreateRepairRequest
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest
 from littlehorse.durable import application, ask_signed, deploy, emit, task, workflow
 from littlehorse.model import (
+    ListTaskRunsRequest,
     PollTaskRequest,
     PutExternalEventDefRequest,
+    PutTaskDefRequest,
     RunWfRequest,
     ScheduleWfRequest,
     SearchWfRunRequest,
@@ -32,6 +37,7 @@ from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views import VIEWS
 from littlehorse.web.dashboard.writes import submit
+from tests.cli.conftest import Result
 from tests.durable.signed_forms.forms import open_form
 from tests.durable.signed_forms.staff import Staff, staff_of
 from tests.support.driver import eventually
@@ -82,6 +88,20 @@ async def purchase(euros: int, chat: list[dict[str, str]] | None = None) -> None
     await payment(euros)
 
 
+def deploy_two_versions_of_refund() -> None:
+    @workflow(name="purchase-refund")
+    async def first() -> None:
+        await pay(1)
+
+    @workflow(name="purchase-refund")
+    async def second() -> None:
+        await pay(1)
+        await pay(2)
+
+    deploy(first)
+    deploy(second)
+
+
 @pytest.fixture(scope="module")
 def staff(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Staff]:
     """The purchases `done` and `failed` are signed, and `open` waits for its signature."""
@@ -94,12 +114,20 @@ def staff(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Staff]:
             if status:
                 staff.answer("signer", form, {"approved": True})
                 eventually(lambda run=run, status=status: run.status() == status, f"{key} has ended")
-        staff.call(ADMIN, "PutExternalEventDef", PutExternalEventDefRequest(name="note"))
+        deploy_two_versions_of_refund()
+        staff.call(ADMIN, "PutExternalEventDef", PutExternalEventDefRequest(name="note", correlated_event_config={}))
+        staff.call(ADMIN, "PutTaskDef", PutTaskDefRequest(name="idle"))
         commands = [f"principals put {ADMIN} --admin", "principals put anonymous --overwrite"]
         commands += [f"principals put {role} {rights}" for role, rights in ROLES.items() if rights]
         commands += [
             "applications grant buying --on-call on-call --deployer deployer --worker team-worker",
             "schedules create purchase '0 3 1 1 *' --var euros=1",
+            "bulk-jobs delete purchase --status completed --latest 30d --id kept --wait",
+            "tenants put default --changes",
+            "correlated-events send invoice note",
+            "runs migrate purchase-refund --from 0.0 --plan-only",
+            "events send open note --guid first",
+            "quotas put default 100000 --principal auditor",
         ]
         assert [staff.lh(ADMIN, *shlex.split(command)) for command in commands] == [0] * len(commands)
         staff.call(ADMIN, "SearchWfRun", SearchWfRunRequest(wf_spec_name="purchase"))  # brings the counts up to date
@@ -114,6 +142,42 @@ def generated_ids(staff: Staff) -> dict[str, str]:
     return {"form": form.id.partition("/")[2], "repair": repair.id}
 
 
+class Receiver(BaseHTTPRequestHandler):
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(204)
+        self.end_headers()
+
+    def log_message(self, *_: object) -> None:
+        """Keeps the requests out of the output of the commands."""
+
+
+@pytest.fixture(scope="module")
+def receiver_url() -> Iterator[str]:
+    """The target of webhooks and notifications."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as receiver:
+        threading.Thread(target=receiver.serve_forever).start()
+        yield f"http://127.0.0.1:{receiver.server_port}"
+        receiver.shutdown()
+
+
+def subjects_for(staff: Staff, role: str) -> dict[str, str]:
+    """Creates the runs, forms and the schedule that the commands of one role may change, and returns their ids."""
+    client = staff.client(ADMIN)
+    ids = {name: f"{name}-{role}" for name in ("waiting", "other", "failed", "rescued", "corrected", "schedule")}
+    purchases = [client.start("purchase", key=ids[name], inputs={"euros": 5}) for name in ("waiting", "other")]
+    for name in ("failed", "rescued", "corrected"):
+        run = client.start("payment", key=ids[name], inputs={"euros": -1})
+        eventually(lambda run=run: run.status() == "ERROR", f"{run.id} has failed")
+    form, other_form = (open_form(run, "finance").id for run in purchases)
+    assert (
+        staff.lh(ADMIN, "schedules", "create", "purchase", "0 3 1 1 *", "--var=euros=1", "--id", ids["schedule"]) == 0
+    )
+    tasks = staff.call(ADMIN, "ListTaskRuns", ListTaskRunsRequest(wf_run_id=WfRunId(id="done"))).results
+    task = next(it for it in tasks if it.task_def_id.name == "pay")
+    return ids | {"form": form, "other_form": other_form, "task": f"done/{task.id.task_guid}"}
+
+
 def dashboard_of(staff: Staff, role: str) -> closing[ServerClient]:
     staff.sign_in(role)
     target = ServerTarget(f"{os.environ['LHC_API_HOST']}:{os.environ['LHC_API_PORT']}", Path(os.environ["LHC_CA_CERT"]))
@@ -126,9 +190,10 @@ LISTS = f"{ONE_RUN} team deployer"
 COUNTS = f"{ONE_RUN} deployer"
 DEFINITIONS = f"{LISTS} requester"
 ALL_ROLES = " ".join(ROLES)
-TASKS = "auditor reader"
+READERS = "auditor reader"
 WORKERS = "any-worker pay-worker team-worker"
 FORMS = "auditor reader support assistant"
+ADMIN_ONLY = ""
 
 # The request of a page, and the roles for which it opens. Braces stand for `generated_ids`.
 PAGES = {
@@ -158,17 +223,17 @@ PAGES = {
     "start-form name=purchase version=0.0": DEFINITIONS,
     "steps name=purchase version=0.0": ONE_RUN,
     "compare-versions workflow=purchase one=0.0 other=0.0": ONE_RUN,
-    "event-form name=note": f"{TASKS} deployer on-call",
+    "event-form name=note": f"{READERS} deployer on-call",
     "repairs": ONE_RUN,
     "repair id={repair}": ONE_RUN,
     "repair-plan workflow=purchase status=ERROR": ONE_RUN,
     "saved-views": ALL_ROLES,
-    "tasks": f"{TASKS} on-call",
+    "tasks": f"{READERS} on-call",
     "numbers": COUNTS,
-    "events": f"{TASKS} on-call",
+    "events": f"{READERS} on-call",
     "definitions": ALL_ROLES,
     "definition kind=workflow name=purchase version=0.0": DEFINITIONS,
-    "definition kind=task name=pay": f"{TASKS} {WORKERS} deployer on-call",
+    "definition kind=task name=pay": f"{READERS} {WORKERS} deployer on-call",
     "inbox": f"{FORMS} clerk",
     "piece-of-work run=open task={form}": f"{FORMS} clerk",
     "signature-export": FORMS,
@@ -179,10 +244,15 @@ PAGES = {
     "suggestions text=pur": ALL_ROLES,
     "find text=done": ALL_ROLES,
 }
+# A command line, and the roles that may use it. Each role executes them in this order, and braces stand for the values
+# in `test_commands`.
 COMMANDS = {
     "whoami": ALL_ROLES,
-    "workflows list": DEFINITIONS,
-    "workflows get purchase": DEFINITIONS,
+    "version": ALL_ROLES,
+    "deploy {module}": "deployer",
+    "workers": ONE_RUN,
+    "runs start purchase --var euros=3": "assistant requester deployer",
+    "runs start purchase-refund": "assistant starter deployer",
     "runs list": ONE_RUN,
     "runs list purchase": LISTS,
     "runs count purchase": LISTS,
@@ -194,16 +264,189 @@ COMMANDS = {
     "runs logs done": ONE_RUN,
     "runs diff done failed": ONE_RUN,
     "runs result done": ONE_RUN,
+    "runs wait done": ONE_RUN,
+    "runs watch done": ONE_RUN,
+    "runs archived-thread done/7": ONE_RUN,
+    "runs stop {waiting}": "assistant",
+    "runs resume {waiting}": "assistant",
+    "runs retry-now {waiting}": "assistant",
+    "runs rescue {rescued}": "assistant on-call",
+    "runs rerun {failed} --from pay": "assistant",
+    "runs migrate purchase-refund --from 0.0": ADMIN_ONLY,
+    "variables set {corrected} euros 2": "assistant",
+    "runs cancel {corrected}": "assistant on-call",
+    "runs delete {corrected}": ADMIN_ONLY,
     "steps list done": ONE_RUN,
+    "steps get done/0/1": ONE_RUN,
+    "steps search failed": ALL_RUNS,
     "variables list done": ONE_RUN,
-    "tasks list done": f"{TASKS} any-worker on-call",
+    "variables get done euros": ONE_RUN,
+    "variables search purchase euros 900": LISTS,
+    "tasks start pay --var euros=1": "deployer",
+    "tasks pause idle": ADMIN_ONLY,
+    "tasks resume idle": ADMIN_ONLY,
+    "tasks retry-now pay": "assistant deployer",
+    "tasks purge idle --yes": "assistant",
+    "tasks list done": f"{READERS} any-worker on-call",
+    "tasks get {task}": ONE_RUN,
+    "tasks search pay": f"{READERS} {WORKERS} deployer",
+    "tasks checkpoint {task}/0": f"{READERS} {WORKERS} deployer on-call",
+    "tasks workers pay": f"{READERS} deployer on-call",
+    "user-tasks search --group finance": f"{FORMS} clerk",
     "user-tasks list done": f"{FORMS} on-call",
+    "user-tasks list": f"{FORMS} clerk",
+    "user-tasks get {form}": f"{FORMS} clerk on-call",
+    "user-tasks assign {form} --group finance --override": ADMIN_ONLY,
+    "user-tasks claim {form} --user {role}": "clerk",
+    "user-tasks save {form} --user {role} --result approved=true": "clerk",
+    "user-tasks comment {form} --user {role} --text checked": "clerk",
+    "user-tasks complete {form} --user {role} --result approved=true": "clerk",
+    "user-tasks cancel {other_form}": ADMIN_ONLY,
     "signatures export done": FORMS,
+    "events send {waiting} note --guid first": ADMIN_ONLY,
+    "events list done": f"{READERS} on-call",
+    "events get open/note/first": f"{READERS} on-call",
+    "events search note": READERS,
+    "correlated-events send invoice-{role} note": ADMIN_ONLY,
+    "correlated-events get invoice/note": READERS,
+    "correlated-events search note": READERS,
+    "correlated-events delete invoice-{role}/note": ADMIN_ONLY,
+    "workflow-events list done": f"{READERS} on-call",
+    "workflow-events get done/requested/0": f"{READERS} on-call",
+    "workflow-events search requested": READERS,
+    "schedules create purchase '0 3 1 1 *' --var euros=1 --id of-{role}": "assistant deployer",
     "schedules list": COUNTS,
+    "schedules get {schedule}": ALL_RUNS,
+    "schedules update {schedule} --when '0 4 1 1 *'": "assistant",
+    "schedules pause {schedule}": "assistant",
+    "schedules resume {schedule}": "assistant",
+    "schedules run {schedule}": "assistant",
+    "schedules delete {schedule}": "assistant",
+    "repairs rescue purchase --var euros=404": "assistant on-call",
+    "repairs resume purchase --var euros=404": "assistant",
+    "repairs stop purchase --var euros=404": "assistant",
+    "repairs cancel purchase --status failed --var euros=404": "assistant on-call",
+    "repairs delete purchase --status failed --var euros=404": ADMIN_ONLY,
+    "repairs rerun purchase --status failed --from pay --var euros=404": "assistant",
+    "repairs try {repair}": "assistant on-call",
+    "repairs continue {repair}": "assistant on-call",
+    "repairs pause {repair}": "assistant on-call",
+    "repairs end {repair}": "assistant on-call",
+    "repairs show {repair}": ONE_RUN,
     "repairs list": ONE_RUN,
-    "runs start purchase --var euros=3": "assistant requester deployer",
+    "bulk-jobs delete purchase --status completed --latest 30d --id of-{role} --wait": ADMIN_ONLY,
+    "bulk-jobs list": ALL_RUNS,
+    "bulk-jobs show kept": ALL_RUNS,
+    "bulk-jobs get kept": ALL_RUNS,
+    "bulk-jobs search": ALL_RUNS,
+    "bulk-jobs forget of-{role}": ADMIN_ONLY,
+    "erase --where euros=404": ADMIN_ONLY,
+    "changes --from oldest": "reader",
+    "applications list": COUNTS,
+    "applications get buying": COUNTS,
+    "applications grant buying --worker team-worker": ADMIN_ONLY,
+    "applications close unknown": ADMIN_ONLY,
+    "applications open unknown": ADMIN_ONLY,
+    "applications transfer task idle --to-none": ADMIN_ONLY,
+    "workflows list": DEFINITIONS,
+    "workflows get purchase": DEFINITIONS,
+    "workflows versions purchase": COUNTS,
+    "workflows sign purchase-refund --yes": "deployer",
+    "workflows delete purchase/0.9": "deployer",
+    "task-defs list": ONE_RUN,
+    "task-defs get pay": f"{READERS} {WORKERS} deployer on-call",
+    "task-defs delete unknown": ADMIN_ONLY,
+    "forms list": FORMS,
+    "forms get sign-off": f"{FORMS} deployer on-call",
+    "forms delete sign-off/9": ADMIN_ONLY,
+    "structs list": f"{READERS} assistant requester",
+    "structs get unknown": f"{READERS} assistant requester",
+    "structs get unknown/0": f"{READERS} assistant requester deployer on-call",
+    "structs delete unknown/0": ADMIN_ONLY,
+    "event-defs list": f"{READERS} on-call",
+    "event-defs get note": f"{READERS} deployer on-call",
+    "event-defs delete unknown": ADMIN_ONLY,
+    "workflow-event-defs list": READERS,
+    "workflow-event-defs get requested": f"{READERS} deployer on-call",
+    "workflow-event-defs delete unknown": ADMIN_ONLY,
+    "migration-plans list": ALL_RUNS,
+    "migration-plans get purchase-refund-0.0-to-0.1": ONE_RUN,
+    "limits put bank --task idle --running 5": ADMIN_ONLY,
+    "limits list": f"{READERS} any-worker",
+    "limits get": f"{READERS} any-worker deployer on-call",
+    "limits delete bank": ADMIN_ONLY,
+    "tenants put default --changes": ADMIN_ONLY,
+    "tenants list": "reader",
+    "tenants get default": "reader",
+    "principals put guest --acl auditor": ADMIN_ONLY,
     "principals list": "reader",
+    "principals get auditor": "reader",
+    "principals delete guest": ADMIN_ONLY,
+    "quotas put default 100000 --principal viewer": ADMIN_ONLY,
+    "quotas list": "reader",
+    "quotas get default/auditor": "reader",
+    "quotas delete default/viewer": ADMIN_ONLY,
+    "cluster status": ADMIN_ONLY,
+    "cluster drain 9": ADMIN_ONLY,
+    "cluster remove 9": ADMIN_ONLY,
+    "cluster transfer 0 --to 9": ADMIN_ONLY,
+    "cluster split 9": ADMIN_ONLY,
+    "cluster set copies 1": ADMIN_ONLY,
+    "backups create {folder}/backup": ADMIN_ONLY,
+    "backups list": ADMIN_ONLY,
+    "webhooks put warehouse {url}": ADMIN_ONLY,
+    "webhooks list": "reader",
+    "webhooks delete warehouse": ADMIN_ONLY,
+    "notifications put alerts {url}": ADMIN_ONLY,
+    "notifications test alerts": ADMIN_ONLY,
+    "notifications list": "reader",
+    "notifications delete alerts": ADMIN_ONLY,
 }
+# Some commands name something that does not exist or has ended, so that the shared server stays as it is. A caller with
+# the right gets this error.
+ERRORS = {
+    "runs archived-thread done/7": "NOT_FOUND",
+    "tasks checkpoint {task}/0": "NOT_FOUND",
+    "repairs try {repair}": "has already ended",
+    "repairs continue {repair}": "has already ended",
+    "repairs pause {repair}": "has already ended",
+    "repairs end {repair}": "has already ended",
+    "applications close unknown": "There is no application",
+    "applications open unknown": "There is no application",
+    "workflows delete purchase/0.9": "There is no workflow",
+    "task-defs delete unknown": "There is no task",
+    "forms delete sign-off/9": "There is no form",
+    "structs get unknown": "There is no struct",
+    "structs get unknown/0": "There is no struct",
+    "structs delete unknown/0": "There is no struct",
+    "event-defs delete unknown": "There is no event type",
+    "workflow-event-defs delete unknown": "There is no event type",
+    "cluster drain 9": "There is no server 9",
+    "cluster remove 9": "There is no server 9",
+    "cluster transfer 0 --to 9": "not part of a cluster",
+    "cluster split 9": "There is no shard",
+    "cluster set copies 1": "3 or 5 copies",
+}
+# The commands without a row, each with the reason.
+EXEMPT = {
+    "dev": "starts its own server",
+    "server": "starts a server",
+    "work": "runs until it is stopped; `test_only_workers_get_tasks` has its right",
+    "dashboard": "runs until it is stopped; `test_pages` has its rights",
+    "mcp": "runs until it is stopped, and each tool needs its own rights",
+    "login": "calls only the OpenID provider",
+    "logout": "calls only the OpenID provider",
+    "contexts add": "writes local settings",
+    "contexts use": "writes local settings",
+    "contexts list": "reads local settings",
+    "contexts remove": "deletes local settings",
+    "cluster recover": "works on the files of a stopped server",
+    "cluster recover-shards": "works on the files of a stopped server",
+    "backups restore": "creates the files of a server",
+    "doctor": "reads the files of a stopped server",
+    "completion": "prints a script",
+}
+ALLOWED, REFUSED = "allowed", "refused"
 
 
 def opens(client: ServerClient, request: str) -> bool:
@@ -218,11 +461,13 @@ def opens(client: ServerClient, request: str) -> bool:
     return True
 
 
-def exit_code(staff: Staff, role: str, command: str) -> object:
-    try:
-        return staff.lh(role, *command.split())
-    except SystemExit as ended:
-        return ended.code
+def outcome_of(command: str, result: Result) -> str:
+    """Returns `ALLOWED`, `REFUSED`, or a description of any other answer."""
+    if result.exit_code == 1 and "PERMISSION_DENIED" in result.err:
+        return REFUSED
+    if result.exit_code == 0 or (result.exit_code == 1 and command in ERRORS and ERRORS[command] in result.err):
+        return ALLOWED
+    return repr(result)
 
 
 def test_every_view_has_a_row() -> None:
@@ -236,12 +481,36 @@ def test_pages(staff: Staff, generated_ids: dict[str, str], role: str) -> None:
     assert opened == {request for request, roles in PAGES.items() if role in roles.split()}
 
 
+def test_every_command_has_a_row_or_an_exemption() -> None:
+    names = {name for name, _ in grammar.commands()}
+    covered = {name for name in names if any(f"{command} ".startswith(f"{name} ") for command in COMMANDS)}
+    assert names - covered == set(EXEMPT)
+
+
 @pytest.mark.parametrize(
-    "role", [it if it in ("support", "team", "deployer") else pytest.param(it, marks=pytest.mark.slow) for it in ROLES]
+    "role", ["team", *(pytest.param(it, marks=pytest.mark.slow) for it in (*ROLES, ADMIN) if it != "team")]
 )
-def test_commands(staff: Staff, role: str) -> None:
-    worked = {command for command in COMMANDS if exit_code(staff, role, command) == 0}
-    assert worked == {command for command, roles in COMMANDS.items() if role in roles.split()}
+def test_commands(
+    staff: Staff,
+    generated_ids: dict[str, str],
+    receiver_url: str,
+    lh: Callable[[str], Result],
+    tmp_path: Path,
+    role: str,
+) -> None:
+    """The admin may use every command."""
+    surroundings = {"role": role, "url": receiver_url, "folder": str(tmp_path), "module": __name__}
+    values = generated_ids | subjects_for(staff, role) | surroundings
+    staff.sign_in(role)
+    outcomes = {}
+    for command in COMMANDS:
+        with pytest.MonkeyPatch.context() as patch:
+            if command.startswith("workflows sign"):
+                patch.setenv("LHC_CODE_KEY", "ab" * 32)
+            outcomes[command] = outcome_of(command, lh(command.format_map(values)))
+    assert outcomes == {
+        command: ALLOWED if role in (ADMIN, *roles.split()) else REFUSED for command, roles in COMMANDS.items()
+    }
 
 
 def test_a_page_says_what_it_leaves_out(staff: Staff) -> None:
@@ -326,7 +595,7 @@ def test_a_requester_starts_its_workflow_and_nothing_else(staff: Staff) -> None:
 
 def test_a_team_lists_only_the_runs_of_its_workflow(staff: Staff) -> None:
     client = staff.client("team")
-    assert {"done", "failed", "open"} <= {row.id for row in client.list_runs("purchase").rows}
+    assert {"done", "failed", "open"} <= {row.id for row in client.list_runs("purchase", limit=1000).rows}
     with pytest.raises(NotAllowed):
         client.list_runs("payment")
     below = SearchWfRunRequest(wf_spec_name="purchase", parent_wf_run_id={"id": "done"}, show_full_tree=True)
