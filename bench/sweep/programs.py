@@ -74,6 +74,18 @@ async def spread(width: int) -> int:
     return len(set(await asyncio.gather(*map(name_number, range(width)))))
 
 
+@workflow
+async def name_in_child(number: int) -> str:
+    """Executes one task."""
+    return await name_number(number)
+
+
+@workflow
+async def spread_children(width: int) -> int:
+    """Starts all its child runs at once."""
+    return len(set(await asyncio.gather(*map(name_in_child, range(width)))))
+
+
 @workflow(searchable=["customer", "amount"])
 async def record_sale(customer: str, amount: Decimal) -> None:
     """Ends at once, so that many runs are stored quickly."""

@@ -220,6 +220,7 @@ ROWS = {
     "dict": Row("step", 32, 1024, partial(_one_run, programs.grow_dict)),
     "text": Row("step", 32, 1024, partial(_one_run, programs.grow_text)),
     "fan_out": Row("task", 32, 4096, partial(_one_run, programs.spread)),
+    "children": Row("child", 32, 2048, partial(_one_run, programs.spread_children)),
     "stored_runs": Row("new run", 1000, 64_000, _beside_stored_runs, _probe_runs),
     "range": Row("stored run", 1875, 60_000, _range),
     "open_runs": Row("new run", 1000, 64_000, _beside_open_runs, _probe_runs),

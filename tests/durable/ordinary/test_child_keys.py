@@ -64,6 +64,13 @@ async def in_turn() -> list[str]:
 
 
 @workflow
+async def in_a_join() -> list[list[str]]:
+    """Has enough calls for the server to collect their results. Some children have one wait, and others have two."""
+    orders = [str(number % 8) for number in range(12)]
+    return list(await asyncio.gather(*(ship.with_options(key=order)(order) for order in orders)))
+
+
+@workflow
 async def sold_out() -> list[bool]:
     calls = [ship.with_options(key="a")("sold out") for _ in range(2)]
     return [isinstance(error, LHTaskException) for error in await asyncio.gather(*calls, return_exceptions=True)]
@@ -93,7 +100,8 @@ async def mixed() -> None:
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    with site_with([at_once, in_turn, sold_out, cancelled, renewed, mixed], tmp_path_factory.mktemp("keys")) as found:
+    workflows = [at_once, in_turn, in_a_join, sold_out, cancelled, renewed, mixed]
+    with site_with(workflows, tmp_path_factory.mktemp("keys")) as found:
         yield found
 
 
@@ -117,6 +125,12 @@ def execute(request: pytest.FixtureRequest, site: Site, world: World) -> Callabl
 def test_a_key_has_one_child_in_each_parent(execute: Callable[..., object], call: tuple[object, ...]) -> None:
     assert execute(*call) == execute(*call) == ["first", "second", "first"]
     assert sorted(dispatched) == ["first", "first", "second", "second"]
+
+
+def test_each_wait_of_a_join_gets_the_result_of_its_child(execute: Callable[..., object]) -> None:
+    """03/E-2700."""
+    assert execute(in_a_join) == [[str(number % 8)] for number in range(12)]
+    assert len(dispatched) == 8
 
 
 def test_all_calls_get_the_exception_or_the_cancellation(execute: Callable[..., object]) -> None:

@@ -7,6 +7,7 @@ use crate::{
     run::{NodeRunRef, Run, failure, history, scope::RunScope},
     state::Context,
     value::{self, VarSubError},
+    version::SINGLE_WAITS,
 };
 
 /// Evaluates the child's id. The NodeRun stores it, and the child's record refers to the waiting NodeRun.
@@ -19,6 +20,7 @@ pub(super) fn arrive(
     let id = child_id(run, node_ref.thread, node, context)
         .map_err(|error| failure::value_failure("VAR_SUB_ERROR", error))?;
     if let Some(child) = child_key(run, &id).and_then(|key| run.children.get_mut(&key)) {
+        child.has_single_wait = child.waiting.is_none() && context.machine_version.is_at_least(SINGLE_WAITS);
         child.waiting =
             Some(internal::NodeRunPosition { thread_run_number: node_ref.thread, position: node_ref.position });
     }

@@ -12,7 +12,9 @@ use super::{
     failure, finish, halt, handler, history, inherited_variables, interrupt,
     maxima::loop_guard::{self, LoopGuard},
     maxima::thread_limit,
-    metric_events, related_runs, timestamp,
+    metric_events,
+    related_runs::{self, Due},
+    timestamp,
     waits::correlation,
 };
 use crate::{
@@ -44,32 +46,45 @@ pub fn advance(mut run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
         if let Some(run) = own.take() {
             context.related_runs.add_ancestor(run);
         }
-        let Some(mut next) = context.related_runs.take_due() else { break };
-        let guard = guards.entry(next.key.clone()).or_default();
-        advance_one(&mut next, guard, context);
+        let Some((mut next, due)) = context.related_runs.take_due() else { break };
+        let is_done = match due {
+            Due::Whole => false,
+            Due::Wait(node_ref) => fill_inbox(&mut next, node_ref, context),
+        };
+        if !is_done {
+            let guard = guards.entry(next.key.clone()).or_default();
+            advance_one(&mut next, guard, context);
+        }
         context.related_runs.add_ancestor(next);
     }
     // The loop has added this run to the related runs, and nothing else removes it.
     context.related_runs.take(&own_key).unwrap_or_else(|| unreachable!("a run leaves its family only here"))
 }
 
-/// Advances a run after the report of a task. While an activation is under way or a join waits, the outcome can only go
-/// to the inbox, where it waits for the workflow. Only the task's own thread then takes a step, because a run may have
-/// thousands of threads.
+/// Advances a run after the report of a task.
 pub fn advance_after_task(mut run: Box<Run>, at: TaskRunRef, context: &mut Context<'_>) -> Box<Run> {
-    let index = run.thread_index(at.node_run.thread).filter(|_| activation::only_fills_inbox(&run, at));
-    let Some(index) = index else { return advance(run, context) };
-    if step(&mut run, index, context) {
+    let is_done = at.reminder.is_none() && fill_inbox(&mut run, at.node_run, context);
+    if is_done { run } else { advance(run, context) }
+}
+
+/// Takes the outcome of a task or a child run without a pass, and returns whether the run needs no pass afterwards.
+///
+/// While an activation is under way or a join waits, the outcome can only go to the inbox, where it waits for the
+/// workflow. Only the thread of its NodeRun then takes a step, because a run may have thousands of threads.
+fn fill_inbox(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> bool {
+    let index = run.thread_index(node_ref.thread).filter(|_| activation::only_fills_inbox(run, node_ref));
+    let Some(index) = index else { return false };
+    if step(run, index, context) {
         run.advanced_ms = run.advanced_ms.max(context.now_ms);
     }
-    if activation::joins::are_open(&run) {
-        activation::joins::take_results(&mut run, context);
-        if !activation::joins::are_open(&run) {
-            return advance(run, context);
+    if activation::joins::are_open(run) {
+        activation::joins::take_results(run, context);
+        if !activation::joins::are_open(run) {
+            return false;
         }
     }
-    super::waits::deadline::update_timer(&mut run, context);
-    run
+    super::waits::deadline::update_timer(run, context);
+    true
 }
 
 /// Advances one run until a pass changes nothing, then updates its timer, its metrics and its parent. If a run below it

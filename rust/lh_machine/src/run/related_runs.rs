@@ -14,7 +14,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{NodeRunRef, Run, activation::abandoned_children, inherited_variables, is_terminal};
+use super::{
+    NodeRunRef, Run,
+    activation::{abandoned_children, node_ref_of},
+    inherited_variables, is_terminal,
+};
 use crate::{
     MachineVersion, internal, key,
     mutants::{self, Mutant},
@@ -23,13 +27,22 @@ use crate::{
     version::{BLOCKED_TASKS, RENAMED_CHILD_RESULTS, VOID_CHILD_FAILURES},
 };
 
+/// Why a run is to be advanced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Due {
+    /// Any of its threads may be affected.
+    Whole,
+    /// Only a child has completed, for which this NodeRun waits.
+    Wait(NodeRunRef),
+}
+
 /// The related runs of a command.
 #[derive(Debug, Default)]
 pub struct RelatedRuns {
     /// Ancestors and new runs, by key, without the run that is currently being advanced.
     runs: BTreeMap<Vec<u8>, Box<Run>>,
-    /// Keys of the runs to be advanced.
-    to_advance: BTreeSet<Vec<u8>>,
+    /// The runs to be advanced, by key.
+    to_advance: BTreeMap<Vec<u8>, Due>,
     changed_runs: BTreeSet<Vec<u8>>,
     /// Keys of runs of which a variable was written that runs below can see.
     with_written_variables: BTreeSet<Vec<u8>>,
@@ -45,7 +58,7 @@ impl RelatedRuns {
     /// Adds a run that this command starts. It is advanced before the next pass of its parent.
     pub fn start(&mut self, run: Box<Run>) {
         self.started_runs += 1;
-        self.to_advance.insert(run.key.clone());
+        self.to_advance.insert(run.key.clone(), Due::Whole);
         self.changed_runs.insert(run.key.clone());
         self.add_ancestor(run);
     }
@@ -78,9 +91,14 @@ impl RelatedRuns {
 
     /// Returns the parent of the run with this id, mutably, and marks it to be advanced.
     pub fn parent_mut(&mut self, tenant: &str, id: &pb::WfRunId) -> Option<&mut Run> {
+        self.parent_due(tenant, id, Due::Whole)
+    }
+
+    /// Like [`Self::parent_mut`], with the reason. A run with two reasons is advanced as a whole.
+    fn parent_due(&mut self, tenant: &str, id: &pb::WfRunId, due: Due) -> Option<&mut Run> {
         let parent = key::run(tenant, id.parent_wf_run_id.as_deref()?);
         let run = self.runs.get_mut(&parent)?;
-        self.to_advance.insert(parent.clone());
+        self.to_advance.entry(parent.clone()).and_modify(|earlier| *earlier = Due::Whole).or_insert(due);
         self.changed_runs.insert(parent);
         Some(run)
     }
@@ -99,12 +117,12 @@ impl RelatedRuns {
     /// Returns whether a run below the one with this key has to be advanced first (keys of a
     /// tree sort parents before children).
     pub fn has_due_below(&self, key: &[u8]) -> bool {
-        self.to_advance.last().is_some_and(|last| last.as_slice() > key)
+        self.to_advance.last_key_value().is_some_and(|(last, _)| last.as_slice() > key)
     }
 
     /// Marks the run with this key to be advanced again.
     pub fn advance_again(&mut self, key: Vec<u8>) {
-        self.to_advance.insert(key);
+        self.to_advance.insert(key, Due::Whole);
     }
 
     /// Records that a variable of the run with this key was written that runs below can see.
@@ -124,17 +142,17 @@ impl RelatedRuns {
             return false;
         }
         self.with_written_variables.insert(key.clone());
-        self.to_advance.insert(key);
+        self.to_advance.insert(key, Due::Whole);
         true
     }
 
     /// Takes the next run to be advanced, children before their parents, so that a new child has finished its first
     /// steps before its parent continues.
-    pub fn take_due(&mut self) -> Option<Box<Run>> {
-        while let Some(key) = self.to_advance.pop_last() {
+    pub fn take_due(&mut self) -> Option<(Box<Run>, Due)> {
+        while let Some((key, due)) = self.to_advance.pop_last() {
             if let Some(run) = self.runs.remove(&key) {
                 self.changed_runs.insert(key);
-                return Some(run);
+                return Some((run, due));
             }
         }
         None
@@ -147,7 +165,7 @@ impl RelatedRuns {
 
     /// Replaces a run by a changed one, which will be advanced.
     pub fn replace(&mut self, run: Box<Run>) {
-        self.to_advance.insert(run.key.clone());
+        self.to_advance.insert(run.key.clone(), Due::Whole);
         self.changed_runs.insert(run.key.clone());
         self.add_ancestor(run);
     }
@@ -188,7 +206,8 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
     if mutants::is_on(Mutant::ChildEndUntold) && parent.is_some_and(|parent| parent.stored.is_unchanged()) {
         return;
     }
-    let Some(parent) = related_runs.parent_mut(&run.tenant, id) else { return };
+    let due = known.filter(|_| status == pb::LhStatus::Completed).map_or(Due::Whole, due_after_completion);
+    let Some(parent) = related_runs.parent_due(&run.tenant, id, due) else { return };
     if let Some(output) = output.as_mut().filter(|_| version.is_at_least(RENAMED_CHILD_RESULTS)) {
         crate::schema::renaming::apply(output, &run.spec, &parent.spec);
     }
@@ -213,6 +232,16 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
     let outcome = run.threads.get(&0).and_then(|thread| thread.outcome.as_deref()).filter(|_| child.failure.is_some());
     child.original = outcome.and_then(|outcome| outcome.original.clone()).map(Box::new);
     child.awaits_inherited_variable = watches;
+}
+
+/// Returns what the completion of a child affects in its parent, which has this earlier state of the child.
+fn due_after_completion(known: &internal::ChildRun) -> Due {
+    match known.waiting {
+        Some(waiting) if known.has_single_wait && known.status() == pb::LhStatus::Running => {
+            Due::Wait(node_ref_of(waiting))
+        }
+        _ => Due::Whole,
+    }
 }
 
 /// Returns the NodeRun that was the last to wait for a child, unless that NodeRun is still waiting.

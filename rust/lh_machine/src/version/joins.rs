@@ -21,3 +21,7 @@ pub const QUEUED_CALLS: BehaviorChange = BehaviorChange::since(22);
 /// A run with very many threads archives the completed ones in batches. Before version 22, it archived each at once
 /// (03/E-921).
 pub const ARCHIVED_BATCHES: BehaviorChange = BehaviorChange::since(22);
+
+/// The result of a child run that only fills its parent's inbox moves only the thread that waits for it. Before version
+/// 22, the parent made a pass over all its threads (03/E-2700).
+pub const SINGLE_WAITS: BehaviorChange = BehaviorChange::since(22);

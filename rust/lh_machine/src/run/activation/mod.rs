@@ -269,17 +269,16 @@ pub(crate) fn begin_activation(run: &mut Run, thread: i32, context: &mut Context
     advance::activate(run, thread, ACTIVATION_NODE, context);
 }
 
-/// Returns whether the end of a task changes nothing but its own thread, the inbox and its join. That is the case while
-/// an activation is already under way, or while the task belongs to a join.
-pub(super) fn only_fills_inbox(run: &Run, at: TaskRunRef) -> bool {
+/// Returns whether the end of an operation changes nothing but its own thread, the inbox and its join. That is the case
+/// while an activation is already under way, or while the operation belongs to a join.
+pub(super) fn only_fills_inbox(run: &Run, node_ref: NodeRunRef) -> bool {
     let activation = run.history.activations.as_deref().and_then(|activations| activations.current).map(node_ref_of);
     let is_running = |thread: &pb::ThreadRun| thread.status() == LhStatus::Running;
-    activation.map_or_else(|| joins::of_node(run, at.node_run).is_some(), |activation| activation != at.node_run)
-        && at.reminder.is_none()
+    activation.map_or_else(|| joins::of_node(run, node_ref).is_some(), |activation| activation != node_ref)
         && run.history.renewal.is_none()
         && run.thread(0).is_some_and(is_running)
-        && run.thread(at.node_run.thread).is_some_and(|it| is_running(it) && NodeRunRef::current(it) == at.node_run)
-        && is_awaited(run, at.node_run)
+        && run.thread(node_ref.thread).is_some_and(|it| is_running(it) && NodeRunRef::current(it) == node_ref)
+        && is_awaited(run, node_ref)
 }
 
 /// Returns whether a task gets no further attempt, because its NodeRun has ended or it is an activation that has timed

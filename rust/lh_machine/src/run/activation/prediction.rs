@@ -73,7 +73,7 @@ pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) 
             let next = (inbox.len() > record.outcomes as usize).then(|| ACTIVATION_NODE.to_owned());
             steps.into_iter().map(|step| step.node_name).chain(packed_names).chain(next).collect()
         }
-        _ if !ends_joins && only_fills_inbox(run, at) => {
+        _ if !ends_joins && at.reminder.is_none() && only_fills_inbox(run, at.node_run) => {
             joins::of_node(run, at.node_run).and_then(|join| next_node(run, join)).into_iter().collect()
         }
         _ => match EarlyOutline::decode(report.early_activation.as_slice()).ok()? {
