@@ -66,9 +66,14 @@ class Archives:
             self.write(self.folder / f"{end}-{commit}.tar.xz", end == "stopped")
 
     def names(self) -> list[str]:
-        """Returns the archives to test. Until the first release is pinned, this build stands in for it."""
+        """Returns the archives to test: those of the releases, and of any other commit that has changed the format.
+
+        Until the first release is pinned, this build stands in for it.
+        """
         commits = copies.releases_since(self.first_release) or [_UNRELEASED]
-        return [f"{end}-{commit}" for commit in commits for end in _ENDS]
+        names = [f"{end}-{commit}" for commit in commits for end in _ENDS]
+        saved = {path.name.removesuffix(".tar.xz") for end in _ENDS for path in self.folder.glob(f"{end}-*.tar.xz")}
+        return names + sorted(saved.difference(names))
 
     def provide(self, name: str, scratch: Path) -> Path:
         """Returns the path of an archive. An archive of this build is first written to the folder `scratch`."""
