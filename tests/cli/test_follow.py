@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import io
 import re
 from datetime import UTC, datetime
@@ -52,6 +53,12 @@ def test_text_continues_on_its_line() -> None:
     )  # fmt: skip
     expected = 'RUNNING write\nwrite once upon\\x1b[2J\nread other\nwrite {"page": 1}\nERROR write  no ink\n'
     assert shown(io.StringIO(), *news).getvalue() == expected
+
+
+def test_the_text_of_another_attempt_begins_a_new_line() -> None:
+    """11/E-6615."""
+    news = report("rude"), dataclasses.replace(report("polite"), attempt=1000)
+    assert shown(io.StringIO(), *news).getvalue() == "write rude\nwrite polite\n"
 
 
 def test_progress_bars(monkeypatch: Any) -> None:

@@ -42,6 +42,7 @@ class RunFeed:
         self._screen = Screen.of(stream)
         # The step whose unfinished text is on the last line, if any.
         self._writer: StepKey | None = None
+        self._writer_attempt = 0
         self._bars: dict[StepKey, tuple[str, float]] = {}
         self._has_bars = False
 
@@ -67,9 +68,10 @@ class RunFeed:
 
     def _show_progress(self, progress: Progress) -> None:
         step_key = progress.thread, progress.position
-        if progress.number == 1 and self._writer == step_key:  # the task starts its report again
+        if self._writer == step_key and progress.attempt != self._writer_attempt:  # the task starts its report again
             self._end_line()
         if isinstance(progress.value, str):
+            self._writer_attempt = progress.attempt
             self._write_text(step_key, progress.task, progress.value)
         elif progress.value is not None:
             value = json.dumps(progress.value, default=str, ensure_ascii=False)
