@@ -40,6 +40,7 @@ pub enum MessageKind {
     EndedChild,
     VariableChange,
     Activations,
+    ActivationRecord,
     Savepoint,
     KeptStep,
     PendingOutcome,
@@ -53,10 +54,10 @@ pub enum MessageKind {
 }
 
 use MessageKind::{
-    Activations, Arguments, BranchStep, ChildRun, EndedChild, KeptStep, MapIn, NodeRecord, NodeRun, OriginalInputs,
-    PendingOutcome, PostedEvent, Reminder, RunChildWfNodeRun, RunHistory, RunRecord, Savepoint, TaskAttempt, TaskRun,
-    ThreadState, UserTaskEntry, UserTaskEvent, UserTaskRun, UserTaskState, Value, ValueIn, VariableChange, WfRun,
-    WorkflowEvent,
+    ActivationRecord, Activations, Arguments, BranchStep, ChildRun, EndedChild, KeptStep, MapIn, NodeRecord, NodeRun,
+    OriginalInputs, PendingOutcome, PostedEvent, Reminder, RunChildWfNodeRun, RunHistory, RunRecord, Savepoint,
+    TaskAttempt, TaskRun, ThreadState, UserTaskEntry, UserTaskEvent, UserTaskRun, UserTaskState, Value, ValueIn,
+    VariableChange, WfRun, WorkflowEvent,
 };
 
 /// `Failure` and `LHTaskException`.
@@ -107,8 +108,10 @@ impl MessageKind {
             (NodeRecord, 20) | (UserTaskEntry, 2) => UserTaskRun,
             (NodeRecord, 21) => UserTaskState,
             (NodeRecord, 22) => Reminder,
-            // An ActivationRecord.
-            (NodeRecord, 115) => ValueIn(5),
+            (NodeRecord, 115) => ActivationRecord,
+            (ActivationRecord, 5) => Value,
+            // A VariablePiece.
+            (ActivationRecord, 640) => ValueIn(3),
             (NodeRecord, 116) => BranchStep,
             (BranchStep, 5) => Arguments,
             // A VariableBefore.
@@ -171,8 +174,9 @@ mod tests {
     use super::*;
 
     /// Fields whose values are not in records of runs, do not become large, or stay only for a moment.
-    const LEFT_OUT: [&str; 20] = [
+    const LEFT_OUT: [&str; 22] = [
         "lhadmin.BranchStep.unread",
+        "lhadmin.VariablePiece.description",
         "lhinternal.ActivationRecord.result",
         "lhinternal.Activations.replay",
         "lhinternal.Activations.supplied_result",
@@ -189,6 +193,7 @@ mod tests {
         "lhinternal.RunRecord.signature_ledger",
         "lhinternal.SignedValues.forced_changes",
         "lhinternal.Signing.shown",
+        "lhinternal.StoredPieces.description",
         "lhinternal.TaskState.return_type",
         "lhinternal.ThreadState.limits",
         "littlehorse.WfRun.migration_variables",
