@@ -32,7 +32,7 @@ class Picture:
 PICTURES = {
     "now": Picture("now", "the bank does not answer", height=860),
     "runs": Picture("runs?workflow=order", "Columns"),
-    "workflow": Picture("workflow?name=invoice", "Slowest step", height=920),
+    "workflow": Picture("workflow?name=invoice", "Slowest step", height=950),
     "run": Picture("run?id=order-1003", "charge-card"),
     "repair": Picture("repair?workflow=order&status=ERROR", "Try it with one", theme="dark"),
     "inbox": Picture("inbox", "Take it", opens_row=True),

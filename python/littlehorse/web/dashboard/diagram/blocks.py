@@ -18,7 +18,7 @@ Point = tuple[int, int]
 
 CARD_WIDTH = 192
 # The card of a workflow also has the times of its runs.
-_TIMED_CARD_WIDTH = 240
+_TIMED_CARD_WIDTH = 272
 HEADER_HEIGHT = 30
 PADDING = 12
 SPACE = 24

@@ -54,7 +54,7 @@ export function Card({ box, isChosen, figures, choose, set }: BoxProps) {
     <>
       <bdi class="title" style={{ WebkitLineClamp: box.lines }}>{box.title}</bdi>{" "}
       <bdi class={box.about ? "about awaited" : "about"} style={{ WebkitLineClamp: box.aboutLines }}>{about}</bdi>
-      {times && <> <span class="about">{times}</span></>}
+      {times && <> <span class="about finished">{times}</span></>}
     </>
   );
   return (
@@ -130,8 +130,8 @@ export function Mark({ box, isChosen, figures: { share }, choose }: BoxProps) {
 /** Returns the counters of a step, the most important first. */
 function marksOf({ numbers, times }: Figures): { tone: string; number: number; text: string; badge?: string }[] {
   if (!numbers) return [];
-  const here = `${times?.isEstimate ? "≈" : ""}${numbers.here.toLocaleString("en")} waiting`;
-  const waiting = times?.usualSince ? `${here} · ${shortDuration(Date.now() - times.usualSince)}` : here;
+  const here = `${times?.isEstimate ? "≈" : ""}${numbers.here.toLocaleString("en")} still waiting`;
+  const waiting = times?.usualSince ? `${here}, ${shortDuration(Date.now() - times.usualSince)} so far` : here;
   const marks = [
     { tone: "bad", number: numbers.errors, text: `${numbers.errors} failed` },
     { tone: "neutral", number: numbers.exceptions, text: count(numbers.exceptions, "exception") },

@@ -30,7 +30,7 @@ export function waitText({ here, usualSince, longestSince }: CardTimes): string 
 }
 
 export function durationText({ usual, slow }: CardTimes): string {
-  return usual === null ? "" : `usually ${shortDuration(usual)}, slow ${shortDuration(slow!)}`;
+  return usual === null ? "" : `finished: usually ${shortDuration(usual)}, slow ${shortDuration(slow!)}`;
 }
 
 export function Period({ hours }: { hours: string }) {
@@ -91,10 +91,10 @@ export function Legend({ many }: { many: StepStatistics }) {
       {has(({ errors }) => errors) && <span><span class="status bad">failed</span> in {many.days} days</span>}
       {has(({ exceptions }) => exceptions) && <span><span class="status">exceptions</span> of the workflow in {many.days} days</span>}
       {has(({ stopped }) => stopped) && <span class="status wait">stopped</span>}
-      {has(({ here }) => here) && <span><span class="status busy">waiting</span> now, with the usual wait{many.isOpenSample && ` in a sample of ${count(many.openRuns, "open run")}`}.</span>}
+      {has(({ here }) => here) && <span><span class="status busy">still waiting</span> now: half of them have waited that long or longer{many.isOpenSample && `, in a sample of ${count(many.openRuns, "open run")}`}.</span>}
       {many.runs > 0 && (
         <span>
-          Times and shares: {many.isSample ? `a sample of ${count(many.runs, "run")}, spread over the period` : `the ${count(many.runs, "run")} that started in the period`}.
+          Finished steps and shares: {many.isSample ? `a sample of ${count(many.runs, "run")}, spread over the period` : `the ${count(many.runs, "run")} that started in the period`}.
           One in ten takes the slow time or longer.
         </span>
       )}
