@@ -1,4 +1,4 @@
-"""Pages put cron expressions into words, and name rights as `lh` does."""
+"""Pages put cron expressions and the names of fields into words, and name rights as `lh` does."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from cronsim import CronSim
 
 from littlehorse.cli.input.acls import ACTIONS, RESOURCES
 from littlehorse.model import ACLAction, ACLResource
+from littlehorse.values.converter.json_schema import record_schema
 from littlehorse.web.dashboard._cron_words import cron_words
+from littlehorse.web.dashboard.forms.fields import fields_of
 from littlehorse.web.dashboard.response import _with_names_of_rights
 
 
@@ -60,3 +62,19 @@ def test_a_refusal_names_the_right_as_lh_takes_it() -> None:
             need = "is needed; you have it for certain names only, and"
             refusal = f"{grant} {need} ListSchedules names no definition"
             assert _with_names_of_rights(refusal) == (f"the right {resource}:{action} {need} this needs it for all")
+
+
+@pytest.mark.parametrize(
+    ("name", "given", "label"),
+    [
+        ("iban", {}, "iban"),
+        ("iban", {"title": "Iban"}, "IBAN"),
+        ("order_id", {"title": "Order Id"}, "Order ID"),
+        ("video", {"title": "Video"}, "Video"),
+        ("container", {"title": "Wine vat"}, "Wine vat"),
+    ],
+)
+def test_a_label_has_its_abbreviations_in_capitals(name: str, given: dict[str, str], label: str) -> None:
+    """An input that is shown under its name stays as it is, and so does the author's own title."""
+    fields = fields_of(record_schema({name: {"type": "string", **given}}))
+    assert fields[name].title == label

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
@@ -39,6 +40,8 @@ _LIMITS = {
     "minLength": "at least {} character{}", "maxLength": "at most {} character{}", "minItems": "at least {} item{}",
     "maxItems": "at most {} item{}", "minProperties": "at least {} item{}", "maxProperties": "at most {} item{}",
 }  # fmt: skip
+_ABBREVIATION = re.compile(r"\b(bic|iban|id|pdf|sku|url|vat)\b", re.IGNORECASE)
+"""The same words as in web/src/inbox/words.tsx, which labels the values above a form."""
 _LINE_LENGTH_MAX = 200
 """A text whose maximum length is at most this is entered in a single line."""
 _FIELDS_MAX = 500
@@ -151,7 +154,7 @@ class _FieldBuilder:
         return replace(
             found,
             name=name,
-            title=schema.get("title", title),
+            title=_label(name, schema.get("title", title)),
             help=f"{description}{'.' if is_continued else ''} {found.help}".strip(),
             is_required=is_required,
             is_nullable=bool(types & {"null", "any"}),
@@ -226,6 +229,13 @@ def _title(name: str) -> str:
     )
     words = spaced.replace("_", " ").replace("-", " ").strip()
     return words[:1].upper() + words[1:]
+
+
+def _label(name: str, title: str) -> str:
+    """Returns `IBAN` for `Iban`. The field's bare name and a title in other words stay as they are."""
+    if title == name or title.casefold() != _title(name).casefold():
+        return title
+    return _ABBREVIATION.sub(lambda word: word[0].upper(), title)
 
 
 def _limits_text(schema: Schema) -> str:
