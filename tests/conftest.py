@@ -91,6 +91,24 @@ def _forget_tasks() -> None:
         module._known_tasks.clear()
 
 
+_WARNINGS_LOGGED_ONCE = {
+    "littlehorse.client._text_files": "warn_of_text_files",
+    "littlehorse.client._unknown_fields": "_log_once",
+    "littlehorse.connection.client_settings": "_warn",
+    "littlehorse.durable.activation.host": "_log_once",
+    "littlehorse.durable.activation.rendering": "_log_description",
+    "littlehorse.durable.direct": "_warn_once",
+}
+
+
+@pytest.fixture(autouse=True)
+def _forget_warnings() -> None:
+    """Keeps an earlier test in the same process from using up a warning that is logged only once."""
+    for name, function in _WARNINGS_LOGGED_ONCE.items():
+        if module := sys.modules.get(name):
+            getattr(module, function).cache_clear()
+
+
 @pytest.fixture(autouse=True, scope="session")
 def _wait_longer_for_conditions() -> None:
     """Extends the default limit of `until` and `async_until`. Their signatures are released, and stay as they are."""

@@ -8,15 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.connection import client_settings
 from littlehorse.connection.client_settings import NAMES, ClientSettings, read_settings_file
 from tests.support.driver import LH
 
 
 @pytest.fixture
 def file(tmp_path: Path) -> Path:
-    """The path of a file, about which nothing has been logged yet."""
-    client_settings._warn.cache_clear()
     return tmp_path / "client.env"
 
 
