@@ -1,9 +1,10 @@
-"""Code that 0.4.0 has deployed reads times and NaN as before, and changed code by the present rules (03/E-6450)."""
+"""Code that 0.4.0 has deployed reads times, NaN and unknown fields as before, unlike changed code (03/E-6450)."""
 
 import json
 import math
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from types import ModuleType
 
@@ -15,6 +16,7 @@ from littlehorse.cli.main import main
 from littlehorse.client import Client, InvalidRequest, RunFailed
 from littlehorse.durable import deploy
 from littlehorse.durable.compiler.freezing.settings import provenance
+from littlehorse.durable.deploying import task_schemas
 from littlehorse.testing import Server
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.web.dashboard import writes
@@ -43,6 +45,10 @@ class Payment:
 @task
 async def book(amount: float) -> str:
     return repr(amount)
+
+@task
+async def charge(payment: Payment) -> str:
+    return str(payment.fee)
 
 @workflow
 async def pay(
@@ -99,7 +105,7 @@ def program(folder: Path, release: str) -> ModuleType:
 
 
 def definitions(module: ModuleType) -> list[object]:
-    return [module.book, module.pay, module.collect, module.settle, module.notify, module.meet]
+    return [module.book, module.charge, module.pay, module.collect, module.settle, module.notify, module.meet]
 
 
 @contextmanager
@@ -107,6 +113,7 @@ def upgraded(server: Server, folder: Path, release: str) -> Iterator[Client]:
     """Deploys the release `first` as 0.4.0 did, and then deploys and serves `release`."""
     with pytest.MonkeyPatch.context() as earlier_release:
         earlier_release.setattr(provenance, "COMPILER", 1)
+        earlier_release.setattr(task_schemas, "_keeps_accepting_losses", lambda schemas, stored: True)
         deploy(*definitions(program(folder, "first")))
     served = definitions(program(folder, release))
     deploy(*served)
@@ -194,7 +201,7 @@ def test_changed_code_takes_nan_unless_its_annotation_excludes_it(
                 with pytest.raises(InvalidRequest, match=f"{name}: it must be a finite number"):
                     client.start("pay", inputs={name: number})
     assert 'In pay, a start over HTTP may now have "NaN" for Payment.amount, Payment.fee, amount, and no' in caplog.text
-    assert "In collect" not in caplog.text
+    assert "In collect, a start" not in caplog.text
 
 
 @pytest.mark.parametrize("text", ["NaN", "Infinity"])
@@ -250,3 +257,56 @@ def test_changed_code_cannot_send_a_field_that_its_receiver_lacks(lh_server: Ser
         sender = client.start("notify", inputs={"run": client.start("collect").id})
         with pytest.raises(RunFailed, match="has the field remark"):
             sender.result(timeout=SECONDS)
+
+
+@dataclass
+class Payment:
+    """The class of a sender, with a field that the receiver's class of the same name lacks."""
+
+    amount: float
+    remark: str = ""
+
+
+NEAR_MISS = {"amount": 5.0, "fees": 1}
+
+
+def test_unchanged_code_reports_unknown_fields_instead_of_refusing_them(
+    lh_server: Server, api: httpx.Client, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """03/E-6316."""
+    with upgraded(lh_server, tmp_path, "first") as client:
+        for payment in (NEAR_MISS, Payment(5.0, "thanks")):
+            assert "amount=5.0" in client.start("pay", inputs={"payment": payment}).result(timeout=SECONDS)
+        assert client.run_task("charge", NEAR_MISS).result(timeout=SECONDS) == "0"
+        waiting = client.start("collect")
+        sent = ok(api.post(f"/runs/{waiting.id}/events/paid", json={"content": NEAR_MISS}), 201)
+        assert sent["unknown_fields"] == ["content.fees"]
+        assert "amount=5.0" in waiting.result(timeout=SECONDS)
+    for workflow, field in (("pay", "fees"), ("pay", "remark"), ("task-charge", "fees")):
+        assert f"The workflow {workflow} has no field 'payment.{field}'" in caplog.text
+    assert "is now refused" not in caplog.text
+
+
+def test_changed_code_refuses_a_typo_and_a_lost_value(
+    lh_server: Server, api: httpx.Client, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """03/E-6316."""
+    with upgraded(lh_server, tmp_path, "second") as client:
+        with pytest.raises(InvalidRequest, match="looks like a typo"):
+            client.start("pay", inputs={"payment": NEAR_MISS})
+        with pytest.raises(InvalidRequest, match="has the field remark"):
+            client.start("pay", inputs={"payment": Payment(5.0, "thanks")})
+        refusal = api.post(f"/runs/{client.start('collect').id}/events/paid", json={"content": NEAR_MISS})
+        assert "looks like a typo" in problem(refusal, 422)
+    assert "In collect, an unknown field is now refused" in caplog.text
+    assert "In meet, an unknown field" not in caplog.text
+
+
+def test_a_task_refuses_a_typo_once_its_types_have_changed(lh_server: Server, tmp_path: Path) -> None:
+    """03/E-6316: and goes on doing so when it is deployed again."""
+    with upgraded(lh_server, tmp_path, "first") as client:
+        extended = module_of(PROGRAM.replace("    fee: Decimal", "    tip: int = 0\n    fee: Decimal"), tmp_path)
+        for _ in range(2):
+            deploy(extended.charge)
+            with pytest.raises(InvalidRequest, match="looks like a typo"):
+                client.run_task("charge", NEAR_MISS)

@@ -35,6 +35,8 @@ from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import WfSpec
 
 COMPILER_KEY = "compiler"
+REFUSES_LOSSES = "refuses_losses"
+"""In the schemas of a task or an agent: whether a typo is refused, as it is with COMPILER_KEY (03/E-6316)."""
 
 _EXIT = "1-exit-EXIT"
 """The contract has no field for schemas, so they are the result of this node in the thread PYTHON_RULES."""
@@ -68,6 +70,13 @@ def inputs_schema_of(spec: WfSpec | PutWfSpecRequest) -> dict[str, Any]:
     """Returns the schema of the inputs of a Python workflow, or of an agent, which describes only `deps`."""
     inputs: dict[str, Any] = (schemas_of(spec) or _schemas_in(spec, INPUT_SCHEMAS)).get("inputs", {})
     return inputs
+
+
+def choose_rules_of_agent(request: PutWfSpecRequest, latest: WfSpec | None) -> None:
+    """Lets an agent refuse typos in its inputs, unless they are unchanged since 0.4.0 deployed it (03/E-6316)."""
+    schemas = _schemas_in(request, INPUT_SCHEMAS)
+    if latest is None or _schemas_in(latest, INPUT_SCHEMAS) not in ({}, schemas):
+        set_schemas(request, schemas | {REFUSES_LOSSES: True}, INPUT_SCHEMAS)
 
 
 def takes_expected_result(spec: WfSpec) -> bool:

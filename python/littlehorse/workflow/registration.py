@@ -19,13 +19,15 @@ from littlehorse import lh_struct
 from littlehorse.config import LHConfig
 from littlehorse.definitions.retention import require_failed_retention
 from littlehorse.definitions.retry_policy import NEEDS_UPGRADE, has_extended_policy
-from littlehorse.definitions.spec_extensions import PYTHON_RULES
+from littlehorse.definitions.spec_extensions import INPUT_SCHEMAS, PYTHON_RULES
+from littlehorse.definitions.spec_schemas import choose_rules_of_agent
 from littlehorse.definitions.workflow_release import RELEASE_SETTING, is_outdated, release_of, set_release
 from littlehorse.definitions.workflow_source import put_source
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.external_event_pb2 import CorrelatedEventConfig
 from littlehorse.model.object_id_pb2 import WfSpecId
 from littlehorse.model.service_pb2 import (
+    GetLatestWfSpecRequest,
     PutExternalEventDefRequest,
     PutWfSpecRequest,
     PutWorkflowEventDefRequest,
@@ -69,6 +71,9 @@ def register_workflow(
     """Does the same with `put` in place of PutWfSpec."""
     request = workflow.compile_repeatably()
     stub = config.stub()
+    if INPUT_SCHEMAS in request.thread_specs:
+        get = _definitions(stub, timeout, _raise_unless_hidden)
+        choose_rules_of_agent(request, get("GetLatestWfSpec", GetLatestWfSpecRequest(name=request.name)))
     for external_event in workflow.external_events_to_register:
         external_event_request = external_event.to_put_external_event_def_request()
         stub.PutExternalEventDef(external_event_request, timeout=timeout)
@@ -129,6 +134,12 @@ def _raise_unless_missing(error: Any) -> None:
     """Ignores a missing definition, for which the server has rejected the workflow."""
     if error.code() is not grpc.StatusCode.NOT_FOUND:
         raise error
+
+
+def _raise_unless_hidden(error: Any) -> None:
+    """Ignores a definition that is missing, or that the caller may not read."""
+    if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
+        _raise_unless_missing(error)
 
 
 def _report_surprises(stub: LittleHorseStub, workflow: Workflow, stored: WfSpec, timeout: int | None) -> None:

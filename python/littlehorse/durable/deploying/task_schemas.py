@@ -12,6 +12,7 @@ from littlehorse.connection.admin.key_proofs import key_proofs
 from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, ignoring
 from littlehorse.definitions.spec_extensions import stable_module_name
+from littlehorse.definitions.spec_schemas import REFUSES_LOSSES
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.deploying._stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.check.exceptions import current_names, raised_by
@@ -50,7 +51,7 @@ def put_with_schemas(
     except TaskDefDiffers:
         if not may_replace:
             raise
-        _put(task, task.task_def_schemas() | known, config, timeout, replaces=True)
+        _put(task, _next_schemas(task, {}) | known, config, timeout, replaces=True)
 
 
 def is_unchanged(task: AnyTask, release: int | None, stored: StoredDefinitions) -> bool:
@@ -113,8 +114,15 @@ def function_id(stored: Mapping[str, Any]) -> str:
 
 def keeps_text_bytes(schemas: Mapping[str, Any], stored: Mapping[str, Any]) -> bool:
     """Returns whether a task's files stay text, because 0.4.0 has deployed the same types (03/E-6302)."""
-    if not has_files(schemas) or has_files(stored):
-        return False
+    return has_files(schemas) and not has_files(stored) and _has_same_types(schemas, stored)
+
+
+def _keeps_accepting_losses(schemas: Mapping[str, Any], stored: Mapping[str, Any]) -> bool:
+    """Returns whether a task's jobs may still have typos, because 0.4.0 has deployed the same types (03/E-6316)."""
+    return REFUSES_LOSSES not in stored and _has_same_types(schemas, stored)
+
+
+def _has_same_types(schemas: Mapping[str, Any], stored: Mapping[str, Any]) -> bool:
     pairs = [(stored.get(part), schemas[part]) for part in ("inputs", "result")]
     return all(old is not None and not differences(old, new) and not differences(new, old) for old, new in pairs)
 
@@ -122,7 +130,11 @@ def keeps_text_bytes(schemas: Mapping[str, Any], stored: Mapping[str, Any]) -> b
 def _next_schemas(task: AnyTask, stored: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the schemas that replace the stored ones."""
     schemas = task.task_def_schemas()
-    return _with_earlier(without_files(schemas) if keeps_text_bytes(schemas, stored) else schemas, stored)
+    if not _keeps_accepting_losses(schemas, stored):
+        schemas = schemas | {REFUSES_LOSSES: True}
+    if keeps_text_bytes(schemas, stored):
+        schemas = without_files(schemas)
+    return _with_earlier(schemas, stored)
 
 
 def _with_earlier(schemas: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:

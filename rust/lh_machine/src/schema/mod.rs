@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A value can arrive in several encodings, such as a decimal as a number or as text. Its *stored encoding* is the form
-//! that a Python client would have sent. `entrances.rs` has one function for each place at which a value enters.
+//! that a Python client would have sent. `entrances/` has one function for each place at which a value enters.
 //! `sender.rs` has the rules that depend on who has sent it, for which `place.rs` follows a value through its schema.
 
 mod data;
@@ -78,13 +78,17 @@ impl Schemas {
     /// The text is no JSON, or a `$ref` names none of the definitions beside it.
     pub fn parse(text: &str) -> Result<Self, String> {
         let json: Json = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        let compile = |schema: &Json| Schema::compile(schema, &json["definitions"], PatternBudget::DEFINITION);
+        let has_present_rules = json["compiler"].is_number();
+        let refuses_losses = has_present_rules || json["refuses_losses"] == true;
+        let compile = |schema: &Json| -> Result<Schema, String> {
+            let compiled = Schema::compile(schema, &json["definitions"], PatternBudget::DEFINITION)?;
+            Ok(Schema { refuses_losses, ..compiled })
+        };
         let members = |part: &str| json[part].as_object().into_iter().flatten();
         let named = |part: &str| -> Result<BTreeMap<String, Schema>, String> {
             members(part).map(|(name, schema)| Ok((name.clone(), compile(schema)?))).collect()
         };
         // Code that 0.4.0 has deployed may rely on the refusal of NaN, and so may any task, which has no versions.
-        let has_present_rules = json["compiler"].is_number();
         let of_event = |schema: Schema| Schema { checks_special_floats: has_present_rules, ..schema };
         let of_inputs = |schema: Schema| Schema { reads_special_floats: has_present_rules, ..of_event(schema) };
         let mut task_results = BTreeMap::new();
@@ -131,7 +135,8 @@ impl Schemas {
     pub fn of_job(task_def: &str, result: &str) -> Result<Self, String> {
         let result: Json = serde_json::from_str(result).map_err(|error| error.to_string())?;
         let declared = Schema::compile(&result, &Json::Null, PatternBudget::CALLER)?;
-        let schema = Schema { reads_special_floats: true, checks_special_floats: true, ..declared };
+        let schema =
+            Schema { reads_special_floats: true, checks_special_floats: true, refuses_losses: true, ..declared };
         let expected = schema.has_rules_for_result(true).then_some(TaskResult { schema, is_external: true });
         let task_results = expected.map(|expected| (task_def.to_owned(), expected)).into_iter().collect();
         Ok(Self { task_results, ..Self::default() })

@@ -64,6 +64,8 @@ pub struct Schema {
     pub reads_special_floats: bool,
     /// Whether NaN and the infinities must keep the bounds of their numbers.
     pub checks_special_floats: bool,
+    /// Whether a typo, or a start whose value would be lost, is refused. Otherwise it is only reported (03/E-6316).
+    pub refuses_losses: bool,
 }
 
 /// A part of a schema.
@@ -242,6 +244,7 @@ impl Schema {
             has_files: definitions.iter().any(Rule::has_files),
             reads_special_floats: false,
             checks_special_floats: false,
+            refuses_losses: false,
             definitions,
         })
     }

@@ -93,7 +93,8 @@ impl FieldSearch<'_> {
         records: &[&RecordRule],
     ) -> Result<(), Mismatch> {
         for field in records.iter().flat_map(|record| &record.fields) {
-            if let Some(name) = field.names().find(|name| is_typo(key, name))
+            if self.schema.refuses_losses
+                && let Some(name) = field.names().find(|name| is_typo(key, name))
                 && field.names().all(|name| object.member(name).is_none())
                 && self.would_change(field, value)
                 && !(self.is_declared)(key)

@@ -27,7 +27,7 @@ def changed_encodings(
 
 
 def changed_rules(name: str, new: Mapping[str, Any]) -> Iterator[str]:
-    """Yields a note for the times and for the numbers of a workflow whose code first changes after 0.4.0."""
+    """Yields notes for the times, unknown fields and numbers of a workflow whose code first changes after 0.4.0."""
     inputs = list(_values_in({"": new.get("inputs", {})}))
     classes_of_forms = {name: {"$defs": form.get("$defs", {})} for name, form in new.get("forms", {}).items()}
     typed = [*inputs, *_values_in(new.get("events", {})), *_values_in(classes_of_forms)]
@@ -35,6 +35,11 @@ def changed_rules(name: str, new: Mapping[str, Any]) -> Iterator[str]:
         yield (
             f"In {name}, a time without a zone in {', '.join(times)} now arrives without one, also from the dashboard "
             "and in an event. To get a zone, annotate it as AwareDatetime"
+        )
+    if any(schema.get("$defs") for schema in (new.get("inputs", {}), *new.get("events", {}).values())):
+        yield (
+            f"In {name}, an unknown field is now refused if it looks like a typo of an omitted one, or if a start by "
+            "name has it in a class of the same name. Until now, it was only reported"
         )
     if numbers := sorted({value.name for value in inputs if _may_be_nan(value.schema)}):
         yield (

@@ -1,0 +1,43 @@
+"""An agent that 0.4.0 has deployed refuses a typo in its dependencies only once their type changes (03/E-6316)."""
+
+from dataclasses import dataclass
+
+import pytest
+
+from littlehorse.agents import DurableLoop, Loop
+from littlehorse.client import Client, InvalidRequest
+from littlehorse.durable import deploy
+from littlehorse.testing import Server
+
+
+@dataclass
+class Order:
+    note: str = ""
+
+
+@dataclass
+class LargerOrder:
+    note: str = ""
+    count: int = 1
+
+
+async def answer(loop: Loop, prompt: str) -> str:
+    return prompt
+
+
+def test_a_near_miss_is_only_reported_until_the_type_changes(
+    lh_server: Server, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The first version has no schema, like one of 0.4.0."""
+    inputs = {"prompt": "Hello", "deps": {"notes": "for another reader"}}
+    deploy(DurableLoop(answer))
+    with Client() as client:
+        for _ in range(2):
+            deploy(DurableLoop(answer, deps_type=Order))
+            client.start("answer", inputs=inputs)
+        assert "The workflow answer has no field 'deps.notes'" in caplog.text
+
+        for _ in range(2):
+            deploy(DurableLoop(answer, deps_type=LargerOrder))
+            with pytest.raises(InvalidRequest, match="looks like a typo"):
+                client.start("answer", inputs=inputs)
