@@ -1,4 +1,4 @@
-"""The `bytes` of a model stay text for code that 0.4.0 has deployed, until that code changes (03/E-6302, E-6303)."""
+"""The `bytes` of a model stay text for code that 0.4.0 has deployed, until it changes (03/E-6302, E-6303, E-6317)."""
 
 import json
 from collections.abc import Iterator
@@ -12,6 +12,7 @@ from littlehorse.client import Client
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.durable.compiler.freezing.settings import provenance
+from littlehorse.durable.deploying import job_workflow
 from littlehorse.model import (
     JSON_OBJ,
     TASK_SUCCESS,
@@ -23,6 +24,9 @@ from littlehorse.model import (
     TypeDefinition,
     VariableDef,
 )
+from littlehorse.outbox.message import Message
+from littlehorse.outbox.sender import Sender
+from littlehorse.outbox.writer import OutboxWriter
 from littlehorse.testing import Server
 from littlehorse.values.schemas import builder
 from tests.durable.values.modules import SECONDS, module_of
@@ -121,3 +125,45 @@ def test_only_a_change_makes_bytes_base64(
         run = client.start(app.translated)
         assert translate_once(config) == sent
         assert run.result(timeout=SECONDS) == length
+
+
+def register_jobs(config: LHConfig, release: str, retries: int) -> None:
+    """Starts a job with these retries as a client of a release does, which adds a version of the jobs' workflow."""
+    with pytest.MonkeyPatch.context() as patch, Client() as client:
+        if release == "0.4.0":
+            patch.setattr(job_workflow, "_mark_files", lambda request: None)
+        client.run_task("translate", {"text": ""}, retries=retries)
+    translate_once(config)
+
+
+@pytest.mark.parametrize(
+    ("releases", "is_text"),
+    [
+        pytest.param(["0.4.0"], True, id="registered by 0.4.0"),
+        pytest.param(["0.4.0", "present"], True, id="and extended since"),
+        pytest.param([], False, id="new"),
+        pytest.param(["present", "0.4.0"], False, id="and extended by 0.4.0"),
+    ],
+)
+def test_the_files_of_jobs_stay_text_if_an_earlier_release_has_begun_them(
+    config: LHConfig, tmp_path: Path, caplog: pytest.LogCaptureFixture, releases: list[str], is_text: bool
+) -> None:
+    """03/E-6317: for a declared task, a task by its name, and a job from an outbox."""
+    for retries, release in enumerate(releases):
+        register_jobs(config, release, retries)
+    app = program(tmp_path, "")
+    note = app.Note(text=b"test")
+    sent, received = ("test", b"Test") if is_text else ("dGVzdA==", b"M\xeb-")
+
+    with Client() as client:
+        for task in (app.translate, "translate") * 2:
+            job = client.run_task(task, note)
+            assert translate_once(config) == sent
+            assert job.result(app.Note, timeout=SECONDS).text == received
+
+        written: list[Message] = []
+        key = OutboxWriter(written.append).run_task(app.translate, note)
+        Sender(config, SECONDS).send({1: Message.decode(written[0].encode())}, {})
+        assert translate_once(config) == sent
+        assert client.run(key).result(app.Note, timeout=SECONDS).text == received
+    assert caplog.text.count("In the jobs of translate, the bytes of Pydantic models stay text") == is_text

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from littlehorse.client._text_files import may_have_files, warn_of_text_files
 from littlehorse.client.values import by_annotation
 from littlehorse.model import VariableValue
 from littlehorse.text.json_numbers import read_stored_json, write_json
@@ -33,8 +34,13 @@ def may_be_foreign(output: VariableValue, annotation: Any) -> bool:
     return is_json and annotation is not Any and not notes_of(output) and bool(_schema_with_conversions(annotation))
 
 
-def read_foreign(output: VariableValue, annotation: Any) -> Any:
-    """Converts a result that `may_be_foreign`. Raises SerdeException."""
+def read_foreign(output: VariableValue, annotation: Any, task: str, *, encodes_files: bool) -> Any:
+    """Converts a result that `may_be_foreign`. Without `encodes_files`, its files are text. Raises SerdeException."""
     schema = _schema_with_conversions(annotation) or {}
     exact = with_decimal_texts(read_stored_json(output.json_obj or output.json_arr), [schema], schema)
-    return read_data(with_files(json.loads(write_json(exact)), annotation), annotation, "The result", CLIENT_RULES)
+    data = json.loads(write_json(exact))
+    if encodes_files:
+        data = with_files(data, annotation)
+    elif may_have_files(annotation):
+        warn_of_text_files(task)
+    return read_data(data, annotation, "The result", CLIENT_RULES)

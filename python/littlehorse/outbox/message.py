@@ -53,6 +53,8 @@ class Message:
     expiry_seconds: int | None = None
     backoff: str = ""
     """An ExponentialBackoffRetryPolicy in Base64."""
+    text_values: dict[str, VariableValue] = field(default_factory=dict)
+    """The inputs of a job that differ if its files stay text, which only the server knows (03/E-6317)."""
 
     @property
     def stream(self) -> str:
@@ -67,9 +69,10 @@ class Message:
     def encode(self) -> str:
         """Returns the stored form, which is JSON in ASCII."""
         stored = {attribute.name: getattr(self, attribute.name) for attribute in fields(self)}
-        stored["values"] = {
-            name: base64.b64encode(value.SerializeToString()).decode() for name, value in self.values.items()
-        }
+        stored["values"] = _encoded(self.values)
+        stored["text_values"] = _encoded(self.text_values)
+        if not self.text_values:  # senders of 0.4.0 refuse the key
+            del stored["text_values"]
         return json.dumps(stored, separators=(",", ":"))
 
     @classmethod
@@ -77,12 +80,19 @@ class Message:
         """Parses the stored form. Raises ValueError for a damaged one, and for one with parts of a later release."""
         try:
             stored = json.loads(text)
-            stored["values"] = {
-                name: VariableValue.FromString(base64.b64decode(data)) for name, data in stored["values"].items()
-            }
+            stored["values"] = _decoded(stored["values"])
+            stored["text_values"] = _decoded(stored.get("text_values", {}))
             message = cls(**stored)
         except Exception as error:
             raise ValueError(f"The row is damaged, or needs a later release ({type(error).__name__})") from error
         if message.kind not in get_args(Kind):
             raise ValueError(f"The row needs a later release, which knows the kind {message.kind!r}")
         return message
+
+
+def _encoded(values: dict[str, VariableValue]) -> dict[str, str]:
+    return {name: base64.b64encode(value.SerializeToString()).decode() for name, value in values.items()}
+
+
+def _decoded(stored: dict[str, str]) -> dict[str, VariableValue]:
+    return {name: VariableValue.FromString(base64.b64decode(data)) for name, data in stored.items()}

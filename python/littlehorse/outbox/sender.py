@@ -11,7 +11,7 @@ import json
 import math
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
 from littlehorse.client._starts.job_call import JobCall
@@ -228,6 +228,9 @@ class _StoredJobCall(JobCall):
     def _inputs_for(self, task_def: TaskDef) -> dict[str, VariableValue]:
         """Matches the values with the inputs by name, and by position where a parameter was renamed, as workers do."""
         message = self._message
+        if self.keeps_text and message.text_values:
+            message = replace(message, values=message.values | message.text_values)
+            self.has_text_files = True
         if message.is_untyped and self.call_rules.needs_binding:
             self.named = {name: read(value) for name, value in message.values.items()}
             return self._inputs_with_binding(task_def, self.call_rules)[0]

@@ -11,6 +11,8 @@ from datetime import timedelta
 from functools import partial
 from typing import Any, Literal, ParamSpec, TypedDict, Unpack, overload
 
+from google.protobuf.json_format import MessageToDict
+
 from littlehorse.client._outgoing_events import event_id_in
 from littlehorse.client._starts.job_call import JobCall, PlainFunction, Task
 from littlehorse.client._starts.start_options import IfEnded, check_options
@@ -22,9 +24,10 @@ from littlehorse.client.values import to_request_values
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.deploying.job_workflow import Job
 from littlehorse.durable.options import Duration, seconds_of
-from littlehorse.model import TaskDef, TaskDefId, VariableDef
+from littlehorse.model import TaskDef, TaskDefId, VariableDef, VariableValue
 from littlehorse.outbox.message import Kind, Message
 from littlehorse.text.definition_names import event_name
+from littlehorse.values.notes._files import contains_bytes
 from littlehorse.values.notes.rows import written_rows
 from littlehorse.values.registry.hooks import orm
 from littlehorse.worker.task_definition import task_inputs
@@ -63,7 +66,9 @@ class Draft:
 
     def refresh(self) -> None:
         """Converts the values again after a flush."""
-        self.message.values = self.build().values
+        built = self.build()
+        self.message.values = built.values
+        self.message.text_values = built.text_values
         self.unsaved_rows = [row for row in self.unsaved_rows if orm().identity_of(row) is None]
         _require_sizes(self.message)
 
@@ -273,8 +278,17 @@ def _job_message(
         task_def = _task_def_of(function, call.name)
         written_tasks[call.name] = call.task
     _set_job(message, call.to_job(task_def))
+    call.encodes_files = False
+    if call.keeps_text and contains_bytes([*inputs, *named.values()]):
+        as_text = call.to_job(task_def).inputs
+        message.text_values = {name: it for name, it in as_text.items() if not _has_same_data(it, message.values[name])}
     message.schema = call.records_schema()
     return message
+
+
+def _has_same_data(first: VariableValue, second: VariableValue) -> bool:
+    """Compares two values without their type notes."""
+    return bool(MessageToDict(first) == MessageToDict(second))
 
 
 def _event_message(kind: Kind, name: str, key: str, content: Any, event_id: Key | None) -> Message:

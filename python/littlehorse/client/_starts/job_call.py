@@ -21,6 +21,7 @@ from inspect import Parameter, Signature
 from typing import Any, NamedTuple, Protocol
 
 from littlehorse.client._starts.workflow_call import checked_input, inputs_with_binding, require_valid
+from littlehorse.client._text_files import may_have_files
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.other_versions import records_schema, records_schema_of_values
 from littlehorse.client.values import by_annotation, to_request_value
@@ -46,6 +47,7 @@ from littlehorse.values.passing.passage import is_checked
 from littlehorse.values.passing.sending import send_to_other_program
 from littlehorse.values.readers.schema_values import unambiguous_input
 from littlehorse.values.schemas import function_schemas
+from littlehorse.values.schemas._files import without_files
 from littlehorse.values.schemas._own_classes import annotation_of_records, sent_by_python
 from littlehorse.worker.task_arguments import in_order_of, misplaced_parameters
 from littlehorse.worker.task_definition import (
@@ -113,6 +115,12 @@ def _result_schema_of(signature: Signature) -> str:
     return json.dumps(schema, separators=(",", ":")) if schema else ""
 
 
+@by_annotation
+def _result_schema_with_texts(signature: Signature) -> str:
+    schema = function_schemas(signature)["result"]
+    return json.dumps(without_files(schema), separators=(",", ":")) if schema else ""
+
+
 def _declared_task(task: Task) -> Task:
     """Returns the task that a mock or a wrapper stands for.
 
@@ -146,6 +154,10 @@ class JobCall:
     """The stored schema of the inputs, for the arguments whose annotations this program does not know."""
     input_names: tuple[str, ...] = ()
     """The names of the inputs of the TaskDef."""
+    encodes_files: bool = True
+    """Whether the workflow of the jobs has files as base64 (03/E-6317)."""
+    has_text_files: bool = False
+    """Whether `to_job` or `result_schema` has met files that stay text."""
 
     def __post_init__(self) -> None:
         self.task = _declared_task(self.task)
@@ -187,7 +199,17 @@ class JobCall:
     def result_schema(self) -> str:
         """Returns the schema that this program declares for the result of an external task; otherwise nothing."""
         definition = self._definition()
-        return _result_schema_of(definition.signature) if definition is not None and definition.is_external else ""
+        if definition is None or not definition.is_external:
+            return ""
+        if not self.keeps_text:
+            return _result_schema_of(definition.signature)
+        self.has_text_files |= may_have_files(definition.result_type)
+        return _result_schema_with_texts(definition.signature)
+
+    @property
+    def keeps_text(self) -> bool:
+        """Whether files stay text. That matters only to a task that may be written in another language."""
+        return not self.encodes_files and not self.is_deployed and self.needs_stored_rules
 
     def exceeds(self, task_def: TaskDef) -> bool:
         """Returns whether the call has a value for a parameter that the function has, but the TaskDef does not."""
@@ -320,11 +342,15 @@ class JobCall:
         is_external = definition is not None and definition.is_external
         if annotation is Any and not isinstance(value, VariableValue):
             if not self.is_deployed and (records := _records_for_other_language(value)):
-                return _to_value(value, records, declared, is_external=True)
+                if not self.keeps_text or has_aliases(records):
+                    return self._for_other_language(value, records, declared)
+                self.has_text_files |= may_have_files(records)
             written = unambiguous_input(_to_value(value, annotation, declared), declared.name, self.input_schema)
             return sent_by_python(written, value, has_schema=False) if self.is_deployed else written
-        if parameter is None or is_external or isinstance(value, VariableValue) or accepts_anything(annotation):
-            return _to_value(value, annotation, declared, is_external)
+        if is_external:
+            return self._for_other_language(value, annotation, declared)
+        if parameter is None or isinstance(value, VariableValue) or accepts_anything(annotation):
+            return _to_value(value, annotation, declared)
         if definition is None:
             if is_checked(annotation):
                 _require_no_notes(checked_input(_in_utc(value), annotation, parameter.name), parameter.name)
@@ -335,6 +361,10 @@ class JobCall:
         if has_type(written, declared.type_def):
             return written
         return with_notes(_to_value(value, annotation, declared), notes_of(written))  # the TaskDef is an earlier one
+
+    def _for_other_language(self, value: Any, annotation: Any, declared: VariableDef) -> VariableValue:
+        self.has_text_files |= self.keeps_text and may_have_files(annotation)
+        return _to_value(value, annotation, declared, is_external=True, encodes_files=not self.keeps_text)
 
     def _definition(self) -> TaskDefinition[..., Any] | None:
         """Returns the decorated task, also if it is given by its name and this program executes it."""
@@ -414,7 +444,9 @@ def _in_utc(value: Any) -> Any:
     return value.astimezone(UTC) if isinstance(value, datetime) and value.tzinfo else value
 
 
-def _to_value(value: Any, annotation: Any, input: VariableDef, is_external: bool = False) -> VariableValue:
+def _to_value(
+    value: Any, annotation: Any, input: VariableDef, is_external: bool = False, encodes_files: bool = True
+) -> VariableValue:
     """Converts an argument as a workflow converts a constant. The annotation is Any without a function."""
     declared = input.type_def
     # Otherwise the run would keep an INT, whereas the function declares a float.
@@ -425,7 +457,7 @@ def _to_value(value: Any, annotation: Any, input: VariableDef, is_external: bool
     write = value_writer(annotation, declared)
     if is_passable(annotation) and (is_external or has_aliases(annotation) or not is_checked(annotation)):
         send = send_with_zones if is_external else send_to_other_program
-        write = partial(send, annotation=annotation, declared=declared)
+        write = partial(send, annotation=annotation, declared=declared, encodes_files=encodes_files)
     try:
         return written_with_numbers(write, value, annotation)
     except (SerdeException, ValueError, TypeError) as error:

@@ -15,6 +15,7 @@ from typing import NamedTuple
 import grpc
 
 from littlehorse.client._starts.job_call import JobCall
+from littlehorse.client._text_files import warn_of_text_files
 from littlehorse.connection import redirection
 from littlehorse.connection._start_fields import with_result_schema
 from littlehorse.connection.reads import ABSENT_CODES, find
@@ -61,6 +62,7 @@ class JobRegistry:
         job_call.input_schema = cached.input_schema
         job_call.input_names = cached.input_names
         job_call.rules_by_name = workflow.call_rules
+        job_call.encodes_files = workflow.encodes_files
         try:
             job = job_call.to_job(workflow.task_def)
         # The call does not fit the cached TaskDef. `prepare` reads it again, and raises if the call still does not fit.
@@ -69,7 +71,7 @@ class JobRegistry:
         request = workflow.request(job)
         if request is None or not (_follow_latest(request, job) or time.monotonic() - cached.read_at < PINNED_SECONDS):
             return None
-        return with_result_schema(request, job_call.result_schema())
+        return _completed(request, job_call)
 
     def prepare(self, job_call: JobCall, call: Call) -> RunWfRequest:
         """Returns the request, after registering what it needs. Raises grpc.RpcError, and as `JobCall.to_job`."""
@@ -83,16 +85,27 @@ class JobRegistry:
             job_call.is_deployed = bool(schemas and schemas.json)
             job_call.input_schema = json.loads(schemas.json).get("inputs", {}) if job_call.is_deployed else {}
             job_call.input_names = tuple(variable.name for variable in task_def.input_vars)
-            job = job_call.to_job(task_def)
-            workflow, request = register_job_workflow(call, task_def, job)
+            job_call.encodes_files = True
+            workflow, request = register_job_workflow(call, task_def, job_call.to_job(task_def))
+            job_call.encodes_files = workflow.encodes_files
+            if job_call.keeps_text:
+                workflow, request = register_job_workflow(call, task_def, job_call.to_job(task_def))
             self._workflows[job_call.name] = _Cached(
                 workflow, job_call.is_deployed, job_call.input_schema, job_call.input_names, time.monotonic()
             )
-            return with_result_schema(request, job_call.result_schema())
+            return _completed(request, job_call)
 
     def forget(self, task: str) -> None:
         """Removes the definitions of a task from the cache."""
         self._workflows.pop(task, None)
+
+
+def _completed(request: RunWfRequest, job_call: JobCall) -> RunWfRequest:
+    """Returns the request with the schema of the result, and warns if files stay text."""
+    result_schema = job_call.result_schema()
+    if job_call.has_text_files:
+        warn_of_text_files(job_call.name)
+    return with_result_schema(request, result_schema)
 
 
 def _follow_latest(request: RunWfRequest, job: Job) -> bool:

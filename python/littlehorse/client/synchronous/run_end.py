@@ -13,8 +13,9 @@ from __future__ import annotations
 import copy
 import json
 import time
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.client._foreign_results import may_be_foreign, read_foreign
 from littlehorse.client.connection import CALL_SECONDS, Connection
@@ -26,6 +27,7 @@ from littlehorse.connection.admin.admin_pb2 import AwaitWfRunRequest
 from littlehorse.connection.admin.run_start_pb2 import RunAndAwaitWfRequest
 from littlehorse.connection.reads import UNIMPLEMENTED
 from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.durable.deploying.job_workflow import encodes_files
 from littlehorse.model import RunWfRequest, TaskDefId, VariableValue, WfRun, WfRunId
 from littlehorse.runs.fallback.names import named_task
 
@@ -86,22 +88,37 @@ def _task_schemas(connection: Connection, task: TaskDefId) -> dict[str, Any]:
     return {}
 
 
+class _ResultWriter(NamedTuple):
+    """How a version writes its result."""
+
+    schemas: Mapping[str, Any]
+    encodes_files: bool
+
+
+def _writer_of_result(connection: Connection, run: WfRun) -> _ResultWriter:
+    key = run.wf_spec_id.SerializeToString()
+    writer: _ResultWriter | None = connection.recent.get(key)
+    if writer is None:
+        version = connection.call(connection.rpcs.GetWfSpec, run.wf_spec_id)
+        # The workflow of a job (a single task) has no schemas, so those of its TaskDef apply (09/E-1545).
+        if not (schemas := schemas_of(version)) and (task := task_of_job(version)):
+            schemas = _task_schemas(connection, task)
+        writer = _ResultWriter(schemas, encodes_files(version))
+        connection.recent.put(key, writer)
+    return writer
+
+
 def read_result(connection: Connection, run: WfRun, output: VariableValue, given: Any, declared: Any) -> Any:
     """Converts the output of a run by the `given` annotation, or for Any by the `declared` one of its function."""
     annotation = declared if given is Any else given
-    is_job_by_name = declared is Any and bool(named_task(run.wf_spec_id.name))
+    task_by_name = named_task(run.wf_spec_id.name) if declared is Any else None
     has_other_names = may_have_other_names(output, annotation)
-    if has_other_names or (is_job_by_name and may_be_foreign(output, annotation)):
+    if has_other_names or (task_by_name and may_be_foreign(output, annotation)):
         output = copy.deepcopy(output)
         with suppress(NotAllowed, NotFound):  # the result is then read as it is
-            if (schemas := connection.recent.get(key := run.wf_spec_id.SerializeToString())) is None:
-                version = connection.call(connection.rpcs.GetWfSpec, run.wf_spec_id)
-                # The workflow of a job (a single task) has no schemas, so those of its TaskDef apply (09/E-1545).
-                if not (schemas := schemas_of(version)) and (task := task_of_job(version)):
-                    schemas = _task_schemas(connection, task)
-                connection.recent.put(key, schemas)
-            if is_job_by_name and not schemas and may_be_foreign(output, annotation):
-                return read_foreign(output, annotation)
+            writer = _writer_of_result(connection, run)
+            if task_by_name and not writer.schemas and may_be_foreign(output, annotation):
+                return read_foreign(output, annotation, task_by_name, encodes_files=writer.encodes_files)
             if has_other_names:
-                rename_result(output, annotation, schemas, is_declared=given is Any)
+                rename_result(output, annotation, writer.schemas, is_declared=given is Any)
     return read(output, annotation)

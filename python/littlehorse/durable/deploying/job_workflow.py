@@ -54,6 +54,7 @@ from littlehorse.model import (
     VariableDef,
     VariableValue,
     WfSpec,
+    WfSpecId,
 )
 from littlehorse.runs.fallback.names import named_task
 from littlehorse.runs.fallback.refusals import refusal_reason
@@ -75,6 +76,10 @@ EXACT_BRANCHES_MAX = 32
 
 Otherwise a caller that computes its timeouts would add versions without end.
 """
+
+_USUAL_START = "0-entrypoint-ENTRYPOINT"
+_START_WITH_FILES = "0-files-ENTRYPOINT"
+"""Name of the first node if the files of the jobs are base64. The contract has no field for that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,6 +232,7 @@ class JobWorkflow:
         """The task's own backoff. It is kept separately, because a branch without retries stores none."""
         self.call_rules = rules_by_name(wf_spec)
         self.has_expiry = EXPIRES in self._variables
+        self.encodes_files = encodes_files(wf_spec)
         self._required = {variable.var_def.name for variable in thread.variable_defs if variable.required}
 
     def request(self, job: Job) -> RunWfRequest | None:
@@ -260,6 +266,11 @@ class JobWorkflow:
         return RunWfRequest(
             wf_spec_name=id.name, major_version=id.major_version, revision=id.revision, variables=variables
         )
+
+
+def encodes_files(spec: WfSpec | PutWfSpecRequest) -> bool:
+    """Returns whether the files of a version's jobs are base64, unlike those that 0.4.0 has begun (03/E-6317)."""
+    return _START_WITH_FILES in _entrypoint(spec).nodes
 
 
 def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobWorkflow, RunWfRequest]:
@@ -321,6 +332,8 @@ def _register(
         branches.append(branch)
     has_expiry = bool(job.expiry_seconds) or (latest is not None and latest.has_expiry)
     wanted = _compile(name, task_def, branches, own, has_expiry)
+    if latest is None or _has_encoded_files(call, latest):
+        _mark_files(wanted)
     known_rules = [options.call_rules, PLAIN_CALLS if latest is None else latest.call_rules]
     if BINDING_INPUT in job.inputs or any(rules.needs_binding for rules in known_rules):
         _add_binding(wanted, is_masked=job.masks_binding or any(rules.is_masked for rules in known_rules))
@@ -360,6 +373,22 @@ def _register(
             return workflow, request
     # The stored version lacks the branch that was sent, because an older server has dropped a part of its backoff.
     raise ValueError(f"The jobs of {task_def.id.name} cannot have their backoff, because {NEEDS_UPGRADE}")
+
+
+def _has_encoded_files(call: Call, latest: JobWorkflow) -> bool:
+    """Returns whether the latest or the first version `encodes_files`. A client of 0.4.0 may have added the latest."""
+    first = WfSpecId(name=latest.wf_spec.id.name)
+    if latest.encodes_files or latest.wf_spec.id == first:
+        return latest.encodes_files
+    with ignoring(NOT_FOUND, PERMISSION_DENIED):
+        return encodes_files(call("GetWfSpec", first))
+    return False
+
+
+def _mark_files(request: PutWfSpecRequest) -> None:
+    nodes = _entrypoint(request).nodes
+    nodes[_START_WITH_FILES].CopyFrom(nodes[_USUAL_START])
+    del nodes[_USUAL_START]
 
 
 def register_if_missing(call: Call, workflow: str, *, creates: bool = True) -> None:
@@ -402,6 +431,7 @@ class _Interface(NamedTuple):
     has_result: bool
     retention_seconds: int | None
     failed_retention_seconds: int | None
+    encodes_files: bool
 
 
 def _interface(spec: WfSpec | PutWfSpecRequest) -> _Interface:
@@ -409,7 +439,7 @@ def _interface(spec: WfSpec | PutWfSpecRequest) -> _Interface:
     thread = _entrypoint(spec)
     has_result = any(node.exit.HasField("return_content") for node in thread.nodes.values())
     variables = [variable.var_def for variable in thread.variable_defs]
-    return _Interface(variables, has_result, _retention_seconds(spec), failed_retention_of(spec))
+    return _Interface(variables, has_result, _retention_seconds(spec), failed_retention_of(spec), encodes_files(spec))
 
 
 def _branches_of(thread: ThreadSpec) -> list[_Branch]:
