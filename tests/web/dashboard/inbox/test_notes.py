@@ -57,6 +57,10 @@ def test_a_card_has_the_words_without_the_markup() -> None:
     assert plain_text("# Invoice\nSee [it](https://a.example), **now**.\n* a\n* b") == "Invoice: See it, now. a b"
 
 
+def test_a_card_leaves_out_a_table() -> None:
+    assert plain_text("Pay this:\n\n| a | b |\n|---|---|\n| 1 | 2 |\n\nThanks.") == "Pay this: Thanks."
+
+
 def test_the_call_of_an_agent_is_no_markdown() -> None:
     """06/E-5746: its approver must see the exact arguments."""
     call = 'send(text="[a](https://a.example) **b**")'
