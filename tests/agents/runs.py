@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import json
 from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, redirect_stdout
 from functools import wraps
 from types import SimpleNamespace
 from typing import Any
 
 from littlehorse.agents import StepOptions
 from littlehorse.agents.definition import AgentDefinition
+from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient, AsyncRun, AsyncUserTask, Progress
 from littlehorse.model import ExponentialBackoffRetryPolicy
 from littlehorse.testing import async_until
@@ -110,6 +112,13 @@ async def failure(run: AsyncRun) -> str:
     """Returns why a run has failed."""
     assert await run.wait(timeout=90) == "ERROR"
     return await run.explain()
+
+
+async def log_of(run: AsyncRun) -> str:
+    """Returns what `lh runs logs` shows an operator."""
+    with redirect_stdout(io.StringIO()) as output:
+        assert await asyncio.to_thread(main, ["runs", "logs", str(run.id)]) == 0
+    return " ".join(output.getvalue().split())
 
 
 async def progress_of(run: AsyncRun) -> list[Progress]:

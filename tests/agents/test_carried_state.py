@@ -3,6 +3,7 @@
 import asyncio
 import io
 import json
+import time
 from array import array
 from collections import UserDict
 from collections.abc import Callable
@@ -22,7 +23,7 @@ from littlehorse.cli.main import main
 from littlehorse.config import LHConfig
 from tests.agents.libraries import Shop
 from tests.agents.provider import Provider
-from tests.agents.runs import PATIENT, Crashes, answer, failure, in_event_loop, open_form, started
+from tests.agents.runs import PATIENT, Crashes, answer, in_event_loop, log_of, open_form, started
 from tests.security.readable_data import caller_on, readable_data, rpcs_with
 
 pytestmark = pytest.mark.usefixtures("lh_server")
@@ -128,8 +129,8 @@ LOST_CHANGES = {
 
 @pytest.mark.parametrize("change", LOST_CHANGES.values(), ids=list(LOST_CHANGES))
 @in_event_loop
-async def test_a_lost_change_fails_before_the_next_effect(change: Callable[[Services], None]) -> None:
-    """11/E-6601."""
+async def test_a_lost_change_is_named_in_the_log(change: Callable[[Services], None]) -> None:
+    """11/E-6619: the run goes on, because it may not need the change."""
     shop = Shop()
 
     async def work(loop: Loop, prompt: str) -> None:
@@ -139,13 +140,14 @@ async def test_a_lost_change_fails_before_the_next_effect(change: Callable[[Serv
 
     async with started(partial(DurableLoop, work, deps=lambda _: Services([], {}, cart=[Item()]))) as run:
         await answer(run, {"approved": True})
-        assert "has changed cart in the dependencies" in await failure(run)
-    assert shop.effects == []
+        await run.result()
+        assert "has changed cart in the dependencies" in await log_of(run)
+    assert shop.effects == ["ordered"]
 
 
 @pytest.mark.parametrize("use", ["read", "shared", "cell", "column", "label"])
 @in_event_loop
-async def test_a_change_inside_a_table_fails_the_replay(use: str) -> None:
+async def test_a_change_inside_a_table_is_named(use: str) -> None:
     """11/E-6601: unless all runs share the table."""
     import pandas
 
@@ -167,10 +169,8 @@ async def test_a_change_inside_a_table_fails_the_replay(use: str) -> None:
     create = partial(DurableLoop, work, deps=lambda _: {"table": shared if use == "shared" else shared.copy()})
     async with started(create) as run:
         await answer(run, {"approved": True})
-        if use in ("read", "shared"):
-            assert await run.result() == "ordered"
-        else:
-            assert "has changed table in the dependencies" in await failure(run)
+        assert await run.result() == "ordered"
+        assert ("has changed table in the dependencies" in await log_of(run)) == (use not in ("read", "shared"))
 
 
 CONTAINERS: dict[str, tuple[Callable[[], object], Callable[[Any], object]]] = {
@@ -216,6 +216,13 @@ async def turn(create: Any, **inputs: object) -> tuple[object, Any]:
         return outcome, await run.variable("conversation")
 
 
+async def log_of_turn(create: Any, conversation: object) -> str:
+    """Returns the log of a run that continues a conversation, and completes."""
+    async with started(create, conversation=conversation) as run:
+        await run.result()
+        return await log_of(run)
+
+
 @dataclass
 class Booking:
     """The context of an agent."""
@@ -256,27 +263,49 @@ class Login:
     """A context that a function builds."""
 
     session: str | SecretStr = ""
+    expires_at: float = 0
+    calls: int = 0
 
 
 @pytest.mark.parametrize("kind", [str, SecretStr])
 @in_event_loop
 async def test_a_conversation_shows_no_text_that_only_the_context_has(kind: type, provider: Provider) -> None:
-    """11/E-6607: the next turn fails, unless the text is declared as a credential."""
+    """11/E-6607: the next turn logs in again, and misses the text unless it is declared as a credential."""
     import agents
 
     from littlehorse.openai_agents import DurableAgent
 
+    sessions = []
+
     @agents.function_tool
-    def log_in(context: agents.RunContextWrapper[Login]) -> str:
-        context.context.session = kind("open sesame")
+    def call(context: agents.RunContextWrapper[Login]) -> str:
+        login = context.context
+        if login.expires_at < time.time():
+            login.session, login.expires_at = kind("open sesame"), time.time() + 3600
+        login.calls += 1
+        sessions.append((login.calls, login.session))
         return "done"
 
-    create = partial(DurableAgent, agents.Agent(name="desk", model="fake", tools=[log_in]), deps=lambda _: Login())
-    provider.script = [[("log_in", {})]]
+    create = partial(DurableAgent, agents.Agent(name="desk", model="fake", tools=[call]), deps=lambda _: Login())
+    provider.script = [[("call", {})]]
     _, conversation = await turn(create)
-    outcome, _ = await turn(create, conversation=conversation)
-    assert ("lacks the field session" in str(outcome)) == (kind is str)
+    provider.script *= 2
+    assert ("lacks the field session" in await log_of_turn(create, conversation)) == (kind is str)
+    assert sessions == [(1, kind("open sesame")), (2, kind("open sesame"))]
     assert readers_of("sesame") == set()
+
+
+@pytest.mark.parametrize("stored", [{"is_lost": True}, {"json": "[4]"}], ids=["lost", "other type"])
+@in_event_loop
+async def test_a_turn_goes_on_without_a_field_that_does_not_fit(stored: object, provider: Provider) -> None:
+    """11/E-6619."""
+    import agents
+
+    from littlehorse.openai_agents import DurableAgent
+
+    create, provider.script = partial(DurableAgent, agents.Agent(name="desk", model="fake"), deps_type=Booking), []
+    conversation = {"messages": [], "state": {"workflow": "desk", "context": {"seat": stored}}}
+    assert "lacks the field seat" in await log_of_turn(create, conversation)
 
 
 class Notes(TypedDict):
@@ -297,11 +326,11 @@ def noting(value: object) -> Any:
 
 @pytest.mark.parametrize("value", [Booking("4A"), 600_000 * "x"], ids=["undeclared class", "large"])
 @in_event_loop
-async def test_a_lost_field_of_a_graph_fails_the_next_turn(value: object) -> None:
-    """11/E-6607: the first turn completes."""
+async def test_a_lost_field_of_a_graph_is_named_in_the_next_turn(value: object) -> None:
+    """11/E-6607: both turns complete."""
     result, conversation = await turn(partial(noting, value))
     assert list(result) == ["note"]
-    assert "lacks the field note" in (await turn(partial(noting, value), conversation=conversation))[0]
+    assert "lacks the field note" in await log_of_turn(partial(noting, value), conversation)
 
 
 @in_event_loop

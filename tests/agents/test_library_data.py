@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import argparse
 import io
-import json
 import logging
-import queue
 import random
-import sqlite3
 import threading
 from array import array
 from collections import ChainMap, UserDict
@@ -36,13 +33,10 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, rela
 
 from littlehorse.agents import DurableLoop, Loop
 from littlehorse.agents._built_deps import BuiltDeps
-from littlehorse.agents.failures import Unsupported
-from littlehorse.agents.journal import Record
 from littlehorse.agents.state_changes import StateChanges
 from tests.agents.libraries import Shop
-from tests.agents.runs import PATIENT, Crashes, answer, failure, in_event_loop, started
-
-Change = Callable[[Any], object]
+from tests.agents.replays import Change, recorded, replay
+from tests.agents.runs import PATIENT, Crashes, answer, in_event_loop, log_of, started
 
 
 @attrs.define
@@ -111,24 +105,11 @@ KINDS = {
 }
 
 
-def recorded(state: object, change: Callable[[], object]) -> Record:
-    """Returns what a step stores of a change."""
-    record: Record = {}
-    with StateChanges().observing({"deps": state}, record):
-        change()
-    stored: Record = json.loads(json.dumps(record))
-    return stored
-
-
 def replayed(build: Callable[[], Any], *changes: Change, is_built: bool = True) -> Any:
-    """Returns new dependencies after a replay of steps that have made these changes."""
-    first = build()
-    state = BuiltDeps(first, build) if is_built else first
-    records = [recorded(state, partial(change, first)) for change in changes]
-    second = build()
-    for record in records:
-        StateChanges().restore({"deps": BuiltDeps(second, build) if is_built else second}, record)
-    return second
+    """Returns new dependencies after a replay that has lost none of these changes."""
+    found = replay(build, *changes, is_built=is_built)
+    assert found.warnings == []
+    return found.deps
 
 
 @pytest.mark.parametrize("place", ["built", "own", "assigned", "whole"])
@@ -180,8 +161,9 @@ def test_a_shared_part_stays_shared() -> None:
 
 def test_one_of_two_equal_parts_is_not_guessed() -> None:
     """11/E-6616."""
-    with pytest.raises(Unsupported, match="new or changed"):
-        replayed(lambda: {"it": UserDict(a=lambda: 1, b=lambda: 2)}, lambda deps: deps["it"].pop("a"))
+    found = replay(lambda: {"it": UserDict(a=lambda: 1, b=lambda: 2)}, lambda deps: deps["it"].pop("a"))
+    assert list(found.deps["it"]) == ["a", "b"]
+    assert "new or changed" in found.warnings[0]
 
 
 RESOURCES = {
@@ -191,11 +173,9 @@ RESOURCES = {
         ),
         lambda it: it.get("http://shop.invalid"),
     ),
-    "connection": (lambda: sqlite3.connect(":memory:"), lambda it: it.execute("create table tea (size)")),
     "pool": (ThreadPoolExecutor, lambda it: it.submit(int).result()),
     "logger": (lambda: logging.Logger("shop"), lambda it: it.setLevel(logging.INFO)),
     "lock": (threading.Lock, lambda it: it.acquire()),
-    "queue": (queue.Queue, lambda it: it.put("tea")),
     "mock": (MagicMock, lambda it: it.pay(7)),
     "path": (lambda: Path("a", "b"), lambda it: (str(it), hash(it))),
 }
@@ -229,7 +209,7 @@ LOST = {
 @pytest.mark.usefixtures("lh_server")
 @pytest.mark.parametrize("name", LOST)
 @in_event_loop
-async def test_a_lost_change_fails_before_the_next_effect(name: str) -> None:
+async def test_a_lost_change_is_named_with_its_reason(name: str) -> None:
     """11/E-6616."""
     create, change, reason = LOST[name]
     shop = Shop()
@@ -241,8 +221,9 @@ async def test_a_lost_change_fails_before_the_next_effect(name: str) -> None:
 
     async with started(partial(DurableLoop, work, deps=lambda _: {"it": create()})) as run:
         await answer(run, {"approved": True})
-        assert reason in await failure(run)
-    assert shop.effects == []
+        await run.result()
+        assert reason in await log_of(run)
+    assert shop.effects == ["ordered"]
 
 
 @pytest.mark.usefixtures("lh_server")
@@ -343,7 +324,7 @@ def test_a_row_keeps_its_uncommitted_changes(
     assert (stored.status, stored.customer.name) == expected
 
 
-def test_an_uncommitted_relationship_fails_the_replay(load: Callable[[], SimpleNamespace]) -> None:
+def test_an_uncommitted_relationship_is_named(load: Callable[[], SimpleNamespace]) -> None:
     """11/E-6617."""
-    with pytest.raises(Unsupported, match=r"has changed order\.customer\.orders"):
-        replayed(load, lambda deps: deps.order.customer.orders.append(Order(id=8)))
+    found = replay(load, lambda deps: deps.order.customer.orders.append(Order(id=8)))
+    assert "has changed order.customer.orders" in found.warnings[0]

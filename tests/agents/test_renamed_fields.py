@@ -258,4 +258,4 @@ async def test_a_run_of_an_earlier_release_continues(
         release_line(cart_with("unrelated"), monkeypatch)
         await answer(run, {"approved": True})
         assert await run.result() == "ordered"
-    assert "began with 0.4.0" in caplog.text
+    assert ("began with 0.4.0" if change == "replaced field" else "has changed seen") in caplog.text

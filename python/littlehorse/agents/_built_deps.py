@@ -10,7 +10,9 @@ from __future__ import annotations
 import hashlib
 import json
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
 from enum import Enum
 from functools import cached_property
 from types import BuiltinFunctionType, MethodType, SimpleNamespace
@@ -20,23 +22,29 @@ from pydantic import BaseModel
 
 from littlehorse.agents._database_rows import (
     discard_change,
+    is_django_row,
     is_loaded_relation,
     is_mapped,
+    is_query_set,
     is_row,
     is_tracked_row,
+    loaded_rows,
     uncommitted_fields,
 )
 from littlehorse.agents._library_data import (
+    Surroundings,
     can_be_closed,
     encode_data,
     has_declared_fields,
     holds_data,
     ids_of_parts,
     is_applications,
+    is_connection,
     is_data,
     is_table,
     slots_of,
 )
+from littlehorse.agents._memory_state import encode_position, trace_of
 from littlehorse.agents.recorded_values import SECRETS, attributes_of, encode_exactly
 
 DEPTH_MAX = 4
@@ -47,6 +55,9 @@ ENTRIES_MAX = 256
 
 SHARED_BYTES_MAX = 64 * 1024
 """Size beyond which a field is compared in each step only if it belongs to the run. A shared cache may be huge."""
+
+TIMESTAMP_MIN = 1e9
+"""Number from which on a field may be a time in seconds since 1970. Few amounts are as large."""
 
 UNRECORDABLE = "unrecordable"
 """The only key of what stands for data that has no JSON form."""
@@ -98,6 +109,15 @@ class Part(NamedTuple):
         return self.holder if isinstance(self.holder, dict) else None
 
 
+@dataclass
+class _History:
+    """What the earlier comparisons of a pass have found."""
+
+    latest: Mapping[str, object] | None = None
+    describing: set[str] = field(default_factory=set)
+    """The flags and times that were set together with a new connection."""
+
+
 class BuiltDeps:
     """The data in the dependencies, by dotted paths. `rebuild` calls their function again, if they have one."""
 
@@ -110,10 +130,13 @@ class BuiltDeps:
         self._is_whole = is_collection and not isinstance(value, dict) and entries_max >= 0
         self._root = self._as_root(value)
         self._shared_parts: dict[str, frozenset[int]] = {}
+        self._history = _History()
 
     def with_whole_dicts(self) -> BuiltDeps:
         """Returns the same dependencies, in which only fields with an annotation have paths."""
-        return BuiltDeps(self.value, self._rebuild, entries_max=-1)
+        whole = BuiltDeps(self.value, self._rebuild, entries_max=-1)
+        whole._history = self._history
+        return whole
 
     def snapshot(self) -> Snapshot:
         """Returns what `change_since` compares. It is valid only in this process."""
@@ -130,17 +153,40 @@ class BuiltDeps:
         # The change of an object covers its fields.
         known = set(differing)
         outermost = [path for path in differing if known.isdisjoint(_holders_of(path)) and self.is_own(path)]
-        changed, deleted = {}, []
+        changed: dict[str, object] = {}
+        deleted, opened = [], []
         for path in outermost:
             part = self.find(path)
             assert part is not None  # `is_own` has found it
             if part.name not in _fields_of(part.holder):
                 deleted.append(path)
-            elif (
-                data := self._data_of_field(path, part.value)
-            ) is not _RESOURCE:  # a connection may be opened on first use
-                changed[path] = {UNRECORDABLE: True} if _has_only_key(data, UNRECORDABLE) else data
+            elif (data := self._data_of_field(path, part.value)) is _RESOURCE or self._is_client(part):
+                opened.append(path)  # a connection may be opened on first use
+            else:
+                changed[path] = {UNRECORDABLE: True} if is_unrecordable(data) else data
+        # A graph compares with the start of its run, so only the latest comparison shows what was changed together.
+        latest, self._history.latest = self._history.latest or old, new
+        recent = {path for path in outermost if new.get(path, _RESOURCE) != latest.get(path, _RESOURCE)}
+        for path in recent.intersection(changed) if opened else ():
+            if (part := self.find(path)) and self.may_describe(path, part.value, recent.intersection(opened)):
+                self._history.describing.add(path)
+        for path in self._history.describing.intersection(changed):
+            changed[path] = {UNRECORDABLE: True}
         return changed, sorted(deleted)
+
+    def may_describe(self, path: str, value: object, missing: Iterable[str]) -> bool:
+        """Returns whether a field may say that a missing field of its object is ready, as a flag or an expiry does.
+
+        Without that field, it would keep the program from filling the missing one again.
+        """
+        is_time = isinstance(value, datetime) or (isinstance(value, int | float) and value >= TIMESTAMP_MIN)
+        holders = (each.rpartition(".")[0] for other in missing for each in (other, self.field_of(other)))
+        return (is_time or isinstance(value, bool)) and path.rpartition(".")[0] in holders
+
+    def field_of(self, path: str) -> str:
+        """Returns a path without the keys of inner dicts, which may be secret."""
+        holders = (each for each in _holders_of(path) if not self._has_fields(_holder_in(self._root, f"{each}.")))
+        return next(holders, path)
 
     def find(self, path: str) -> Part | None:
         """Returns a field, also one that a step has added to an object. It loads the related rows on the way."""
@@ -156,12 +202,13 @@ class BuiltDeps:
         is_shared = self._is_same(part.value, _fields_of(_holder_in(self._twin, path)).get(part.name))
         return not is_shared and id(part.holder) not in self._shared
 
-    def shared_parts(self, path: str) -> frozenset[int]:
-        """Returns the ids of the objects that a second call of the function has in a field."""
+    def surroundings(self, path: str) -> Surroundings:
+        """Returns the objects that a second call of the function has in a field, and the rows around that field."""
         if path not in self._shared_parts:
             name = path.rpartition(".")[2].replace(_DOT, ".")
             self._shared_parts[path] = ids_of_parts(_fields_of(_holder_in(self._twin, path)).get(name))
-        return self._shared_parts[path]
+        holders = [self._root, *(_holder_in(self._root, f"{each}.") for each in _holders_of(path))]
+        return Surroundings(self._shared_parts[path], [each for each in holders if is_django_row(type(each))])
 
     @cached_property
     def _twin(self) -> object:
@@ -187,7 +234,7 @@ class BuiltDeps:
     def _is_same(self, value: object, other: object) -> bool:
         """Returns whether two runs have the same mutable object, or their own lists of such objects."""
         if value is other and not isinstance(value, tuple):
-            return isinstance(value, _COLLECTIONS) or self._has_fields(value) or _may_be_large(value)
+            return isinstance(value, _COLLECTIONS) or self._has_fields(value) or _has_state(value)
         if not (isinstance(value, (*_COLLECTIONS, tuple)) and type(other) is type(value)):
             return False
         items, others = _items_of(value), _items_of(other)
@@ -206,21 +253,34 @@ class BuiltDeps:
             else:
                 yield path, self._data_of_field(path, value)
 
+    def _is_client(self, part: Part) -> bool:
+        """Returns whether a field has an object with a connection of its own, and no collection for data."""
+        if not self._has_fields(part.value):
+            return False
+        known = set(map(id, _fields_of(part.holder).values()))
+        values = _fields_of(part.value).values()
+        has_connection = any(is_connection(each) and id(each) not in known and not trace_of(each) for each in values)
+        return has_connection and not any(isinstance(each, _COLLECTIONS) or is_data(type(each)) for each in values)
+
     def _is_record(self, value: object) -> bool:
         return type(value) is dict and len(value) <= self._entries_max and all(isinstance(key, str) for key in value)
 
     def _own_fields(self, holder: object) -> dict[str, object]:
         """Leaves out the private attributes of a library's classes, such as the caches of its clients."""
-        is_open = isinstance(holder, dict) or is_applications(type(holder))
+        is_open = (
+            isinstance(holder, dict) or is_applications(type(holder)) or (is_row(holder) and not is_tracked_row(holder))
+        )
         return {name: value for name, value in _fields_of(holder).items() if is_open or not name.startswith("_")}
 
     def _data_of_field(self, path: str, value: object) -> object:
         """Returns the record of a library's data, or of a value with such data; otherwise like `_data_of`."""
+        if (position := encode_position(value)) is not None:
+            return position
         if not (is_data(type(value)) or (self._is_whole and value is self.value)):
             data = self._data_of(value)
-            if not ((data is _RESOURCE or _has_only_key(data, UNRECORDABLE)) and holds_data(value)):
+            if not ((data is _RESOURCE or is_unrecordable(data)) and holds_data(value)):
                 return data
-        return encode_data(value, self.shared_parts(path))
+        return encode_data(value, self.surroundings(path))
 
     def _data_of(self, value: object, depth: int = DEPTH_MAX) -> object:
         """Returns the JSON of a value, or else what shows its changes, or _RESOURCE."""
@@ -229,7 +289,9 @@ class BuiltDeps:
         try:
             return encode_exactly(value)
         except _ENCODING_ERRORS:
-            if not depth or can_be_closed(type(value)):
+            if (trace := trace_of(value)) is not None:
+                return {UNRECORDABLE: trace}
+            if not depth or (can_be_closed(type(value)) and not _is_closable_data(value)):
                 return _RESOURCE
         if isinstance(value, (*_COLLECTIONS, tuple, frozenset)):
             parts = [self._data_of(item, depth - 1) for item in _items_of(value)]
@@ -260,13 +322,37 @@ def data_below(snapshot: Mapping[str, object], path: str) -> Snapshot:
     return {each: data for each, data in below.items() if not _has_only_key(data, _HOLDER, UNRECORDABLE)}
 
 
+def is_unrecordable(data: object) -> bool:
+    """Returns whether JSON only stands for data that has no JSON form."""
+    return _has_only_key(data, UNRECORDABLE)
+
+
+def stand_in_for(value: object) -> object:
+    """Returns what shows the changes of data that has no JSON form; None for a resource."""
+    holder = {"": value}
+    deps = BuiltDeps(holder, None)
+    data = deps._data_of(value)
+    return data if is_unrecordable(data) and not deps._is_client(Part(holder, "", value)) else None
+
+
 def _has_only_key(data: object, *keys: str) -> bool:
-    return isinstance(data, dict) and next(iter(data)) in keys
+    return isinstance(data, dict) and next(iter(data), None) in keys
 
 
 def _may_be_large(value: object) -> bool:
     """Returns whether a value is read only if it belongs to the run."""
     return is_table(type(value)) or is_data(type(value))
+
+
+def _has_state(value: object) -> bool:
+    """Returns whether changes are seen in an object that is no collection and has no fields."""
+    return _may_be_large(value) or trace_of(value) is not None
+
+
+def _is_closable_data(value: object) -> bool:
+    """Returns whether an object of the application has collections, but no connection."""
+    values = _fields_of(value).values() if is_applications(type(value)) else ()
+    return any(isinstance(each, _COLLECTIONS) for each in values) and not any(map(is_connection, values))
 
 
 def _digest_of_table(table: Any) -> str:
@@ -292,6 +378,8 @@ def _holder_in(root: object, path: str, *, may_load: bool = False) -> object:
 def _fields_of(holder: object) -> dict[str, object]:
     if is_tracked_row(holder):
         return uncommitted_fields(holder)
+    if is_query_set(type(holder)):
+        return loaded_rows(holder)
     fields = dict(holder) if isinstance(holder, dict) else attributes_of(holder)
     if not isinstance(holder, dict | BaseModel) and (
         has_declared_fields(type(holder)) or is_applications(type(holder))

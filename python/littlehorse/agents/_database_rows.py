@@ -1,7 +1,8 @@
 """Finds the data of a run in a row of an ORM, without importing that ORM (11/E-6617).
 
 A row of SQLAlchemy loads and drops its attributes as its session likes, and a replay reads it from the database again.
-Only what is not yet committed is therefore data of the run.
+Only what is not yet committed is therefore data of the run. A row of Django keeps whatever it has loaded, and does not
+know what has changed, so its related rows are data like its fields.
 """
 
 from __future__ import annotations
@@ -13,9 +14,24 @@ _STATE = "_sa_instance_state"
 
 
 def is_row(value: object) -> bool:
-    """Returns whether a value is a row of SQLAlchemy or of Django."""
-    model = getattr(sys.modules.get("django.db.models"), "Model", None)
-    return is_tracked_row(value) or (model is not None and issubclass(type(value), model))
+    """Returns whether a value is a row of SQLAlchemy, or has the data of rows of Django."""
+    return is_tracked_row(value) or is_django_row(type(value)) or is_query_set(type(value))
+
+
+def is_django_row(kind: type) -> bool:
+    """Returns whether a class is a model of Django, or the part of a row that has its related rows."""
+    module = sys.modules.get("django.db.models.base")
+    return issubclass(kind, (getattr(module, "Model", ()), getattr(module, "ModelState", ())))
+
+
+def is_query_set(kind: type) -> bool:
+    """Returns whether a class is a query of Django, which keeps the rows that it has loaded."""
+    return issubclass(kind, getattr(sys.modules.get("django.db.models.query"), "QuerySet", ()))
+
+
+def loaded_rows(query_set: object) -> dict[str, object]:
+    """Returns the only field of a query that is data. Reading it loads nothing."""
+    return {"_result_cache": vars(query_set).get("_result_cache")}
 
 
 def is_tracked_row(value: object) -> bool:

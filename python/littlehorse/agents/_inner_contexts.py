@@ -6,8 +6,9 @@ therefore restored only to fields that have begun with the same value as before 
 
 from __future__ import annotations
 
-from littlehorse.agents._built_deps import UNRECORDABLE, BuiltDeps, data_below
+from littlehorse.agents._built_deps import BuiltDeps, data_below, is_unrecordable
 from littlehorse.agents._library_data import can_restore_data, is_data_record
+from littlehorse.agents._memory_state import distance_to, is_position
 from littlehorse.agents._paths import digest_of
 from littlehorse.agents.journal import Record
 from littlehorse.agents.state_changes import StateChanges, change_since
@@ -33,7 +34,7 @@ class InnerContext:
         """Applies a change. Returns false, without an effect, if that is impossible."""
         if _START not in change or change[_START] != self._start_of(change):
             return False
-        if any(isinstance(value, dict) and UNRECORDABLE in value for value in change["set"].values()):
+        if any(map(is_unrecordable, change["set"].values())):
             return False
         if not all(self._can_restore(path, value) for path, value in change["set"].items()):
             return False
@@ -42,6 +43,8 @@ class InnerContext:
 
     def _can_restore(self, path: str, encoded: object) -> bool:
         part = self.state.find(path)
+        if part is not None and is_position(encoded):
+            return distance_to(encoded, part.value) is not None
         return part is None or not is_data_record(encoded) or can_restore_data(encoded, part.value)
 
     def _start_of(self, change: Record) -> str:

@@ -5,7 +5,7 @@ with its class, its attributes, and its content as a built-in container. None of
 
 Some parts cannot be recorded: a function, a lock, a client, or an object of an extension module. Such a part is *kept*:
 the restored object takes it from the present one, which must have an equal part. So is a part that all runs share,
-whose id is in the parameter `shared`.
+whose id is in `Surroundings.shared`.
 """
 
 from __future__ import annotations
@@ -23,13 +23,22 @@ from functools import cached_property, lru_cache, partial
 from io import BytesIO, StringIO
 from itertools import chain
 from random import Random, SystemRandom
-from types import BuiltinFunctionType, FunctionType, MemberDescriptorType, MethodType, ModuleType, SimpleNamespace
+from types import (
+    BuiltinFunctionType,
+    FunctionType,
+    GeneratorType,
+    MemberDescriptorType,
+    MethodType,
+    ModuleType,
+    SimpleNamespace,
+)
 from typing import Any, TypedDict, TypeVar
 from xml.etree.ElementTree import Element, ElementTree
 
 from google.protobuf.message import Message
 from pydantic import BaseModel
 
+from littlehorse.agents._database_rows import is_django_row, is_query_set, loaded_rows
 from littlehorse.agents.recorded_values import _class_named, _name_of, attributes_of, decode, encode_exactly
 from littlehorse.text.installed import is_in_library_folder
 
@@ -46,6 +55,7 @@ _PARTS = "parts"
 
 _WITH_JSON = (list, set, dict, deque, Counter, OrderedDict, defaultdict)
 _MUTATORS = ("__setitem__", "append", "add", "clear")
+_STORE_WRITERS = ("put", "mset", "add_documents", "upsert")
 _INTERFACE_MODULES = ("abc", "collections.abc", "typing")
 _TABLE_LIBRARIES = ("numpy", "pandas")
 _NAMED = (type, FunctionType, BuiltinFunctionType, MethodType, ModuleType)
@@ -53,6 +63,20 @@ _NAMED = (type, FunctionType, BuiltinFunctionType, MethodType, ModuleType)
 
 class Unrestorable(ValueError):
     """A recorded object has a part that this process cannot supply."""
+
+
+@dataclass(frozen=True)
+class Surroundings:
+    """The objects to which data may refer, but which are not its parts."""
+
+    shared: Collection[int] = ()
+    """The ids of the objects that all runs share."""
+
+    holders: Sequence[object] = ()
+    """The rows that contain the data, the outermost first. Related rows refer back to them."""
+
+
+_ALONE = Surroundings()
 
 
 class _Part(TypedDict):
@@ -146,11 +170,12 @@ def _cached(function: Callable[[type], Answer]) -> Callable[[type], Answer]:
 def is_data(kind: type) -> bool:
     """Returns whether the objects of a class are mutable data that has no JSON form and no declared fields.
 
-    These are the mutable collections of libraries, and their values that compare by content but cannot be hashed.
+    These are the mutable collections of libraries, their stores in memory, and their values that compare by content but
+    cannot be hashed.
     """
     if kind in _WITH_JSON or has_declared_fields(kind) or is_table(kind) or issubclass(kind, SystemRandom):
         return False
-    if issubclass(kind, _ALWAYS_DATA):
+    if issubclass(kind, _ALWAYS_DATA) or _is_memory_store(kind):
         return True
     bases = [each for each in kind.__mro__[:-1] if each.__module__ not in _INTERFACE_MODULES]
     members = {name for each in bases if not is_applications(each) for name in vars(each)}
@@ -163,10 +188,10 @@ def is_data(kind: type) -> bool:
 def holds_data(value: object, depth: int = SEARCH_DEPTH_MAX) -> bool:
     """Returns whether a value without a JSON form is a library's data, or a container or a record with such data."""
     kind = type(value)
-    if is_data(kind):
+    if is_data(kind) or is_django_row(kind):
         return True
     if _is_attrs(kind) or kind is SimpleNamespace:  # one with a connection is a client
-        return not any(can_be_closed(type(it)) and not is_data(type(it)) for it in _state_of(value).values())
+        return not any(map(is_connection, _state_of(value).values()))
     is_record = has_declared_fields(kind) and is_applications(kind)
     parts: Any = attributes_of(value) if is_record else value if kind in (*_WITH_JSON, tuple) else ()
     items: Collection[object] = parts.values() if isinstance(parts, dict) else parts
@@ -195,6 +220,19 @@ def can_be_closed(kind: type) -> bool:
     return any(callable(getattr(kind, name, None)) for name in ("close", "aclose"))
 
 
+def is_connection(value: object) -> bool:
+    """Returns whether an object seems to keep its state outside the process."""
+    return can_be_closed(type(value)) and not (is_data(type(value)) or type(value) is GeneratorType)
+
+
+@_cached
+def is_store(kind: type) -> bool:
+    """Returns whether a library's class has the methods of a store or a queue, and not those of a client."""
+    bases = [each for each in kind.__mro__ if not is_applications(each)]
+    members = {name for each in bases for name in vars(each)}
+    return not (members.isdisjoint(_STORE_WRITERS) or "post" in members or can_be_closed(kind))
+
+
 def slots_of(value: object) -> dict[str, object]:
     """Returns the attributes of an object that are not in its `__dict__`."""
     return {name: getattr(value, name) for name in _slot_names(type(value)) if hasattr(value, name)}
@@ -202,14 +240,14 @@ def slots_of(value: object) -> dict[str, object]:
 
 def ids_of_parts(value: object) -> frozenset[int]:
     """Returns the ids of the objects in a value, which must outlive them."""
-    encoder = _Encoder(value, ())
+    encoder = _Encoder(value, _ALONE)
     encoder.table()
     return encoder.ids()
 
 
-def encode_data(value: object, shared: Collection[int] = ()) -> dict[str, object]:
+def encode_data(value: object, around: Surroundings = _ALONE) -> dict[str, object]:
     """Returns the record of an object. That of a large one only shows whether the object has changed."""
-    record: dict[str, object] = {_PARTS: _Encoder(value, shared).table()}
+    record: dict[str, object] = {_PARTS: _Encoder(value, around).table()}
     text = json.dumps(record)
     return record if len(text) <= RECORD_BYTES_MAX else {_PARTS: hashlib.sha256(text.encode()).hexdigest()}
 
@@ -219,15 +257,15 @@ def is_data_record(encoded: object) -> bool:
     return isinstance(encoded, dict) and _PARTS in encoded
 
 
-def restore_data(record: Any, present: object, shared: Collection[int]) -> object:
+def restore_data(record: Any, present: object, around: Surroundings) -> object:
     """Returns a recorded object: `present` itself if it has that class. Raises Unrestorable, without an effect."""
-    return _Decoder(record, present, shared).restore()
+    return _Decoder(record, present, around).restore()
 
 
 def can_restore_data(record: object, present: object) -> bool:
     """Returns whether `restore_data` would succeed for an object without shared parts."""
     try:
-        _Decoder(record, present, ())
+        _Decoder(record, present, _ALONE)
     except Unrestorable:
         return False
     return True
@@ -236,9 +274,10 @@ def can_restore_data(record: object, present: object) -> bool:
 class _Encoder:
     """Lists the parts of an object. `kept` has the others, by what identifies them in any process."""
 
-    def __init__(self, root: object, shared: Collection[int]) -> None:
+    def __init__(self, root: object, around: Surroundings) -> None:
         self._root = root
-        self._shared = shared
+        self._shared = around.shared
+        self._holders = {id(each): number for number, each in enumerate(around.holders)}
         self._objects: list[object] = []
         self._numbers: dict[int, int] = {}
         self._modules: set[str] = set()
@@ -265,6 +304,8 @@ class _Encoder:
         if kind in (tuple, frozenset):
             items = value if kind is tuple else sorted(value, key=repr)
             return {kind.__name__: [self._reference(item) for item in items]}
+        if id(value) in self._holders:
+            return {"holder": self._holders[id(value)]}
         if id(value) in self._numbers:
             return {"part": self._numbers[id(value)]}
         if kind is MethodType and self._is_part(value.__self__) and _is_method_of_class(value):
@@ -299,11 +340,12 @@ class _Encoder:
 class _Decoder:
     """Creates the parts of a record, and resolves their references. Raises Unrestorable."""
 
-    def __init__(self, record: Any, present: object, shared: Collection[int]) -> None:
+    def __init__(self, record: Any, present: object, around: Surroundings) -> None:
         if isinstance(record[_PARTS], str):
             raise Unrestorable(f"it has more than {RECORD_BYTES_MAX:,} bytes")
         kept_counts, root, *parts = record[_PARTS]
-        encoder = _Encoder(present, shared)
+        self._holders = around.holders
+        encoder = _Encoder(present, around)
         encoder.table()
         self._kept = encoder.kept
         for key, count in kept_counts.items():
@@ -332,6 +374,10 @@ class _Decoder:
         match reference:
             case {"part": number}:
                 return self._objects[number]
+            case {"holder": number}:
+                if number >= len(self._holders):
+                    raise Unrestorable("it refers to a row that is missing")
+                return self._holders[number]
             case {"constant": encoded}:
                 return decode(encoded)
             case {"float": text}:
@@ -363,7 +409,8 @@ def _encode_constant(value: object) -> object:
 
 def _digest_of(value: object) -> str:
     """Returns what shows a change of a kept part. It is empty for a resource. Nothing is ever unpickled."""
-    if can_be_closed(type(value)):
+    is_lazy = is_query_set(type(value)) and None in loaded_rows(value).values()  # pickling would run the query
+    if can_be_closed(type(value)) or is_lazy:
         return ""
     try:
         return hashlib.sha256(pickle.dumps(value)).hexdigest()
@@ -375,11 +422,19 @@ def _can_be_part(kind: type, modules: Collection[str]) -> bool:
     """The other classes in the module of a collection are its internals, such as the links of a cache."""
     is_internal = kind.__module__ in modules and not can_be_closed(kind)
     is_known = kind in _WITH_JSON or is_data(kind) or has_declared_fields(kind) or is_internal
-    return is_known and _base_of(kind) is not None
+    return (is_known or is_django_row(kind)) and _base_of(kind) is not None
+
+
+def _is_memory_store(kind: type) -> bool:
+    """Only its name says that a store has nothing outside the process, so that its attributes may be replaced."""
+    return is_store(kind) and any("InMemory" in each.__name__ and not is_applications(each) for each in kind.__mro__)
 
 
 def _modules_of(kind: type) -> set[str]:
-    libraries = {each.__module__ for each in kind.__mro__ if is_data(each) and not is_applications(each)}
+    """The entries of a store are defined with its interface."""
+    libraries = {
+        each.__module__ for each in kind.__mro__ if (is_data(each) or is_store(each)) and not is_applications(each)
+    }
     return libraries - {"builtins"}
 
 
@@ -387,6 +442,8 @@ def _create(part: _Part, modules: Collection[str]) -> object:
     kind = _class_named(part["kind"])
     if kind is None or not _can_be_part(kind, modules):
         raise Unrestorable(f"the class {part['kind'].replace(':', '.')} is missing")
+    if _is_memory_store(kind):
+        raise Unrestorable("it has a new store, which other runs may share")
     base: Any = _base_of(kind)
     if base is Message:
         return kind()
@@ -398,7 +455,8 @@ def _create(part: _Part, modules: Collection[str]) -> object:
 
 def _has_layout_of(value: object, part: _Part) -> bool:
     has_other_items = isinstance(value, array) and [value.typecode] != part["content"][:1]
-    return _name_of(type(value)) == part["kind"] and not has_other_items
+    may_be_other_row = is_django_row(type(value))  # another field may still refer to the present one
+    return _name_of(type(value)) == part["kind"] and not (has_other_items or may_be_other_row)
 
 
 def _state_of(value: object) -> dict[str, object]:

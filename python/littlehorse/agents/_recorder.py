@@ -362,9 +362,10 @@ class StepRecorder:
         return result
 
     async def _restore(self, record: Record) -> None:
+        journal = self._steps.journal
         try:
-            self._changes.restore({"deps": self._deps_state}, record, is_strict=self._steps.journal.has_paths)
-        except (Unsupported, Renamed) as error:
+            journal.warn(*self._changes.restore({"deps": self._deps_state}, record, is_strict=journal.has_paths))
+        except Renamed as error:
             await self._steps.interrupt(error)
 
     async def _require_whole_result(self, step: Step, record: Record) -> None:

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 from collections import Counter
 from typing import Any, NotRequired, TypedDict
 
@@ -41,6 +42,8 @@ from littlehorse.values.notes.format import Kind, decode_notes, encode_notes, no
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.calling.masked_texts import MaskedTexts
 from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES, is_refused_for_its_size, truncate_text
+
+_log = logging.getLogger("littlehorse.worker")
 
 Record = dict[str, Any]
 Entry = dict[str, Any]
@@ -105,6 +108,8 @@ class Journal:
         """Tools that may have had their effects, whatever has become of them."""
         self.failed_attempts = Counter[str]()
         self.failure: dict[str, str] = {}
+        self.warnings: list[str] = []
+        """What `warn` has said in this pass."""
         self.size = 0
         """Number of bytes in all checkpoints."""
 
@@ -136,6 +141,14 @@ class Journal:
         entry = {"end": key, "record": record}
         self._apply(entry)
         self._notes.append(entry)
+
+    def warn(self, *texts: str) -> None:
+        """Says in the logs of the task and of the worker that the run goes on without a value (11/E-6619)."""
+        for text in map(self._masked.mask, texts):
+            if text not in self.warnings:
+                self.warnings.append(text)
+                self._context.log(f"Warning: {text}")
+                _log.warning("Run %s: %s", run_name(self._context.wf_run_id), text)
 
     @property
     def has_paths(self) -> bool:

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-import logging
-from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping
+import json
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from dataclasses import is_dataclass
 from typing import Any
 
 from pydantic import BaseModel
 from pydantic_core import PydanticSerializationError
 
-from littlehorse.agents._built_deps import UNRECORDABLE, BuiltDeps
+from littlehorse.agents._built_deps import DEPTH_MAX, UNRECORDABLE, BuiltDeps, is_unrecordable, stand_in_for
 from littlehorse.agents._library_data import (
+    Surroundings,
     Unrestorable,
     encode_data,
     holds_data,
@@ -20,12 +22,16 @@ from littlehorse.agents._library_data import (
     is_data_record,
     restore_data,
 )
+from littlehorse.agents._memory_state import encode_position, is_position, restore_position
 from littlehorse.agents._renamed_fields import Renamed, layout_of, present_path
-from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.journal import IS_SECRET, Record
 from littlehorse.agents.recorded_values import attributes_of, decode, encode, encode_state, require_whole_instances
 
-_log = logging.getLogger("littlehorse.worker")
+CHANGE_BYTES_MAX = 1024 * 1024
+"""Size up to which a change of built dependencies is recorded. It shares a checkpoint with the result of its step."""
+
+_NO_RECORD = "it cannot be recorded, is too large, or may describe a new connection"
+_DESCRIBES_MISSING = "it may describe another field that is not restored"
 
 _UNRECORDABLE = (PydanticSerializationError, ValueError, RecursionError)
 
@@ -57,12 +63,16 @@ class StateChanges:
                 if change := change_since(old, targets[name]):
                     record[name] = {"version": self.next_version(), **change}
 
-    def restore(self, targets: Mapping[str, object], record: Record, *, is_strict: bool = True) -> None:
-        """Applies the recorded changes of a step. If one is lost, raises Unsupported or Renamed, or else logs that."""
+    def restore(self, targets: Mapping[str, object], record: Record, *, is_strict: bool = True) -> list[str]:
+        """Applies the recorded changes of a step, and returns a warning for each that is lost (11/E-6619).
+
+        If it `is_strict`, raises Renamed for a field that a release has renamed.
+        """
+        warnings: list[str] = []
         for name, target in targets.items():
             if name in record:
-                with _reporting_loss(is_strict):
-                    self._restore(name, target, record[name], is_strict)
+                warnings += self._restore(name, target, record[name], is_strict)
+        return warnings
 
     def advance(self, name: str, key: str, version: int) -> bool:
         """Notes that a field has this version. Returns false if it already has a later one."""
@@ -70,35 +80,55 @@ class StateChanges:
         self._versions[name, key] = max(self._versions.get((name, key), 0), version)
         return self._versions[name, key] == version
 
-    def _restore(self, name: str, target: Any, change: Record, is_strict: bool) -> None:
+    def _restore(self, name: str, target: Any, change: Record, is_strict: bool) -> list[str]:
         if "set" not in change:
-            raise Unsupported(
-                "A step has changed the dependencies, and the server gives these changes only to the run that made "
-                "them. Start a new run. If this is no rerun, upgrade the servers and rescue it"
-            )
-        change = _with_present_names(target, change, is_strict)
-        for key in [*change["set"], *change["deleted"]]:
+            return [
+                "The run continues without what its steps have changed in the dependencies, because the server gives "
+                "these changes only to the run that made them. If it needs them, start a new run. If this is no "
+                "rerun, upgrade the servers"
+            ]
+        warnings: list[str] = []
+        values = _with_present_names(target, change, warnings, is_strict)
+        lost = dict.fromkeys(change.get("lost", ()), _NO_RECORD)
+        # Whether a flag is restored depends on the fields that may be lost, so these come first.
+        for key in [*sorted(values, key=lambda key: not _may_be_lost(values[key])), *change["deleted"]]:
             if not self.advance(name, key, change["version"]):
                 continue
-            if isinstance(target, BuiltDeps):
-                with _reporting_loss(is_strict):
-                    _restore_built(target, key, change)
-            elif key in change["set"]:
-                with _reporting_loss(is_strict):
-                    _assign(target, key, _decode_field(key, change["set"][key], _fields(target).get(key)))
-            else:
-                _holder(target, key).pop(key, None)
+            try:
+                if isinstance(target, BuiltDeps):
+                    _restore_built(target, key, values, lost)
+                elif key in values:
+                    _assign(target, key, _decode_field(values[key], _fields(target).get(key)))
+                else:
+                    _holder(target, key).pop(key, None)
+            except Unrestorable as error:
+                lost[key] = str(error)
+        return warnings + [_warning_of_loss(target, key, reason) for key, reason in lost.items()]
 
 
 def change_since(old: Mapping[str, object], target: object) -> Record:
     """Returns how a value differs from an earlier snapshot; empty if it does not."""
     if isinstance(target, BuiltDeps):
         changed, deleted = target.change_since(old)
-        return _change(target.value, changed, deleted) | {IS_SECRET: True} if changed or deleted else {}
+        return _change(target.value, _within_limit(changed), deleted) | {IS_SECRET: True} if changed or deleted else {}
     new = snapshot(target)
-    changed = {key: value for key, value in new.items() if key not in old or old[key] != value}
-    deleted = sorted(old.keys() - new.keys())
-    return _change(target, changed, deleted) if changed or deleted else {}
+    differing = {key: value for key, value in new.items() if key not in old or old[key] != value}
+    lost = sorted(key for key, value in differing.items() if is_unrecordable(value))
+    changed = {key: value for key, value in differing.items() if key not in lost}
+    # A value that has lost its JSON form is deleted, so that no step reads the outdated one.
+    deleted = sorted((old.keys() - new.keys()) | {key for key in lost if key in old and not _may_be_lost(old[key])})
+    return _change(target, changed, deleted) | ({"lost": lost} if lost else {}) if differing or deleted else {}
+
+
+def _within_limit(changed: Mapping[str, object]) -> dict[str, object]:
+    """Gives up the largest fields, such as a cache, which would fail the step."""
+    sizes = {path: len(json.dumps(json.dumps(data))) for path, data in changed.items()}  # the journal stores a text
+    kept, total = dict(changed), 0
+    for path in sorted(sizes, key=sizes.__getitem__):
+        total += sizes[path]
+        if total > CHANGE_BYTES_MAX:
+            kept[path] = {UNRECORDABLE: True}
+    return kept
 
 
 def _change(root: object, changed: Mapping[str, object], deleted: list[str]) -> Record:
@@ -106,57 +136,63 @@ def _change(root: object, changed: Mapping[str, object], deleted: list[str]) -> 
     return {"set": changed, "deleted": deleted} | ({"declared": layout} if layout else {})
 
 
+def _warning_of_loss(target: object, path: str, reason: str) -> str:
+    field = (target.field_of(path) if isinstance(target, BuiltDeps) else path).replace("\0", ".").strip(".")
+    return (
+        f"A step has changed {field or 'an item'} in the dependencies, and the run continues without that change, "
+        f"because {reason}. If later steps need it, store it outside the worker, or keep it as JSON data, or as "
+        "dataclasses or Pydantic models that are defined at the top level of a module"
+    )
+
+
 @contextmanager
-def _reporting_loss(is_strict: bool) -> Iterator[None]:
+def _reporting_rename(warnings: list[str], is_strict: bool) -> Iterator[None]:
     """Lets a run of 0.4.0 go on as it would have then, because it may never read the lost value (11/E-6614)."""
     try:
         yield
-    except (Unsupported, Renamed) as error:
+    except Renamed as error:
         if is_strict:
             raise
-        _log.warning("A run that began with 0.4.0 continues, although a new run would fail here: %s", error)
+        warnings.append(f"A run that began with 0.4.0 continues, although a new run would fail here: {error}")
 
 
-def _with_present_names(target: object, change: Record, is_strict: bool) -> Record:
-    """Raises Renamed if a release has renamed a changed field without an alias."""
+def _with_present_names(target: object, change: Record, warnings: list[str], is_strict: bool) -> dict[str, object]:
+    """Returns the recorded values. Raises Renamed if a release has renamed a changed field without an alias."""
     root, layout = target.value if isinstance(target, BuiltDeps) else target, change.get("declared", {})
-    with _reporting_loss(is_strict):
+    with _reporting_rename(warnings, is_strict):
         require_whole_instances(list(change["set"].values()))
     present = {}
     for path, value in change["set"].items():
-        with _reporting_loss(is_strict):
+        with _reporting_rename(warnings, is_strict):
             present[present_path(root, path, layout)] = value
-    return change | {"set": present}
+    return present
 
 
-def _restore_built(deps: BuiltDeps, path: str, change: Record) -> None:
-    encoded = change["set"].get(path)
-    if isinstance(encoded, dict) and UNRECORDABLE in encoded:
-        raise Unsupported(
-            f"A step has changed {path} in the dependencies, whose objects cannot be recorded. Use JSON data, or "
-            "dataclasses and Pydantic models that are defined at the top level of a module. Create a service in the "
-            "function that builds the dependencies"
-        )
-    if (part := deps.find(path)) is None:  # a release has removed the object
+def _may_be_lost(encoded: object) -> bool:
+    return is_unrecordable(encoded) or is_data_record(encoded) or is_position(encoded)
+
+
+def _restore_built(deps: BuiltDeps, path: str, values: Mapping[str, object], lost: Iterable[str]) -> None:
+    """Raises Unrestorable."""
+    encoded = values.get(path)
+    if is_unrecordable(encoded):
+        raise Unrestorable(_NO_RECORD)
+    if (part := deps.find(path)) is None:  # the object is lost or a client, or a release has removed it
         return
-    if path in change["set"]:
-        shared = deps.shared_parts(path) if is_data_record(encoded) else ()
-        part.assign(_with_factory(_decode_field(path, encoded, part.value, shared), part.value))
-    else:
+    if path not in values:
         part.delete()
+        return
+    value = _decode_field(encoded, part.value, deps.surroundings(path) if is_data_record(encoded) else None)
+    if deps.may_describe(path, value, lost):
+        raise Unrestorable(_DESCRIBES_MISSING)
+    part.assign(_with_factory(value, part.value))
 
 
-def _decode_field(path: str, encoded: object, present: object, shared: Collection[int] = ()) -> object:
-    """Returns the recorded value of a field, which may be the present object with its recorded content."""
-    if not is_data_record(encoded):
-        return decode(encoded)
-    try:
-        return restore_data(encoded, present, shared)
-    except Unrestorable as error:
-        raise Unsupported(
-            f"A step has changed {path} in the dependencies, which cannot be restored, because {error}. Keep such "
-            "changes as JSON data, or store the object elsewhere"
-        ) from error
+def _decode_field(encoded: object, present: object, around: Surroundings | None = None) -> object:
+    """Returns the recorded value of a field, which may be the present object. Raises Unrestorable."""
+    if is_position(encoded):
+        return restore_position(encoded, present)
+    return restore_data(encoded, present, around or Surroundings()) if is_data_record(encoded) else decode(encoded)
 
 
 def _with_factory(value: object, old: object) -> object:
@@ -179,12 +215,13 @@ def snapshot(target: Any) -> dict[str, Any]:
     """Returns the JSON of each part of a value that can change."""
     if isinstance(target, BuiltDeps):
         return target.snapshot()
-    found = {}
+    found: dict[str, Any] = {}
     for key, value in _fields(target).items():
         if is_data(type(value)):
             found[key] = encode_data(value)
             continue
-        if isinstance(value, Iterator):
+        if (position := encode_position(value)) is not None:
+            found[key] = position
             continue
         try:
             found[key] = encode_state(value)
@@ -193,9 +230,22 @@ def snapshot(target: Any) -> dict[str, Any]:
             if holds_data(value):
                 found[key] = encode_data(value)
                 continue
-            with suppress(*_UNRECORDABLE):  # a resource, such as a connection, is no state of the run
-                found[key] = encode(value)
+            if not _has_iterator(value):
+                with suppress(*_UNRECORDABLE):
+                    found[key] = encode(value)
+                    continue
+            if (stand_in := stand_in_for(value)) is not None:  # a resource is no state of the run
+                found[key] = stand_in
     return found
+
+
+def _has_iterator(value: object, depth: int = DEPTH_MAX) -> bool:
+    """Returns whether writing a value as JSON would consume an iterator."""
+    if isinstance(value, Iterator):
+        return True
+    parts = attributes_of(value) if is_dataclass(type(value)) else value
+    items = parts.values() if isinstance(parts, dict) else parts if isinstance(parts, list | tuple | deque) else ()
+    return depth > 0 and any(_has_iterator(item, depth - 1) for item in list(items))
 
 
 def _holder(target: Any, key: str) -> dict[Any, Any]:

@@ -16,7 +16,6 @@ from langgraph.checkpoint.base import CheckpointTuple, empty_checkpoint
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 
 from littlehorse.agents._renamed_fields import require_no_rename
-from littlehorse.agents.failures import Unsupported
 from littlehorse.langgraph._stored_classes import classes_in, require_same_classes
 from littlehorse.langgraph.checkpointer import JournalCheckpointer
 from littlehorse.langgraph.recorded_calls import GraphLoop
@@ -82,18 +81,22 @@ class CarriedState:
                     space -= len(json.dumps(text))
         loop._carried = ({"fields": kept, _DECLARED: self._names} if kept else {}) | ({"lost": lost} if lost else {})
 
+    def warn_of_lost_fields(self, loop: GraphLoop) -> None:
+        """Names the fields that the conversation lacks. The graph may never read them (11/E-6619)."""
+        for name in loop._carried.get("lost", ()):
+            loop._steps.journal.warn(
+                f"The conversation lacks the field {name} of the graph's state, and the run continues without it. If "
+                f"later turns need it, name its class in its annotation, and keep the state below {STATE_BYTES_MAX:,} "
+                "bytes"
+            )
+
     async def restore(
         self, loop: GraphLoop, checkpointer: JournalCheckpointer, config: RunnableConfig, *, has_messages: bool
     ) -> None:
-        """Stores the state of the conversation as the first checkpoints. Raises Unsupported if a part is lost.
+        """Stores the state of the conversation as the first checkpoints.
 
         Without `has_messages`, the input of the graph has the earlier messages.
         """
-        if lost := loop._carried.get("lost"):
-            raise Unsupported(
-                f"The conversation lacks the field {lost[0]} of the graph's state, which was too large or had a class "
-                "that its annotation does not name. Remove `lost` from the conversation's `state` to go on without it"
-            )
         inline = InlineValues(loop._steps.journal)
         states = {
             namespace: {name: inline.decode(json.loads(text), self._serde) for name, text in fields.items()}

@@ -29,6 +29,7 @@ from pydantic_core import to_jsonable_python
 from littlehorse.agents._inner_langchain import arguments_of, variant_of
 from littlehorse.agents._paths import digest_of, enclosing_step
 from littlehorse.agents.failures import Diverged, Unsupported
+from littlehorse.agents.journal import Record
 from littlehorse.agents.loop import Loop, Result
 from littlehorse.agents.state_changes import change_since, snapshot
 from littlehorse.agents.step_context import StepContext
@@ -89,14 +90,21 @@ class GraphLoop(Loop):
     async def restore_context(self) -> None:
         """Repeats what the finished nodes have changed in the context, because they do not run again."""
         self._first_context = snapshot(self._deps_state)
-        await self._restore(self._steps.journal.records.get(_CONTEXT, {}))
+        record = self._steps.journal.records.get(_CONTEXT, {})
+        self._steps.journal.warn(*record.get("warnings", ()))
+        await self._restore(record)
+        if record:  # the next node must not seem to have made these changes
+            change_since(self._first_context, self._deps_state)
 
     def note_context(self) -> None:
         """Stores all changes of the context so far with the next checkpoint."""
         change = change_since(self._first_context, self._deps_state) or {"set": {}, "deleted": []}
         noted = self._steps.journal.records.get(_CONTEXT, {}).get("deps", {"set": {}, "deleted": []})
-        if any(noted[part] != change[part] for part in ("set", "deleted")):
-            self._steps.journal.note(_CONTEXT, {"deps": {"version": self._changes.next_version(), **change}})
+        if any(noted.get(part) != change.get(part) for part in ("set", "deleted", "lost")):
+            record: Record = {"deps": {"version": self._changes.next_version(), **change}}
+            if warnings := self._steps.journal.warnings:  # this record lacks what is lost, and a crash drops the log
+                record["warnings"] = list(warnings)
+            self._steps.journal.note(_CONTEXT, record)
 
     def from_thread(self, call: Coroutine[Any, Any, Result]) -> Result:
         """Waits for a step in the thread of a node without `async`."""

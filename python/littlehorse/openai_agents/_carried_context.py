@@ -3,7 +3,8 @@
 The conversation is an input, so its values name no classes. Each field is read as the type that the context declares.
 
 Every reader of the run sees the conversation, and a context that a function has built may have credentials. Of such a
-context, the conversation therefore carries only texts that its messages show anyway.
+context, the conversation therefore carries only texts that its messages show anyway. The next run goes on without any
+other, and warns: a token is simply fetched again, but a booking's id would be missed.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ from dataclasses import is_dataclass
 from enum import Enum
 from typing import Any, NotRequired, TypedDict, get_type_hints
 
-from pydantic import BaseModel, PydanticUserError, TypeAdapter
+from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 
-from littlehorse.agents._built_deps import BuiltDeps, Part, data_below
+from littlehorse.agents._built_deps import BuiltDeps, Part, data_below, is_unrecordable
+from littlehorse.agents._memory_state import is_position
 from littlehorse.agents._paths import digest_of
 from littlehorse.agents._renamed_fields import Layout, present_path, with_present_names
-from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.recorded_values import SECRETS, attributes_of
 
 
@@ -40,8 +41,10 @@ class CarriedContext:
         self._given = context.snapshot()
         self._shows_digests = shows_digests
 
-    def restore(self, fields: Mapping[str, CarriedField], layout: Layout) -> None:
-        """Repeats the changes of earlier runs. Raises Unsupported or Renamed if one of them is lost."""
+    def restore(self, fields: Mapping[str, CarriedField], layout: Layout) -> list[str]:
+        """Repeats the changes of earlier runs, and returns a warning for each that is lost. Raises Renamed."""
+        lost = []
+        values: dict[str, tuple[Part, object]] = {}
         for old_path, field in fields.items():
             path = present_path(self._context.value, old_path, layout)
             given = {old_path + each.removeprefix(path): data for each, data in data_below(self._given, path).items()}
@@ -50,24 +53,38 @@ class CarriedContext:
             if part is None or is_replaced or not self._context.is_own(path):
                 continue
             if field.get("is_lost"):
-                raise Unsupported(
-                    f"The conversation lacks the field {path} of the context, whose value did not fit its annotation, "
-                    "or had a text that no message shows. Make a credential a SecretStr, and let a tool return any "
-                    "other text. Remove that field from the conversation's `state` to go on without it"
-                )
-            if "json" in field:
-                data = with_present_names(json.loads(field["json"]), _annotation_of(part))
-                part.assign(TypeAdapter[Any](_annotation_of(part)).validate_json(json.dumps(data), by_name=True))
-            else:
+                lost.append(path)
+            elif "json" not in field:
                 part.delete()
+            else:
+                try:
+                    values[path] = part, _read(field["json"], _annotation_of(part))
+                except (PydanticUserError, ValidationError):  # a release has changed the annotation
+                    lost.append(path)
+        for path, (part, value) in values.items():
+            if self._context.may_describe(path, value, lost):
+                lost.append(path)
+            else:
+                part.assign(value)
+        return [
+            f"The conversation lacks the field {path} of the context, and the run continues without it. Its value did "
+            "not fit its annotation, had a text that no message shows, or was a flag or a time beside such a field. "
+            "If later turns need it, annotate its type, and let a tool return its text. Make a credential a SecretStr"
+            for path in lost
+        ]
 
     def changes(self, shown: str | None) -> dict[str, CarriedField]:
         """Returns how the context differs from the given one. With `shown`, all its texts must occur there."""
         changed, deleted = self._context.change_since(self._given)
         fields = {path: CarriedField() for path in deleted}
-        for path in changed:
-            part = self._context.find(path)
-            if part is None or isinstance(part.value, SECRETS):  # the function gives the next run its credentials
+        parts = {path: part for path in changed if (part := self._context.find(path))}
+        secrets = [path for path, part in parts.items() if isinstance(part.value, SECRETS)]
+        for path, part in parts.items():
+            if path in secrets:  # the function gives the next run its credentials
+                continue
+            is_lost = is_unrecordable(changed[path]) or is_position(changed[path])
+            if is_lost or self._context.may_describe(path, part.value, secrets):
+                fields[path] = CarriedField(is_lost=True)
                 continue
             field = _field_of(part)
             is_shown = shown is None or "json" not in field or all(text in shown for text in texts_in(part.value))
@@ -88,6 +105,11 @@ def texts_in(value: object) -> Iterator[str]:
     elif isinstance(value, Collection):
         for item in value.items() if isinstance(value, Mapping) else value:
             yield from texts_in(item)
+
+
+def _read(text: str, annotation: Any) -> object:
+    data = with_present_names(json.loads(text), annotation)
+    return TypeAdapter[Any](annotation).validate_json(json.dumps(data), by_name=True)
 
 
 def _field_of(part: Part) -> CarriedField:

@@ -49,11 +49,11 @@ class AgentLoop(Loop):
     _has_earlier_deps = False
 
     def restore_context(self, context: CarriedContext) -> None:
-        """Continues with the context of the conversation. Raises Renamed or Unsupported."""
+        """Continues with the context of the conversation. Raises Renamed."""
         layout = self._carried.get("declared", {})
         for name in self._given_names() if self._has_earlier_deps else ():
             present_path(self.deps, name, layout)
-        context.restore(self._carried.get("context", {}), layout)
+        self._steps.journal.warn(*context.restore(self._carried.get("context", {}), layout))
 
     def declared_fields(self, changed: Iterable[str]) -> dict[str, list[str]]:
         """Returns what lets the next run notice that a field of the context was renamed."""

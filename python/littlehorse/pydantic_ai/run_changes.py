@@ -17,7 +17,7 @@ from pydantic_ai import RunContext, RunUsage, UserError
 from pydantic_ai.run import PendingMessage, PendingMessageQueue  # type: ignore[attr-defined]
 
 from littlehorse.agents._built_deps import BuiltDeps
-from littlehorse.agents.journal import Record
+from littlehorse.agents.journal import Journal, Record
 from littlehorse.agents.recorded_values import decode, encode
 from littlehorse.agents.state_changes import StateChanges
 from littlehorse.pydantic_ai.compaction_requests import encode_compaction, pending_compaction, restore_compaction
@@ -79,12 +79,12 @@ class InFlightGuard:
 class RunChanges:
     """The changes of all tool calls in one pass through the loop.
 
-    Parameters: `deps_state` is the part of the dependencies that belongs to the run, and `is_strict` says whether a
-    lost change fails the replay.
+    Parameters: `deps_state` is the part of the dependencies that belongs to the run, and `journal` gets the
+    warnings about lost changes.
     """
 
-    def __init__(self, deps_state: object, *, is_strict: bool) -> None:
-        self._is_strict = is_strict
+    def __init__(self, deps_state: object, journal: Journal) -> None:
+        self._journal = journal
         self.deps_state = deps_state
         self.state = StateChanges()
 
@@ -129,7 +129,7 @@ class RunChanges:
         for method, arguments in record.get("queue", ()):
             getattr(ctx.pending_messages, method)(*decode(arguments))
         targets = {name: self._targets(ctx)[name] for name in _CHANGING_FIELDS}
-        self.state.restore(targets, record, is_strict=self._is_strict)
+        self._journal.warn(*self.state.restore(targets, record, is_strict=self._journal.has_paths))
         if "compaction" in record and self.state.advance("compaction", "", record["compaction"]["version"]):
             restore_compaction(ctx, record["compaction"])
         if "cancels" in record:

@@ -1,0 +1,40 @@
+"""Records and replays the changes of dependencies, without a server."""
+
+import json
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NamedTuple
+
+from littlehorse.agents._built_deps import BuiltDeps
+from littlehorse.agents.journal import Record
+from littlehorse.agents.state_changes import StateChanges
+
+Change = Callable[[Any], object]
+
+
+class Replay(NamedTuple):
+    """New dependencies after a replay, and what it has said about them."""
+
+    deps: Any
+    warnings: list[str]
+
+
+def recorded(state: object, change: Callable[[], object]) -> Record:
+    """Returns what a step stores of a change."""
+    record: Record = {}
+    with StateChanges().observing({"deps": state}, record):
+        change()
+    stored: Record = json.loads(json.dumps(record))
+    return stored
+
+
+def replay(build: Callable[[], Any], *changes: Change, is_built: bool = True) -> Replay:
+    """Replays steps that have made these changes."""
+    first = build()
+    state = BuiltDeps(first, build) if is_built else first
+    records = [recorded(state, partial(change, first)) for change in changes]
+    found = Replay(build(), [])
+    for record in records:
+        target = BuiltDeps(found.deps, build) if is_built else found.deps
+        found.warnings.extend(StateChanges().restore({"deps": target}, record))
+    return found

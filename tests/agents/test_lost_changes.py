@@ -1,0 +1,372 @@
+"""A replay restores the state that only a worker's memory has, or warns and goes on (11/E-6618, E-6619)."""
+
+import asyncio
+import csv
+import io
+import itertools
+import json
+import queue
+import sqlite3
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+
+from littlehorse.agents import DurableLoop, Loop
+from tests.agents.provider import Provider
+from tests.agents.replays import Change, replay
+from tests.agents.runs import PATIENT, Crashes, answer, in_event_loop, log_of, started
+
+pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
+
+
+class Sample:
+    """An object without a JSON form."""
+
+
+class Report:
+    """An object with data that can be closed."""
+
+    def __init__(self) -> None:
+        self.lines: list[str] = []
+
+    def close(self) -> None:
+        """Does nothing."""
+
+
+class Api:
+    """A client of the application."""
+
+    def __init__(self) -> None:
+        self.url, self.session = "http://shop.invalid", httpx.Client(transport=httpx.MockTransport(httpx.Response))
+
+
+def graph_store() -> Any:
+    """Returns a store of LangGraph."""
+    from langgraph.store.memory import InMemoryStore
+
+    return InMemoryStore()
+
+
+def chain_store() -> Any:
+    """Returns a store of LangChain."""
+    from langchain_core.stores import InMemoryStore
+
+    return InMemoryStore()
+
+
+def database(path: object = ":memory:") -> sqlite3.Connection:
+    """Returns a connection to a database with a table."""
+    connection = sqlite3.connect(str(path), check_same_thread=False, isolation_level=None)
+    connection.execute("create table if not exists cart (item)")
+    return connection
+
+
+def insert(connection: sqlite3.Connection) -> None:
+    """Writes a row."""
+    connection.execute("insert into cart values ('tea')")
+
+
+RESTORED: dict[str, tuple[Callable[[], object], Change, Change]] = {
+    "counter": (itertools.count, next, next),
+    "countdown": (lambda: itertools.count(-10, -5), next, next),
+    "list": (lambda: iter(["a", "a", "a", "b"]), next, list),
+    "range": (lambda: iter(range(10**9)), next, next),
+    "exhausted": (lambda: iter("ab"), list, list),
+    "graph's store": (
+        graph_store,
+        lambda it: it.put(("cart",), str(len(it.search(("cart",)))), {"item": "tea"}),
+        lambda it: [(each.key, each.value) for each in it.search(("cart",))],
+    ),
+    "chain's store": (chain_store, lambda it: it.mset([("item", "tea")]), lambda it: it.mget(["item"])),
+}
+
+WARNED: dict[str, tuple[Callable[[], object], Change]] = {
+    "generator": (lambda: (each for each in "aab"), next),
+    "cycle": (lambda: itertools.cycle("ab"), next),
+    "nested iterators": (lambda: enumerate(map(str, [1, 2])), next),
+    "iterator of a dict": (lambda: iter({"a": 1, "b": 2}), next),
+    "iterator in a list": (lambda: [iter([1, 2])], lambda it: next(it[0])),
+    "reader": (lambda: csv.reader(io.StringIO("a\nb\n")), next),
+    "read file": (lambda: Path(__file__).open(), next),  # noqa: SIM115
+    "temporary file": (tempfile.TemporaryFile, lambda it: (it.write(b"tea"), it.seek(0))),
+    "spooled file": (partial(tempfile.SpooledTemporaryFile, mode="w+"), lambda it: (it.write("tea"), it.seek(0))),
+    "database": (database, insert),
+    "queue": (queue.Queue, lambda it: it.put("tea")),
+    "simple queue": (queue.SimpleQueue, lambda it: it.put("tea")),
+    "queue of asyncio": (asyncio.Queue, lambda it: it.put_nowait("tea")),
+    "plain object": (list, lambda it: it.append(Sample())),
+    "closable object": (list, lambda it: it.append(Report())),
+}
+
+
+@pytest.mark.parametrize("is_built", [True, False])
+@pytest.mark.parametrize("name", RESTORED)
+def test_state_in_memory_is_restored(name: str, is_built: bool) -> None:
+    """11/E-6618."""
+    create, change, use = RESTORED[name]
+    alone = create()
+    change(alone)
+    change(alone)
+    found = replay(lambda: {"it": create()}, *2 * [lambda deps: change(deps["it"])], is_built=is_built)
+    assert (use(found.deps["it"]), found.warnings) == (use(alone), [])
+
+
+@pytest.mark.parametrize("is_built", [True, False])
+@pytest.mark.parametrize("name", WARNED)
+def test_other_state_in_memory_is_named(name: str, is_built: bool) -> None:
+    """11/E-6618."""
+    create, change = WARNED[name]
+    (warning,) = replay(lambda: {"it": create()}, lambda deps: change(deps["it"]), is_built=is_built).warnings
+    assert "has changed it in the dependencies" in warning
+
+
+@pytest.mark.parametrize("name", [*RESTORED, *WARNED])
+def test_unchanged_or_shared_state_is_left_alone(name: str) -> None:
+    """11/E-6618."""
+    create, change, *_ = (RESTORED | WARNED)[name]
+    shared = create()
+    found = replay(lambda: {"unchanged": create(), "shared": shared}, lambda deps: change(deps["shared"]))
+    assert found.warnings == []
+
+
+def test_an_iterator_with_other_items_is_not_advanced() -> None:
+    """11/E-6618: the function may have read its items from a database."""
+    items = ["a", "b", "c"]
+
+    def take(deps: Any) -> None:
+        next(deps["it"])
+        items[:] = ["x", "y", "z"]
+
+    found = replay(lambda: {"it": iter(items.copy())}, take)
+    assert (next(found.deps["it"]), len(found.warnings)) == ("x", 1)
+
+
+def test_a_store_that_a_step_has_fetched_is_not_copied() -> None:
+    """11/E-6618: other runs would miss what is put into the copy."""
+    shared = chain_store()
+    found = replay(lambda: {"it": None}, lambda deps: deps.update(it=shared))
+    assert (found.deps, len(found.warnings)) == ({"it": None}, 1)
+
+
+@pytest.mark.parametrize("is_built", [True, False])
+def test_a_service_causes_no_warning(is_built: bool, tmp_path: Path) -> None:
+    """11/E-6618: also if a step opens it."""
+
+    def build() -> dict[str, object]:
+        log = (tmp_path / "log").open("a")
+        return {"database": database(tmp_path / "shop.db"), "log": log, "api": None, "session": None, "calls": 0}
+
+    def use(deps: Any) -> None:
+        insert(deps["database"])
+        deps["log"].write("tea")
+        deps.update(api=Api(), session=Api().session, calls=1)
+
+    found = replay(build, use, is_built=is_built)
+    assert (found.deps["calls"], found.warnings) == (1, [])
+
+
+@pytest.mark.parametrize("create", [Api, Sample, lambda: Api().session], ids=["wrapper", "object", "client"])
+@pytest.mark.parametrize("mark", [True, time.time()], ids=["flag", "time"])
+def test_a_missing_field_is_not_marked_as_ready(create: Callable[[], object], mark: object) -> None:
+    """11/E-6619: the program would not create it again."""
+    start = {"it": None, "ready": 0.5, "total": 0}
+    found = replay(start.copy, lambda deps: deps.update(it=create(), ready=mark, total=9.5))
+    assert found.deps == start | {"total": 9.5}
+    assert "has changed ready" in "".join(found.warnings)
+
+
+@pytest.mark.usefixtures("lh_server")
+@in_event_loop
+async def test_a_graph_keeps_a_flag_beside_a_client_of_another_node() -> None:
+    """11/E-6619: a graph stores the changes of all its nodes together."""
+    from langgraph.graph import MessagesState, StateGraph
+    from langgraph.runtime import get_runtime
+
+    from littlehorse.langgraph import DurableGraph
+
+    def verify(state: object) -> None:
+        get_runtime().context["is_verified"] = True
+
+    def connect(state: object) -> None:
+        get_runtime().context["session"] = Api().session
+
+    def reply(state: object) -> object:
+        return {"messages": [("ai", str(get_runtime().context["is_verified"]))]}
+
+    graph = StateGraph(MessagesState).add_sequence([verify, connect, reply]).set_entry_point("verify").compile()
+    start = {"is_verified": False, "session": None}
+    create = partial(DurableGraph, graph, name="desk", model=PATIENT, deps=lambda _: start.copy())
+    async with started(create, Crashes()) as run:
+        assert await run.result() == "True"
+        assert "Warning" not in await log_of(run)
+
+
+@pytest.mark.usefixtures("lh_server")
+@in_event_loop
+async def test_the_warning_of_a_graph_outlasts_a_crash() -> None:
+    """11/E-6619: later checkpoints no longer have the lost change."""
+    from langgraph.graph import MessagesState, StateGraph
+    from langgraph.runtime import get_runtime
+
+    from littlehorse.langgraph import DurableGraph
+
+    nodes = [
+        ("fill", lambda _: get_runtime().context["cache"].append(Sample())),
+        ("count", lambda _: get_runtime().context.update(calls=1)),
+        ("reply", lambda _: {"messages": [("ai", "done")]}),
+    ]
+    graph = StateGraph(MessagesState).add_sequence(nodes).set_entry_point("fill").compile()
+    create = partial(DurableGraph, graph, name="desk", model=PATIENT, deps=lambda _: {"cache": []})
+    attempts = []
+
+    class Kills(Crashes):
+        def attach(self, context: Any) -> None:
+            attempts.append(context)
+            super().attach(context)
+
+    async with started(create, Kills()) as run:
+        assert await run.result() == "done"
+    assert "has changed cache" in attempts[-1].log_output  # a killed process reports no log
+
+
+def test_a_warning_shows_no_key() -> None:
+    """11/E-6619."""
+    (warning,) = replay(lambda: {"cache": {}}, lambda deps: deps["cache"].update(sesame=Sample())).warnings
+    assert "has changed cache in" in warning
+
+
+def test_the_related_rows_of_django_are_restored() -> None:
+    """11/E-6617: whether they were loaded before the step or in it."""
+    command = [sys.executable, "-m", "tests.agents.django_rows"]
+    cases = json.loads(subprocess.check_output(command, cwd=Path(__file__).parents[2]))
+    assert {name: it for name, it in cases.items() if it["replayed"] != it["alone"] or it["warnings"]} == {}
+
+
+@pytest.mark.usefixtures("lh_server")
+@in_event_loop
+async def test_a_large_cache_fails_no_step() -> None:
+    """11/E-6619."""
+
+    async def work(loop: Loop, prompt: str) -> object:
+        await loop.tool("load", {}, lambda: loop.deps.update(cache=4_000_000 * "x", page="2"))
+        await loop.approve("order", {})
+        return loop.deps
+
+    async with started(partial(DurableLoop, work, deps=lambda _: {"cache": ""})) as run:
+        await answer(run, {"approved": True})
+        assert await run.result() == {"cache": "", "page": "2"}
+        assert "has changed cache" in await log_of(run)
+
+
+@pytest.mark.usefixtures("lh_server")
+@in_event_loop
+async def test_a_rerun_goes_on_without_the_changes() -> None:
+    """11/E-6619: the server keeps them from another run."""
+
+    async def work(loop: Loop, prompt: str) -> str:
+        await loop.tool("count", {}, lambda: loop.deps.update(calls=1))
+        await loop.approve("order", {})
+        return "ordered"
+
+    async with started(partial(DurableLoop, work, deps=lambda _: {})) as run:
+        await answer(run, {"approved": True})
+        await run.result()
+        again = await run.rerun("work-approval")
+        await answer(again, {"approved": True})
+        assert await again.result() == "ordered"
+        assert "only to the run that made them" in await log_of(again)
+
+
+@dataclass
+class Desk:
+    """Dependencies with state that is restored, and with a cache that is not."""
+
+    numbers: Any = field(default_factory=itertools.count)
+    store: Any = field(default_factory=graph_store)
+    cache: list[Sample] = field(default_factory=list)
+
+    def take(self) -> str:
+        """Uses all of them."""
+        self.cache.append(Sample())
+        number = next(self.numbers)
+        self.store.put(("tickets",), str(number), {})
+        return f"ticket {number} of {len(self.store.search(('tickets',)))}"
+
+
+def desk_of_pydantic_ai() -> tuple[Any, Any]:
+    """Returns a function that makes the agent durable, and one that runs it alone."""
+    from pydantic_ai import Agent, RunContext
+    from pydantic_ai.models.openai import OpenAIChatModel
+
+    from littlehorse.pydantic_ai import DurableAgent
+
+    def take(context: RunContext[Desk]) -> str:
+        return context.deps.take()
+
+    agent = Agent(OpenAIChatModel("fake"), name="desk", deps_type=Desk, tools=[take])
+
+    async def alone() -> object:
+        return (await agent.run("Hello", deps=Desk())).output
+
+    return partial(DurableAgent, agent), alone
+
+
+def desk_of_openai_agents() -> tuple[Any, Any]:
+    """See `desk_of_pydantic_ai`."""
+    from agents import Agent, RunContextWrapper, Runner, function_tool
+
+    from littlehorse.openai_agents import DurableAgent
+
+    def take(context: RunContextWrapper[Desk]) -> str:
+        return context.context.take()
+
+    agent = Agent(name="desk", model="fake", tools=[function_tool(take)])
+
+    async def alone() -> object:
+        return (await Runner.run(agent, "Hello", context=Desk())).final_output
+
+    return partial(DurableAgent, agent), alone
+
+
+def desk_of_langgraph() -> tuple[Any, Any]:
+    """See `desk_of_pydantic_ai`."""
+    from langchain.agents import create_agent
+    from langchain_openai import ChatOpenAI
+    from langgraph.runtime import get_runtime
+
+    from littlehorse.langgraph import DurableGraph
+
+    def take() -> str:
+        """Takes a ticket."""
+        return get_runtime(Desk).context.take()
+
+    graph = create_agent(ChatOpenAI(model="fake"), [take], context_schema=Desk, name="desk")
+
+    async def alone() -> object:
+        return (await graph.ainvoke({"messages": [("user", "Hello")]}, context=Desk()))["messages"][-1].content
+
+    return partial(DurableGraph, graph), alone
+
+
+@pytest.mark.usefixtures("lh_server")
+@pytest.mark.parametrize("library", [desk_of_pydantic_ai, desk_of_openai_agents, desk_of_langgraph])
+@in_event_loop
+async def test_a_run_with_crashes_equals_its_library(
+    library: Callable[[], tuple[Any, Any]], provider: Provider, caplog: pytest.LogCaptureFixture
+) -> None:
+    """11/E-6618, 11/E-6619: both logs name the cache."""
+    provider.script = 3 * [[("take", {})]]
+    durable, alone = library()
+    async with started(partial(durable, model=PATIENT, deps=lambda _: Desk()), Crashes()) as run:
+        assert await run.result() == await alone()
+        assert "has changed cache in the dependencies" in await log_of(run)
+    assert "has changed cache in the dependencies" in caplog.text
