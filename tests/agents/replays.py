@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from littlehorse.agents._built_deps import BuiltDeps
+from littlehorse.agents._losses import Loss
 from littlehorse.agents.journal import Record
 from littlehorse.agents.state_changes import StateChanges
 
@@ -16,7 +17,17 @@ class Replay(NamedTuple):
     """New dependencies after a replay, and what it has said about them."""
 
     deps: Any
-    warnings: list[str]
+    losses: list[Loss]
+
+    @property
+    def warnings(self) -> list[str]:
+        """What an agent of 0.4.0 logs."""
+        return [loss.warning for loss in self.losses]
+
+    @property
+    def fails(self) -> bool:
+        """Whether any other agent fails."""
+        return not all(loss.is_harmless for loss in self.losses)
 
 
 def recorded(state: object, change: Callable[[], object]) -> Record:
@@ -36,5 +47,5 @@ def replay(build: Callable[[], Any], *changes: Change, is_built: bool = True) ->
     found = Replay(build(), [])
     for record in records:
         target = BuiltDeps(found.deps, build) if is_built else found.deps
-        found.warnings.extend(StateChanges().restore({"deps": target}, record))
+        found.losses.extend(StateChanges().restore({"deps": target}, record))
     return found

@@ -11,10 +11,15 @@ from functools import wraps
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
+from littlehorse import create_task_def
 from littlehorse.agents import StepOptions
 from littlehorse.agents.definition import AgentDefinition
 from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient, AsyncRun, AsyncUserTask, Progress
+from littlehorse.config import LHConfig
+from littlehorse.definitions.spec_extensions import INPUT_SCHEMAS
 from littlehorse.model import ExponentialBackoffRetryPolicy
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers
@@ -22,6 +27,8 @@ from tests.agents.libraries import PROMPT
 
 AT_ONCE = ExponentialBackoffRetryPolicy(base_interval_ms=1, multiplier=1.0, max_delay_ms=1)
 PATIENT = StepOptions(retries=5, exponential_backoff=AT_ONCE)
+
+with_both_rules = pytest.mark.parametrize("is_old", [False, True], ids=["new agent", "agent of 0.4.0"])
 
 
 def in_event_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
@@ -72,11 +79,28 @@ class Crashes:
         context._client = SimpleNamespace(PutCheckpoint=put, GetCheckpoint=client.GetCheckpoint)
 
 
+def deploy_as_before(agent: AgentDefinition) -> None:
+    """Registers an agent as 0.4.0 did, whose WfSpec had neither settings nor schemas."""
+    request = agent.workflow.compile()
+    request.thread_specs.pop(INPUT_SCHEMAS, None)
+    variables = {each.var_def.name: each.var_def for each in request.thread_specs["entrypoint"].variable_defs}
+    variables["_deps"].default_value.json_obj = "{}"
+    with LHConfig() as config:
+        for name, function in agent.tasks.items():
+            create_task_def(function, name, config)
+        for form in agent._forms:
+            config.stub().PutUserTaskDef(form)
+        config.stub().PutWfSpec(request)
+
+
 @asynccontextmanager
 async def started(
-    create: Callable[[], AgentDefinition], crashes: Crashes | None = None, **inputs: object
+    create: Callable[[], AgentDefinition], crashes: Crashes | None = None, is_old: bool = False, **inputs: object
 ) -> AsyncIterator[AsyncRun]:
-    """Starts a run. Each attempt of its task has a new agent, like a new process."""
+    """Starts a run. Each attempt of its task has a new agent, like a new process.
+
+    If the agent `is_old`, 0.4.0 has deployed it before this release does.
+    """
     first = create()
     name = f"{first.name}-agent"
 
@@ -86,6 +110,8 @@ async def started(
             crashes.attach(arguments[-1])
         return await create().tasks[name](*arguments)
 
+    if is_old:
+        await asyncio.to_thread(deploy_as_before, first)
     await asyncio.to_thread(first.register)
     async with Workers({**first.tasks, name: attempt}), AsyncClient() as client:
         yield await client.start(first.name, inputs={"prompt": PROMPT, **inputs})
@@ -119,6 +145,14 @@ async def log_of(run: AsyncRun) -> str:
     with redirect_stdout(io.StringIO()) as output:
         assert await asyncio.to_thread(main, ["runs", "logs", str(run.id)]) == 0
     return " ".join(output.getvalue().split())
+
+
+async def report_of_loss(run: AsyncRun, *, goes_on: bool) -> str:
+    """Returns the log of a run that must complete, or else the error of one that must fail."""
+    if not goes_on:
+        return " ".join((await failure(run)).split())
+    await run.result()
+    return await log_of(run)
 
 
 async def progress_of(run: AsyncRun) -> list[Progress]:

@@ -23,7 +23,16 @@ from littlehorse.cli.main import main
 from littlehorse.config import LHConfig
 from tests.agents.libraries import Shop
 from tests.agents.provider import Provider
-from tests.agents.runs import PATIENT, Crashes, answer, in_event_loop, log_of, open_form, started
+from tests.agents.runs import (
+    PATIENT,
+    Crashes,
+    answer,
+    in_event_loop,
+    open_form,
+    report_of_loss,
+    started,
+    with_both_rules,
+)
 from tests.security.readable_data import caller_on, readable_data, rpcs_with
 
 pytestmark = pytest.mark.usefixtures("lh_server")
@@ -128,9 +137,10 @@ LOST_CHANGES = {
 
 
 @pytest.mark.parametrize("change", LOST_CHANGES.values(), ids=list(LOST_CHANGES))
+@with_both_rules
 @in_event_loop
-async def test_a_lost_change_is_named_in_the_log(change: Callable[[Services], None]) -> None:
-    """11/E-6619: the run goes on, because it may not need the change."""
+async def test_a_lost_change_fails_before_the_next_effect(change: Callable[[Services], None], is_old: bool) -> None:
+    """11/E-6619: an agent of 0.4.0 goes on, because it may not need the change."""
     shop = Shop()
 
     async def work(loop: Loop, prompt: str) -> None:
@@ -138,16 +148,18 @@ async def test_a_lost_change_is_named_in_the_log(change: Callable[[Services], No
         await loop.approve("order", {})
         await loop.tool("order", {}, partial(shop.note, "ordered"))
 
-    async with started(partial(DurableLoop, work, deps=lambda _: Services([], {}, cart=[Item()]))) as run:
+    async with started(
+        partial(DurableLoop, work, deps=lambda _: Services([], {}, cart=[Item()])), is_old=is_old
+    ) as run:
         await answer(run, {"approved": True})
-        await run.result()
-        assert "has changed cart in the dependencies" in await log_of(run)
-    assert shop.effects == ["ordered"]
+        assert "has changed cart in the dependencies" in await report_of_loss(run, goes_on=is_old)
+    assert shop.effects == (["ordered"] if is_old else [])
 
 
 @pytest.mark.parametrize("use", ["read", "shared", "cell", "column", "label"])
+@with_both_rules
 @in_event_loop
-async def test_a_change_inside_a_table_is_named(use: str) -> None:
+async def test_a_change_inside_a_table_is_named(use: str, is_old: bool) -> None:
     """11/E-6601: unless all runs share the table."""
     import pandas
 
@@ -167,10 +179,11 @@ async def test_a_change_inside_a_table_is_named(use: str) -> None:
         return "ordered"
 
     create = partial(DurableLoop, work, deps=lambda _: {"table": shared if use == "shared" else shared.copy()})
-    async with started(create) as run:
+    is_lost = use not in ("read", "shared")
+    async with started(create, is_old=is_old) as run:
         await answer(run, {"approved": True})
-        assert await run.result() == "ordered"
-        assert ("has changed table in the dependencies" in await log_of(run)) == (use not in ("read", "shared"))
+        report = await report_of_loss(run, goes_on=is_old or not is_lost)
+    assert ("has changed table in the dependencies" in report) == is_lost
 
 
 CONTAINERS: dict[str, tuple[Callable[[], object], Callable[[Any], object]]] = {
@@ -209,18 +222,17 @@ def test_a_change_inside_a_namespace_is_recorded() -> None:
     assert deps.change_since(before) == ({"cart.items": ["tea"]}, [])
 
 
-async def turn(create: Any, **inputs: object) -> tuple[object, Any]:
+async def turn(create: Any, **inputs: Any) -> tuple[object, Any]:
     """Returns the result of a run or its failure, and its conversation."""
     async with started(create, **inputs) as run:
         outcome = await run.result() if await run.wait() == "COMPLETED" else await run.explain()
         return outcome, await run.variable("conversation")
 
 
-async def log_of_turn(create: Any, conversation: object) -> str:
-    """Returns the log of a run that continues a conversation, and completes."""
-    async with started(create, conversation=conversation) as run:
-        await run.result()
-        return await log_of(run)
+async def report_of_turn(create: Any, conversation: object, *, is_old: bool, is_harmless: bool = False) -> str:
+    """Returns the log or the error of a run whose conversation lacks a field."""
+    async with started(create, is_old=is_old, conversation=conversation) as run:
+        return await report_of_loss(run, goes_on=is_old or is_harmless)
 
 
 @dataclass
@@ -268,9 +280,12 @@ class Login:
 
 
 @pytest.mark.parametrize("kind", [str, SecretStr])
+@with_both_rules
 @in_event_loop
-async def test_a_conversation_shows_no_text_that_only_the_context_has(kind: type, provider: Provider) -> None:
-    """11/E-6607: the next turn logs in again, and misses the text unless it is declared as a credential."""
+async def test_a_conversation_shows_no_text_that_only_the_context_has(
+    kind: type, is_old: bool, provider: Provider
+) -> None:
+    """11/E-6607: the next turn logs in again if the text is declared as a credential, or the agent is of 0.4.0."""
     import agents
 
     from littlehorse.openai_agents import DurableAgent
@@ -288,16 +303,19 @@ async def test_a_conversation_shows_no_text_that_only_the_context_has(kind: type
 
     create = partial(DurableAgent, agents.Agent(name="desk", model="fake", tools=[call]), deps=lambda _: Login())
     provider.script = [[("call", {})]]
-    _, conversation = await turn(create)
+    _, conversation = await turn(create, is_old=is_old)
     provider.script *= 2
-    assert ("lacks the field session" in await log_of_turn(create, conversation)) == (kind is str)
-    assert sessions == [(1, kind("open sesame")), (2, kind("open sesame"))]
+    report = await report_of_turn(create, conversation, is_old=is_old, is_harmless=kind is SecretStr)
+    assert ("lacks the field session" in report) == (kind is str)
+    turns = [1, 2] if is_old or kind is SecretStr else [1]
+    assert sessions == [(number, kind("open sesame")) for number in turns]
     assert readers_of("sesame") == set()
 
 
 @pytest.mark.parametrize("stored", [{"is_lost": True}, {"json": "[4]"}], ids=["lost", "other type"])
+@with_both_rules
 @in_event_loop
-async def test_a_turn_goes_on_without_a_field_that_does_not_fit(stored: object, provider: Provider) -> None:
+async def test_a_turn_names_a_field_that_does_not_fit(stored: object, is_old: bool, provider: Provider) -> None:
     """11/E-6619."""
     import agents
 
@@ -305,7 +323,7 @@ async def test_a_turn_goes_on_without_a_field_that_does_not_fit(stored: object, 
 
     create, provider.script = partial(DurableAgent, agents.Agent(name="desk", model="fake"), deps_type=Booking), []
     conversation = {"messages": [], "state": {"workflow": "desk", "context": {"seat": stored}}}
-    assert "lacks the field seat" in await log_of_turn(create, conversation)
+    assert "lacks the field seat" in await report_of_turn(create, conversation, is_old=is_old)
 
 
 class Notes(TypedDict):
@@ -325,12 +343,13 @@ def noting(value: object) -> Any:
 
 
 @pytest.mark.parametrize("value", [Booking("4A"), 600_000 * "x"], ids=["undeclared class", "large"])
+@with_both_rules
 @in_event_loop
-async def test_a_lost_field_of_a_graph_is_named_in_the_next_turn(value: object) -> None:
-    """11/E-6607: both turns complete."""
-    result, conversation = await turn(partial(noting, value))
+async def test_a_lost_field_of_a_graph_is_named_in_the_next_turn(value: object, is_old: bool) -> None:
+    """11/E-6607: the first turn completes."""
+    result, conversation = await turn(partial(noting, value), is_old=is_old)
     assert list(result) == ["note"]
-    assert "lacks the field note" in await log_of_turn(partial(noting, value), conversation)
+    assert "lacks the field note" in await report_of_turn(partial(noting, value), conversation, is_old=is_old)
 
 
 @in_event_loop

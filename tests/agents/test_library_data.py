@@ -36,7 +36,7 @@ from littlehorse.agents._built_deps import BuiltDeps
 from littlehorse.agents.state_changes import StateChanges
 from tests.agents.libraries import Shop
 from tests.agents.replays import Change, recorded, replay
-from tests.agents.runs import PATIENT, Crashes, answer, in_event_loop, log_of, started
+from tests.agents.runs import PATIENT, Crashes, answer, in_event_loop, report_of_loss, started, with_both_rules
 
 
 @attrs.define
@@ -208,8 +208,9 @@ LOST = {
 
 @pytest.mark.usefixtures("lh_server")
 @pytest.mark.parametrize("name", LOST)
+@with_both_rules
 @in_event_loop
-async def test_a_lost_change_is_named_with_its_reason(name: str) -> None:
+async def test_a_lost_change_is_named_with_its_reason(name: str, is_old: bool) -> None:
     """11/E-6616."""
     create, change, reason = LOST[name]
     shop = Shop()
@@ -219,11 +220,10 @@ async def test_a_lost_change_is_named_with_its_reason(name: str) -> None:
         await loop.approve("order", {})
         await loop.tool("order", {}, partial(shop.note, "ordered"))
 
-    async with started(partial(DurableLoop, work, deps=lambda _: {"it": create()})) as run:
+    async with started(partial(DurableLoop, work, deps=lambda _: {"it": create()}), is_old=is_old) as run:
         await answer(run, {"approved": True})
-        await run.result()
-        assert reason in await log_of(run)
-    assert shop.effects == ["ordered"]
+        assert reason in await report_of_loss(run, goes_on=is_old)
+    assert shop.effects == (["ordered"] if is_old else [])
 
 
 @pytest.mark.usefixtures("lh_server")

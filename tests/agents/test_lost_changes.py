@@ -1,4 +1,4 @@
-"""A replay restores the state that only a worker's memory has, or warns and goes on (11/E-6618, E-6619)."""
+"""A replay restores the state in a worker's memory, or fails; an agent of 0.4.0 warns (11/E-6618, E-6619)."""
 
 import asyncio
 import csv
@@ -10,20 +10,38 @@ import sqlite3
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import httpx
 import pytest
 
 from littlehorse.agents import DurableLoop, Loop
+from littlehorse.agents.in_memory import ToolApproval
+from littlehorse.config import LHConfig
+from littlehorse.definitions.spec_schemas import is_present_agent
+from littlehorse.model import GetLatestWfSpecRequest
+from littlehorse.testing import World
 from tests.agents.provider import Provider
 from tests.agents.replays import Change, replay
-from tests.agents.runs import PATIENT, Crashes, answer, in_event_loop, log_of, started
+from tests.agents.runs import (
+    PATIENT,
+    Crashes,
+    answer,
+    deploy_as_before,
+    in_event_loop,
+    log_of,
+    report_of_loss,
+    started,
+    with_both_rules,
+)
 
 pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 
@@ -47,6 +65,13 @@ class Api:
 
     def __init__(self) -> None:
         self.url, self.session = "http://shop.invalid", httpx.Client(transport=httpx.MockTransport(httpx.Response))
+
+
+class Holder:
+    """An object of the application with any attributes."""
+
+    def __init__(self, **attributes: object) -> None:
+        vars(self).update(attributes)
 
 
 def graph_store() -> Any:
@@ -105,6 +130,9 @@ WARNED: dict[str, tuple[Callable[[], object], Change]] = {
     "queue of asyncio": (asyncio.Queue, lambda it: it.put_nowait("tea")),
     "plain object": (list, lambda it: it.append(Sample())),
     "closable object": (list, lambda it: it.append(Report())),
+    "object with a lock": (dict, lambda it: it.update(cart=Holder(items=["tea"], lock=threading.Lock()))),
+    "object with a file": (dict, lambda it: it.update(cart=Holder(items=[], file=tempfile.TemporaryFile()))),  # noqa: SIM115
+    "data beside a client": (lambda: [Holder(items=[], api=Api())], lambda it: it[0].items.append("tea")),
 }
 
 
@@ -125,8 +153,10 @@ def test_state_in_memory_is_restored(name: str, is_built: bool) -> None:
 def test_other_state_in_memory_is_named(name: str, is_built: bool) -> None:
     """11/E-6618."""
     create, change = WARNED[name]
-    (warning,) = replay(lambda: {"it": create()}, lambda deps: change(deps["it"]), is_built=is_built).warnings
+    found = replay(lambda: {"it": create()}, lambda deps: change(deps["it"]), is_built=is_built)
+    (warning,) = found.warnings
     assert "has changed it in the dependencies" in warning
+    assert found.fails
 
 
 @pytest.mark.parametrize("name", [*RESTORED, *WARNED])
@@ -174,6 +204,45 @@ def test_a_service_causes_no_warning(is_built: bool, tmp_path: Path) -> None:
     assert (found.deps["calls"], found.warnings) == (1, [])
 
 
+CLIENTS: dict[str, Callable[[Any], object]] = {
+    "headers": lambda _: Holder(session=Api().session, headers={"accept": "text/csv"}),
+    "library's headers": lambda _: SimpleNamespace(api=Api(), headers=httpx.Headers()),
+    "inner wrapper": lambda _: Holder(api=Api()),
+    "known session": lambda deps: Holder(session=deps["session"]),
+    "pool": lambda _: Holder(pool=ThreadPoolExecutor()),
+    "database": lambda deps: Holder(connection=database(deps["path"]), tables=["cart"]),
+}
+
+
+@pytest.mark.parametrize("is_built", [True, False])
+@pytest.mark.parametrize("name", CLIENTS)
+def test_a_client_that_a_step_creates_fails_no_run(name: str, is_built: bool, tmp_path: Path) -> None:
+    """11/E-6619: the program creates it again."""
+    start = {"it": None, "session": Api().session, "path": str(tmp_path / "shop.db")}
+    found = replay(start.copy, lambda deps: deps.update(it=CLIENTS[name](deps)), is_built=is_built)
+    assert (found.deps.get("it"), found.fails) == (None, False)
+
+
+@pytest.mark.parametrize("is_built", [True, False])
+def test_a_queue_of_connections_is_a_pool(is_built: bool) -> None:
+    """11/E-6618."""
+    found = replay(lambda: {"it": queue.Queue()}, lambda deps: deps["it"].put(Api().session), is_built=is_built)
+    assert found.warnings == []
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda deps: deps.update(cart=Holder(items=["tea"], session=deps["session"])),
+        lambda deps: deps["cart"].update(tea=Holder(count=1, session=deps["session"])),
+    ],
+    ids=["cart", "item"],
+)
+def test_data_that_refers_to_a_client_is_no_client(change: Change) -> None:
+    """11/E-6619."""
+    assert replay(lambda: {"cart": {}, "session": Api().session}, change).fails
+
+
 @pytest.mark.parametrize("create", [Api, Sample, lambda: Api().session], ids=["wrapper", "object", "client"])
 @pytest.mark.parametrize("mark", [True, time.time()], ids=["flag", "time"])
 def test_a_missing_field_is_not_marked_as_ready(create: Callable[[], object], mark: object) -> None:
@@ -182,6 +251,7 @@ def test_a_missing_field_is_not_marked_as_ready(create: Callable[[], object], ma
     found = replay(start.copy, lambda deps: deps.update(it=create(), ready=mark, total=9.5))
     assert found.deps == start | {"total": 9.5}
     assert "has changed ready" in "".join(found.warnings)
+    assert found.fails == (create is Sample)
 
 
 @pytest.mark.usefixtures("lh_server")
@@ -233,7 +303,7 @@ async def test_the_warning_of_a_graph_outlasts_a_crash() -> None:
             attempts.append(context)
             super().attach(context)
 
-    async with started(create, Kills()) as run:
+    async with started(create, Kills(), is_old=True) as run:
         assert await run.result() == "done"
     assert "has changed cache" in attempts[-1].log_output  # a killed process reports no log
 
@@ -252,8 +322,9 @@ def test_the_related_rows_of_django_are_restored() -> None:
 
 
 @pytest.mark.usefixtures("lh_server")
+@with_both_rules
 @in_event_loop
-async def test_a_large_cache_fails_no_step() -> None:
+async def test_a_large_cache_is_lost_only_in_a_replay(is_old: bool) -> None:
     """11/E-6619."""
 
     async def work(loop: Loop, prompt: str) -> object:
@@ -261,29 +332,98 @@ async def test_a_large_cache_fails_no_step() -> None:
         await loop.approve("order", {})
         return loop.deps
 
-    async with started(partial(DurableLoop, work, deps=lambda _: {"cache": ""})) as run:
+    async with started(partial(DurableLoop, work, deps=lambda _: {"cache": ""}), is_old=is_old) as run:
         await answer(run, {"approved": True})
-        assert await run.result() == {"cache": "", "page": "2"}
-        assert "has changed cache" in await log_of(run)
+        assert "has changed cache" in await report_of_loss(run, goes_on=is_old)
+        if is_old:
+            assert await run.result() == {"cache": "", "page": "2"}
 
 
 @pytest.mark.usefixtures("lh_server")
+@pytest.mark.parametrize("has_data", [True, False], ids=["data", "client"])
+@with_both_rules
 @in_event_loop
-async def test_a_rerun_goes_on_without_the_changes() -> None:
+async def test_a_rerun_lacks_the_changes(is_old: bool, has_data: bool) -> None:
     """11/E-6619: the server keeps them from another run."""
+    change = {"calls": 1} if has_data else {"api": Holder(api=Api()), "is_ready": True}
 
     async def work(loop: Loop, prompt: str) -> str:
-        await loop.tool("count", {}, lambda: loop.deps.update(calls=1))
+        await loop.tool("count", {}, lambda: loop.deps.update(change))
         await loop.approve("order", {})
         return "ordered"
 
-    async with started(partial(DurableLoop, work, deps=lambda _: {})) as run:
+    async with started(partial(DurableLoop, work, deps=lambda _: {}), is_old=is_old) as run:
         await answer(run, {"approved": True})
         await run.result()
         again = await run.rerun("work-approval")
         await answer(again, {"approved": True})
-        assert await again.result() == "ordered"
-        assert "only to the run that made them" in await log_of(again)
+        assert "only to the run that made them" in await report_of_loss(again, goes_on=is_old or not has_data)
+
+
+def test_a_test_world_has_the_present_rule(world: World) -> None:
+    """11/E-6619."""
+
+    async def work(loop: Loop, prompt: str) -> int:
+        await loop.tool("add", {}, lambda: loop.deps["cart"].append(Sample()))
+        await loop.approve("order", {})
+        return len(loop.deps["cart"])
+
+    agent = DurableLoop(work, deps=lambda _: {"cart": []})
+    world.allow(agent)
+    run = world.run(agent, "Hello")
+    world.answer(ToolApproval(approved=True))
+    with pytest.raises(Exception, match="has changed cart"):
+        run.result()
+
+
+PROGRAM = """
+from dataclasses import dataclass
+
+from littlehorse.agents import DurableLoop, Loop
+from littlehorse.durable import workflow
+
+@dataclass
+class Cart:
+    items: list[str]
+
+async def work(loop: Loop, prompt: str) -> str:
+    return prompt
+
+agent = DurableLoop(work, deps_type=Cart)
+
+@workflow
+async def parent() -> str:
+    return await agent("Hello")
+"""
+
+
+@pytest.mark.usefixtures("lh_server")
+@with_both_rules
+def test_each_deployment_keeps_the_rule_of_an_agent(is_old: bool, tmp_path: Path) -> None:
+    """11/E-6619: by itself, through its parent, or from Python."""
+
+    def latest() -> Any:
+        with LHConfig() as config:
+            return config.stub().GetLatestWfSpec(GetLatestWfSpecRequest(name="work"))
+
+    def deploy(*arguments: str) -> str:
+        command = [str(Path(sys.executable).with_name("lh")), "deploy", *arguments]
+        return subprocess.check_output(command, cwd=tmp_path, text=True, stderr=subprocess.STDOUT)
+
+    async def work(loop: Loop, prompt: str) -> str:
+        return prompt
+
+    (tmp_path / "shop.py").write_text(PROGRAM)
+    if is_old:
+        deploy_as_before(DurableLoop(work))
+    deploy("shop.py:parent")
+    first = latest()
+    assert is_present_agent(first) != is_old
+    deploy("shop.py")
+    assert deploy("--check", "shop.py").strip() == "No open run or schedule would break."
+    assert latest().id == first.id
+    DurableLoop(work, approvers="others").register()
+    assert is_present_agent(latest()) != is_old
 
 
 @dataclass
@@ -359,14 +499,16 @@ def desk_of_langgraph() -> tuple[Any, Any]:
 
 @pytest.mark.usefixtures("lh_server")
 @pytest.mark.parametrize("library", [desk_of_pydantic_ai, desk_of_openai_agents, desk_of_langgraph])
+@with_both_rules
 @in_event_loop
-async def test_a_run_with_crashes_equals_its_library(
-    library: Callable[[], tuple[Any, Any]], provider: Provider, caplog: pytest.LogCaptureFixture
+async def test_a_run_with_crashes_fails_or_equals_its_library(
+    library: Callable[[], tuple[Any, Any]], is_old: bool, provider: Provider, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """11/E-6618, 11/E-6619: both logs name the cache."""
+    """11/E-6618, 11/E-6619: the error or both logs name the cache."""
     provider.script = 3 * [[("take", {})]]
     durable, alone = library()
-    async with started(partial(durable, model=PATIENT, deps=lambda _: Desk()), Crashes()) as run:
-        assert await run.result() == await alone()
-        assert "has changed cache in the dependencies" in await log_of(run)
-    assert "has changed cache in the dependencies" in caplog.text
+    async with started(partial(durable, model=PATIENT, deps=lambda _: Desk()), Crashes(), is_old) as run:
+        assert "has changed cache in the dependencies" in await report_of_loss(run, goes_on=is_old)
+        if is_old:
+            assert await run.result() == await alone()
+            assert "has changed cache in the dependencies" in caplog.text

@@ -8,6 +8,7 @@ from littlehorse.agents import DurableLoop, Loop
 from littlehorse.client import Client, InvalidRequest
 from littlehorse.durable import deploy
 from littlehorse.testing import Server
+from tests.agents.runs import deploy_as_before
 
 
 @dataclass
@@ -28,9 +29,9 @@ async def answer(loop: Loop, prompt: str) -> str:
 def test_a_near_miss_is_only_reported_until_the_type_changes(
     lh_server: Server, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The first version has no schema, like one of 0.4.0."""
+    """The version of 0.4.0 has no schema."""
     inputs = {"prompt": "Hello", "deps": {"notes": "for another reader"}}
-    deploy(DurableLoop(answer))
+    deploy_as_before(DurableLoop(answer))
     with Client() as client:
         for _ in range(2):
             deploy(DurableLoop(answer, deps_type=Order))
@@ -41,3 +42,11 @@ def test_a_near_miss_is_only_reported_until_the_type_changes(
             deploy(DurableLoop(answer, deps_type=LargerOrder))
             with pytest.raises(InvalidRequest, match="looks like a typo"):
                 client.start("answer", inputs=inputs)
+
+
+def test_a_new_agent_refuses_a_near_miss_in_its_first_record(lh_server: Server) -> None:
+    """Its first version has no schema either."""
+    deploy(DurableLoop(answer))
+    deploy(DurableLoop(answer, deps_type=Order))
+    with Client() as client, pytest.raises(InvalidRequest, match="looks like a typo"):
+        client.start("answer", inputs={"prompt": "Hello", "deps": {"notes": "for another reader"}})

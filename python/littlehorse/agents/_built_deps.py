@@ -62,6 +62,15 @@ TIMESTAMP_MIN = 1e9
 UNRECORDABLE = "unrecordable"
 """The only key of what stands for data that has no JSON form."""
 
+NEW_CLIENT = {UNRECORDABLE: "client"}
+"""Stands for an object around a connection that a step has created. The program creates it again."""
+
+NEW_CLIENTS_FLAG = {UNRECORDABLE: "flag"}
+"""Stands for a flag or a time that was set together with a new connection."""
+
+_POOL_METHODS = ("dispose", "shutdown", "disconnect")
+_CLIENT_NAMES = ("Client", "Pool", "PoolManager")
+
 _HOLDER = "holder"
 """The only key of what stands for an object whose fields have their own paths."""
 
@@ -160,8 +169,11 @@ class BuiltDeps:
             assert part is not None  # `is_own` has found it
             if part.name not in _fields_of(part.holder):
                 deleted.append(path)
-            elif (data := self._data_of_field(path, part.value)) is _RESOURCE or self._is_client(part):
+            elif (data := self._data_of_field(path, part.value)) is _RESOURCE or self._is_client(path):
                 opened.append(path)  # a connection may be opened on first use
+            elif self.wraps_client(path):
+                opened.append(path)
+                changed[path] = NEW_CLIENT
             else:
                 changed[path] = {UNRECORDABLE: True} if is_unrecordable(data) else data
         # A graph compares with the start of its run, so only the latest comparison shows what was changed together.
@@ -171,7 +183,7 @@ class BuiltDeps:
             if (part := self.find(path)) and self.may_describe(path, part.value, recent.intersection(opened)):
                 self._history.describing.add(path)
         for path in self._history.describing.intersection(changed):
-            changed[path] = {UNRECORDABLE: True}
+            changed[path] = NEW_CLIENTS_FLAG
         return changed, sorted(deleted)
 
     def may_describe(self, path: str, value: object, missing: Iterable[str]) -> bool:
@@ -182,6 +194,18 @@ class BuiltDeps:
         is_time = isinstance(value, datetime) or (isinstance(value, int | float) and value >= TIMESTAMP_MIN)
         holders = (each.rpartition(".")[0] for other in missing for each in (other, self.field_of(other)))
         return (is_time or isinstance(value, bool)) and path.rpartition(".")[0] in holders
+
+    def wraps_client(self, path: str) -> bool:
+        """Returns whether a field has an object around a client or a pool, or a dict of such objects.
+
+        A cart or its item may refer to a client of the dependencies, so such a client counts only for a simple field.
+        """
+        value = self._value_at(path)
+        has_collection = any(isinstance(each, _COLLECTIONS) for each in (value, *_fields_of(value).values()))
+        is_simple = not has_collection and self.field_of(path) == path
+        known = {id(self._root)} if is_simple else self._ids_around(path)
+        objects = list(value.values()) if type(value) is dict else [value]
+        return bool(objects) and all(self._has_client(each, known, DEPTH_MAX) for each in objects)
 
     def field_of(self, path: str) -> str:
         """Returns a path without the keys of inner dicts, which may be secret."""
@@ -253,12 +277,27 @@ class BuiltDeps:
             else:
                 yield path, self._data_of_field(path, value)
 
-    def _is_client(self, part: Part) -> bool:
-        """Returns whether a field has an object with a connection of its own, and no collection for data."""
-        if not self._has_fields(part.value):
+    def _value_at(self, path: str) -> object:
+        return _holder_in(self._root, f"{path}.")
+
+    def _ids_around(self, path: str) -> set[int]:
+        """Returns the ids of the objects that contain a field, and of their fields."""
+        holders = [self._root, *map(self._value_at, _holders_of(path))]
+        return {id(each) for holder in holders for each in (holder, *_fields_of(holder).values())}
+
+    def _has_client(self, holder: object, known: set[int], depth: int) -> bool:
+        if not (depth and self._has_fields(holder)) or is_row(holder):
             return False
-        known = set(map(id, _fields_of(part.holder).values()))
-        values = _fields_of(part.value).values()
+        values = (each for each in _fields_of(holder).values() if id(each) not in known)
+        return any(_is_service(each) or self._has_client(each, known, depth - 1) for each in values)
+
+    def _is_client(self, path: str) -> bool:
+        """Returns whether a field has an object with a connection of its own, and no collection for data."""
+        value = self._value_at(path)
+        if not self._has_fields(value):
+            return False
+        known = self._ids_around(path)
+        values = _fields_of(value).values()
         has_connection = any(is_connection(each) and id(each) not in known and not trace_of(each) for each in values)
         return has_connection and not any(isinstance(each, _COLLECTIONS) or is_data(type(each)) for each in values)
 
@@ -329,10 +368,14 @@ def is_unrecordable(data: object) -> bool:
 
 def stand_in_for(value: object) -> object:
     """Returns what shows the changes of data that has no JSON form; None for a resource."""
-    holder = {"": value}
-    deps = BuiltDeps(holder, None)
+    deps = BuiltDeps({"": value}, None)
     data = deps._data_of(value)
-    return data if is_unrecordable(data) and not deps._is_client(Part(holder, "", value)) else None
+    return data if is_unrecordable(data) and not deps._is_client("") else None
+
+
+def is_harmless(data: object) -> bool:
+    """Returns whether JSON stands for a change that the program makes again if it is missing (11/E-6619)."""
+    return data in (NEW_CLIENT, NEW_CLIENTS_FLAG)
 
 
 def _has_only_key(data: object, *keys: str) -> bool:
@@ -347,6 +390,15 @@ def _may_be_large(value: object) -> bool:
 def _has_state(value: object) -> bool:
     """Returns whether changes are seen in an object that is no collection and has no fields."""
     return _may_be_large(value) or trace_of(value) is not None
+
+
+def _is_service(value: object) -> bool:
+    """Returns whether an object is a connection, or a library's client or pool, which may have no `close`."""
+    kind = type(value)
+    if is_connection(value):
+        return not (trace_of(value) or _is_closable_data(value))
+    is_pool = any(callable(getattr(kind, name, None)) for name in _POOL_METHODS)
+    return (is_pool or kind.__name__.endswith(_CLIENT_NAMES)) and not is_applications(kind) and not trace_of(value)
 
 
 def _is_closable_data(value: object) -> bool:

@@ -20,7 +20,14 @@ from queue import SimpleQueue
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 
-from littlehorse.agents._library_data import Unrestorable, can_be_closed, encode_data, is_connection, is_store
+from littlehorse.agents._library_data import (
+    Unrestorable,
+    can_be_closed,
+    encode_data,
+    is_applications,
+    is_connection,
+    is_store,
+)
 from littlehorse.agents._paths import digest_of
 
 SKIPPED_ITEMS_MAX = 1_000_000
@@ -92,9 +99,17 @@ def trace_of(value: Any, depth: int = NESTING_MAX) -> object:
         return [value.qsize()]
     attributes = _attributes_of(value)
     if is_store(kind) and not any(map(is_connection, attributes)):
-        return digest_of(encode_data([each for each in attributes if issubclass(type(each), dict | list | deque)]))
+        contents = [_without_connections(each) for each in attributes if issubclass(type(each), dict | list | deque)]
+        return digest_of(encode_data(contents)) if contents else None
     databases = [_trace_of_database(each) for each in attributes if _is_sqlite(type(each))]
     return databases if any(databases) else None
+
+
+def _without_connections(content: Any) -> object:
+    """A queue may serve as a pool."""
+    if isinstance(content, dict):
+        return content
+    return [item for item in list(content) if not is_connection(item) or is_applications(type(item))]
 
 
 def _skip(iterator: Iterator[object], count: int) -> None:

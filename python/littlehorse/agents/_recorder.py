@@ -37,6 +37,7 @@ from pydantic_core import to_jsonable_python
 from littlehorse.agents._built_deps import BuiltDeps
 from littlehorse.agents._inner_contexts import InnerContext
 from littlehorse.agents._library_data import is_applications
+from littlehorse.agents._losses import report_losses
 from littlehorse.agents._paths import Call, EnclosingStep, Positions, digest_of, enclosing_step, scope_of
 from littlehorse.agents._renamed_fields import Renamed
 from littlehorse.agents.agent_workflow import AgentOptions
@@ -364,8 +365,9 @@ class StepRecorder:
     async def _restore(self, record: Record) -> None:
         journal = self._steps.journal
         try:
-            journal.warn(*self._changes.restore({"deps": self._deps_state}, record, is_strict=journal.has_paths))
-        except Renamed as error:
+            losses = self._changes.restore({"deps": self._deps_state}, record, is_strict=journal.has_paths)
+            report_losses(journal, losses)
+        except (Unsupported, Renamed) as error:
             await self._steps.interrupt(error)
 
     async def _require_whole_result(self, step: Step, record: Record) -> None:

@@ -29,6 +29,7 @@ from littlehorse.agents.dependencies import Dependencies
 from littlehorse.agents.failures import PromptChanged, after_crash, failure_of
 from littlehorse.agents.journal import ConversationTooLarge, Journal, StepsMissing, TaskCheckpoints, replaced_tasks
 from littlehorse.agents.steps import JournalUnavailable, Steps, Suspended
+from littlehorse.definitions.spec_schemas import REFUSES_LOSSES
 from littlehorse.exceptions import LHTaskException
 from littlehorse.text.run_ids import run_name
 from littlehorse.utils import sendable
@@ -92,7 +93,7 @@ class AgentTasks:
         inputs = run_name(context.wf_run_id), prompt, deps, history
         loop = await self._kept_pass(earlier_tasks, inputs, decisions, context)
         if loop is None:
-            journal = Journal(context)
+            journal = Journal(context, refuses_losses=REFUSES_LOSSES in deps)
             try:
                 await journal.load(earlier_tasks)
             except StepsMissing as error:

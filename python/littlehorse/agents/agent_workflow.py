@@ -8,7 +8,7 @@ from typing import Any, NotRequired, TypedDict
 
 from littlehorse.agents.approvals import Review
 from littlehorse.definitions.spec_extensions import EXPECTED_RESULT, INPUT_SCHEMAS, add_empty_thread
-from littlehorse.definitions.spec_schemas import set_schemas
+from littlehorse.definitions.spec_schemas import AGENT_SETTINGS, REFUSES_LOSSES, set_schemas
 from littlehorse.model import (
     ExponentialBackoffRetryPolicy,
     PutUserTaskDefRequest,
@@ -121,7 +121,8 @@ class AgentWorkflow:
         conversation = thread.declare_json_obj("conversation", {})
         history = thread.declare_json_obj("_history", {})
         # The dependencies travel inside an object, so that a change of their type does not change the TaskDef.
-        wrapped_deps = thread.declare_json_obj("_deps", {"returns_files": True} if self.returns_files else {})
+        settings = {REFUSES_LOSSES: True} | ({"returns_files": True} if self.returns_files else {})
+        wrapped_deps = thread.declare_json_obj(AGENT_SETTINGS, settings)
         state = thread.declare_json_obj("_state", {"is_done": False, "tasks": []})
         decisions = thread.declare_json_arr("_decisions", [])
         delay = thread.declare_int("_delay", 0)

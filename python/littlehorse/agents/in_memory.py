@@ -6,6 +6,7 @@ from typing import Any
 
 from littlehorse.agents.agent_tasks import AgentTasks, LoopSettings
 from littlehorse.agents.agent_workflow import CRASH_RETRIES
+from littlehorse.definitions.spec_schemas import REFUSES_LOSSES
 from littlehorse.durable import CONTEXT, ask, task, workflow
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.worker import WorkerContext
@@ -36,7 +37,7 @@ def python_workflow(settings: LoopSettings, tasks: AgentTasks, approvers: str) -
     async def continue_agent(
         prompt: str, deps: Any, history: Any, earlier: list[Any], decisions: list[Any], context: WorkerContext = CONTEXT
     ) -> Any:
-        wrapped_deps = {"value": settings.dependencies.to_input(deps)}
+        wrapped_deps = {"value": settings.dependencies.to_input(deps), REFUSES_LOSSES: True}
         return await tasks.run_agent(prompt, wrapped_deps, history or {}, earlier, decisions, context)
 
     @task(name=f"{settings.name}-failed-pass", retries=0)

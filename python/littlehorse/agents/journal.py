@@ -54,6 +54,9 @@ READS_AT_ONCE = 16
 IS_SECRET = "is_secret"
 """Marks the `deps` of a record."""
 
+IS_HARMLESS = "is_harmless"
+"""Marks secret `deps` without which a rerun can go on, because they have only clients and their flags."""
+
 _SECRETS = "journal"
 """The key of the secrets in the type notes. The server's `read/get.rs` knows it."""
 
@@ -92,8 +95,10 @@ class StepsMissing(Exception):
 class Journal:
     """The records of all steps of a run, by their keys."""
 
-    def __init__(self, context: WorkerContext) -> None:
+    def __init__(self, context: WorkerContext, *, refuses_losses: bool = True) -> None:
         self._context = context
+        self.refuses_losses = refuses_losses
+        """Whether a release after 0.4.0 has first deployed the agent (11/E-6619)."""
         self._masked = MaskedTexts(context._scheduled_task.variables)
         prompt = next(iter(context._scheduled_task.variables), VarNameAndVal())
         self._prompt, self.is_prompt_masked = json.dumps(prompt.value.str, ensure_ascii=False), prompt.masked
@@ -254,7 +259,8 @@ def _split_secrets(entries: list[Entry]) -> tuple[list[Entry], bytes]:
     for number, entry in enumerate(entries):
         if IS_SECRET in entry.get("record", {}).get("deps", {}):
             secrets[number] = entry["record"]["deps"]
-            shown[number] = entry | {"record": entry["record"] | {"deps": {IS_SECRET: True}}}
+            marks = {mark: True for mark in (IS_SECRET, IS_HARMLESS) if mark in secrets[number]}
+            shown[number] = entry | {"record": entry["record"] | {"deps": marks}}
     # As text, so that the server finds none of its own keys in it.
     return shown, encode_notes(Kind.SECRET, {_SECRETS: json.dumps(secrets)}) if secrets else b""
 

@@ -12,7 +12,14 @@ from typing import Any
 from pydantic import BaseModel
 from pydantic_core import PydanticSerializationError
 
-from littlehorse.agents._built_deps import DEPTH_MAX, UNRECORDABLE, BuiltDeps, is_unrecordable, stand_in_for
+from littlehorse.agents._built_deps import (
+    DEPTH_MAX,
+    UNRECORDABLE,
+    BuiltDeps,
+    is_harmless,
+    is_unrecordable,
+    stand_in_for,
+)
 from littlehorse.agents._library_data import (
     Surroundings,
     Unrestorable,
@@ -22,21 +29,25 @@ from littlehorse.agents._library_data import (
     is_data_record,
     restore_data,
 )
+from littlehorse.agents._losses import Loss
 from littlehorse.agents._memory_state import encode_position, is_position, restore_position
 from littlehorse.agents._renamed_fields import Renamed, layout_of, present_path
-from littlehorse.agents.journal import IS_SECRET, Record
+from littlehorse.agents.journal import IS_HARMLESS, IS_SECRET, Record
 from littlehorse.agents.recorded_values import attributes_of, decode, encode, encode_state, require_whole_instances
 
 CHANGE_BYTES_MAX = 1024 * 1024
 """Size up to which a change of built dependencies is recorded. It shares a checkpoint with the result of its step."""
 
-_NO_RECORD = "it cannot be recorded, is too large, or may describe a new connection"
-_DESCRIBES_MISSING = "it may describe another field that is not restored"
+_NO_RECORD = "it cannot be recorded, or is too large"
 
 _UNRECORDABLE = (PydanticSerializationError, ValueError, RecursionError)
 
 _OTHER_KEYS = "\0"
 """Name for the items of a dict whose keys are not text."""
+
+
+class _CreatedAgain(Unrestorable):
+    """A client is lost, or a flag that would keep the program from filling another field again."""
 
 
 class StateChanges:
@@ -63,16 +74,16 @@ class StateChanges:
                 if change := change_since(old, targets[name]):
                     record[name] = {"version": self.next_version(), **change}
 
-    def restore(self, targets: Mapping[str, object], record: Record, *, is_strict: bool = True) -> list[str]:
-        """Applies the recorded changes of a step, and returns a warning for each that is lost (11/E-6619).
+    def restore(self, targets: Mapping[str, object], record: Record, *, is_strict: bool = True) -> list[Loss]:
+        """Applies the recorded changes of a step, and returns those that are lost (11/E-6619).
 
         If it `is_strict`, raises Renamed for a field that a release has renamed.
         """
-        warnings: list[str] = []
+        losses: list[Loss] = []
         for name, target in targets.items():
             if name in record:
-                warnings += self._restore(name, target, record[name], is_strict)
-        return warnings
+                losses += self._restore(name, target, record[name], is_strict)
+        return losses
 
     def advance(self, name: str, key: str, version: int) -> bool:
         """Notes that a field has this version. Returns false if it already has a later one."""
@@ -80,16 +91,14 @@ class StateChanges:
         self._versions[name, key] = max(self._versions.get((name, key), 0), version)
         return self._versions[name, key] == version
 
-    def _restore(self, name: str, target: Any, change: Record, is_strict: bool) -> list[str]:
+    def _restore(self, name: str, target: Any, change: Record, is_strict: bool) -> list[Loss]:
         if "set" not in change:
-            return [
-                "The run continues without what its steps have changed in the dependencies, because the server gives "
-                "these changes only to the run that made them. If it needs them, start a new run. If this is no "
-                "rerun, upgrade the servers"
-            ]
-        warnings: list[str] = []
-        values = _with_present_names(target, change, warnings, is_strict)
-        lost = dict.fromkeys(change.get("lost", ()), _NO_RECORD)
+            fact = "The dependencies lack a change, because the server gives changes only to the run that made them"
+            remedy = "Start a new run. If this is no rerun, upgrade the servers and rescue it"
+            return [Loss(fact, remedy, is_harmless=IS_HARMLESS in change)]
+        losses: list[Loss] = []
+        values = _with_present_names(target, change, losses, is_strict)
+        lost = {key: Unrestorable(_NO_RECORD) for key in change.get("lost", ())}
         # Whether a flag is restored depends on the fields that may be lost, so these come first.
         for key in [*sorted(values, key=lambda key: not _may_be_lost(values[key])), *change["deleted"]]:
             if not self.advance(name, key, change["version"]):
@@ -102,22 +111,36 @@ class StateChanges:
                 else:
                     _holder(target, key).pop(key, None)
             except Unrestorable as error:
-                lost[key] = str(error)
-        return warnings + [_warning_of_loss(target, key, reason) for key, reason in lost.items()]
+                lost[key] = error.with_traceback(None)  # its frames would keep the dependencies in a cycle
+        for key in lost.keys() & change.get("clients", ()):
+            if _fields(target).get(key) is None:  # otherwise, the step has changed data beside the connection
+                lost[key] = _CreatedAgain("it has a new connection")
+        return losses + [_loss_of(target, key, error) for key, error in lost.items()]
 
 
 def change_since(old: Mapping[str, object], target: object) -> Record:
     """Returns how a value differs from an earlier snapshot; empty if it does not."""
     if isinstance(target, BuiltDeps):
         changed, deleted = target.change_since(old)
-        return _change(target.value, _within_limit(changed), deleted) | {IS_SECRET: True} if changed or deleted else {}
+        if not (changed or deleted):
+            return {}
+        marks = [IS_SECRET] if deleted or not all(map(is_harmless, changed.values())) else [IS_SECRET, IS_HARMLESS]
+        return _change(target.value, _within_limit(changed), deleted) | dict.fromkeys(marks, True)
     new = snapshot(target)
     differing = {key: value for key, value in new.items() if key not in old or old[key] != value}
     lost = sorted(key for key, value in differing.items() if is_unrecordable(value))
     changed = {key: value for key, value in differing.items() if key not in lost}
     # A value that has lost its JSON form is deleted, so that no step reads the outdated one.
     deleted = sorted((old.keys() - new.keys()) | {key for key in lost if key in old and not _may_be_lost(old[key])})
-    return _change(target, changed, deleted) | ({"lost": lost} if lost else {}) if differing or deleted else {}
+    if not (differing or deleted):
+        return {}
+    clients = [key for key, value in differing.items() if _may_be_lost(value) and _wraps_client(target, key)]
+    notes = {name: keys for name, keys in {"lost": lost, "clients": clients}.items() if keys}
+    return _change(target, changed, deleted) | notes
+
+
+def _wraps_client(target: object, key: str) -> bool:
+    return BuiltDeps(_fields(target), None).wraps_client(key.replace(".", "\0"))
 
 
 def _within_limit(changed: Mapping[str, object]) -> dict[str, object]:
@@ -136,34 +159,37 @@ def _change(root: object, changed: Mapping[str, object], deleted: list[str]) -> 
     return {"set": changed, "deleted": deleted} | ({"declared": layout} if layout else {})
 
 
-def _warning_of_loss(target: object, path: str, reason: str) -> str:
+def _loss_of(target: object, path: str, error: Unrestorable) -> Loss:
     field = (target.field_of(path) if isinstance(target, BuiltDeps) else path).replace("\0", ".").strip(".")
-    return (
-        f"A step has changed {field or 'an item'} in the dependencies, and the run continues without that change, "
-        f"because {reason}. If later steps need it, store it outside the worker, or keep it as JSON data, or as "
-        "dataclasses or Pydantic models that are defined at the top level of a module"
+    fact = f"A step has changed {field or 'an item'} in the dependencies, and that change is lost, because {error}"
+    if isinstance(error, _CreatedAgain):
+        return Loss(fact, "To avoid that, create it in the function that builds the dependencies", is_harmless=True)
+    remedy = (
+        "Store such data outside the worker, or keep it as JSON data, or as dataclasses or Pydantic models that are "
+        "defined at the top level of a module. Create a service or a cache once, for all runs"
     )
+    return Loss(fact, remedy)
 
 
 @contextmanager
-def _reporting_rename(warnings: list[str], is_strict: bool) -> Iterator[None]:
+def _reporting_rename(losses: list[Loss], is_strict: bool) -> Iterator[None]:
     """Lets a run of 0.4.0 go on as it would have then, because it may never read the lost value (11/E-6614)."""
     try:
         yield
     except Renamed as error:
         if is_strict:
             raise
-        warnings.append(f"A run that began with 0.4.0 continues, although a new run would fail here: {error}")
+        losses.append(Loss("A run that began with 0.4.0 has lost a change", f"A new run would fail here: {error}"))
 
 
-def _with_present_names(target: object, change: Record, warnings: list[str], is_strict: bool) -> dict[str, object]:
+def _with_present_names(target: object, change: Record, losses: list[Loss], is_strict: bool) -> dict[str, object]:
     """Returns the recorded values. Raises Renamed if a release has renamed a changed field without an alias."""
     root, layout = target.value if isinstance(target, BuiltDeps) else target, change.get("declared", {})
-    with _reporting_rename(warnings, is_strict):
+    with _reporting_rename(losses, is_strict):
         require_whole_instances(list(change["set"].values()))
     present = {}
     for path, value in change["set"].items():
-        with _reporting_rename(warnings, is_strict):
+        with _reporting_rename(losses, is_strict):
             present[present_path(root, path, layout)] = value
     return present
 
@@ -175,6 +201,8 @@ def _may_be_lost(encoded: object) -> bool:
 def _restore_built(deps: BuiltDeps, path: str, values: Mapping[str, object], lost: Iterable[str]) -> None:
     """Raises Unrestorable."""
     encoded = values.get(path)
+    if is_harmless(encoded):
+        raise _CreatedAgain("it has or may describe a new connection")
     if is_unrecordable(encoded):
         raise Unrestorable(_NO_RECORD)
     if (part := deps.find(path)) is None:  # the object is lost or a client, or a release has removed it
@@ -184,7 +212,7 @@ def _restore_built(deps: BuiltDeps, path: str, values: Mapping[str, object], los
         return
     value = _decode_field(encoded, part.value, deps.surroundings(path) if is_data_record(encoded) else None)
     if deps.may_describe(path, value, lost):
-        raise Unrestorable(_DESCRIBES_MISSING)
+        raise _CreatedAgain("it may describe another field that is not restored")
     part.assign(_with_factory(value, part.value))
 
 

@@ -32,11 +32,18 @@ from typing import Any
 from littlehorse.definitions.spec_extensions import EXPECTED_RESULT, INPUT_SCHEMAS, PYTHON_RULES
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import PutWfSpecRequest
+from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.model.wf_spec_pb2 import WfSpec
 
 COMPILER_KEY = "compiler"
 REFUSES_LOSSES = "refuses_losses"
-"""In the schemas of a task or an agent: whether a typo is refused, as it is with COMPILER_KEY (03/E-6316)."""
+"""In the schemas of a task or an agent: whether a typo is refused, as it is with COMPILER_KEY (03/E-6316).
+
+In the default of AGENT_SETTINGS: whether a lost change fails a run (11/E-6619).
+"""
+
+AGENT_SETTINGS = "_deps"
+"""The variable of an agent in which its task gets the dependencies, and what its version asks of the task."""
 
 _EXIT = "1-exit-EXIT"
 """The contract has no field for schemas, so they are the result of this node in the thread PYTHON_RULES."""
@@ -72,11 +79,33 @@ def inputs_schema_of(spec: WfSpec | PutWfSpecRequest) -> dict[str, Any]:
     return inputs
 
 
+def is_present_agent(spec: WfSpec | PutWfSpecRequest) -> bool:
+    """Returns whether this is an agent with the present rules. Each is compiled with them."""
+    settings = _agent_settings(spec)
+    return REFUSES_LOSSES in json.loads(settings.json_obj or "{}")
+
+
 def choose_rules_of_agent(request: PutWfSpecRequest, latest: WfSpec | None) -> None:
-    """Lets an agent refuse typos in its inputs, unless they are unchanged since 0.4.0 deployed it (03/E-6316)."""
+    """Gives an agent the present rules, unless 0.4.0 has deployed it.
+
+    Such an agent continues after a lost change (11/E-6619), and accepts typos until its inputs change (03/E-6316).
+    """
     schemas = _schemas_in(request, INPUT_SCHEMAS)
-    if latest is None or _schemas_in(latest, INPUT_SCHEMAS) not in ({}, schemas):
+    refuses_typos = True
+    if latest is not None and not (is_present_agent(latest) or has_present_rules(schemas_of(latest))):
+        refuses_typos = _schemas_in(latest, INPUT_SCHEMAS) not in ({}, schemas)
+        settings = _agent_settings(request)
+        kept = {key: value for key, value in json.loads(settings.json_obj).items() if key != REFUSES_LOSSES}
+        settings.json_obj = json.dumps(kept)
+    if schemas and refuses_typos:
         set_schemas(request, schemas | {REFUSES_LOSSES: True}, INPUT_SCHEMAS)
+
+
+def _agent_settings(spec: WfSpec | PutWfSpecRequest) -> VariableValue:
+    """Returns the default of AGENT_SETTINGS itself, or an empty value."""
+    thread = spec.thread_specs.get(spec.entrypoint_thread_name)
+    variables = () if thread is None else (each.var_def for each in thread.variable_defs)
+    return next((each.default_value for each in variables if each.name == AGENT_SETTINGS), VariableValue())
 
 
 def takes_expected_result(spec: WfSpec) -> bool:

@@ -15,6 +15,7 @@ from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.base import CheckpointTuple, empty_checkpoint
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 
+from littlehorse.agents._losses import Loss, report_losses
 from littlehorse.agents._renamed_fields import require_no_rename
 from littlehorse.langgraph._stored_classes import classes_in, require_same_classes
 from littlehorse.langgraph.checkpointer import JournalCheckpointer
@@ -81,14 +82,15 @@ class CarriedState:
                     space -= len(json.dumps(text))
         loop._carried = ({"fields": kept, _DECLARED: self._names} if kept else {}) | ({"lost": lost} if lost else {})
 
-    def warn_of_lost_fields(self, loop: GraphLoop) -> None:
-        """Names the fields that the conversation lacks. The graph may never read them (11/E-6619)."""
-        for name in loop._carried.get("lost", ()):
-            loop._steps.journal.warn(
-                f"The conversation lacks the field {name} of the graph's state, and the run continues without it. If "
-                f"later turns need it, name its class in its annotation, and keep the state below {STATE_BYTES_MAX:,} "
-                "bytes"
-            )
+    def report_lost_fields(self, loop: GraphLoop) -> None:
+        """Raises Unsupported, or warns, if the conversation lacks a field (11/E-6619)."""
+        remedy = (
+            f"Name its class in its annotation, and keep the state below {STATE_BYTES_MAX:,} bytes. To go on without "
+            "the field, remove `lost` from the conversation's `state`"
+        )
+        lost = loop._carried.get("lost", ())
+        losses = [Loss(f"The conversation lacks the field {name} of the graph's state", remedy) for name in lost]
+        report_losses(loop._steps.journal, losses)
 
     async def restore(
         self, loop: GraphLoop, checkpointer: JournalCheckpointer, config: RunnableConfig, *, has_messages: bool

@@ -83,7 +83,7 @@ class DurableGraph(DurableLoop):
         await loop.restore_context()
         checkpointer = JournalCheckpointer(loop)
         self._state.require_same_fields(loop, checkpointer)
-        self._state.warn_of_lost_fields(loop)
+        self._state.report_lost_fields(loop)
         graph = self._graph.copy({"checkpointer": checkpointer})
         config: RunnableConfig = {"configurable": {"thread_id": loop._steps.journal.records["run"]["id"]}}
         messages = [*loop.messages, {"role": "user", "content": prompt}]

@@ -3,8 +3,7 @@
 The conversation is an input, so its values name no classes. Each field is read as the type that the context declares.
 
 Every reader of the run sees the conversation, and a context that a function has built may have credentials. Of such a
-context, the conversation therefore carries only texts that its messages show anyway. The next run goes on without any
-other, and warns: a token is simply fetched again, but a booking's id would be missed.
+context, the conversation therefore carries only texts that its messages show anyway. Any other is lost (11/E-6619).
 """
 
 from __future__ import annotations
@@ -17,7 +16,8 @@ from typing import Any, NotRequired, TypedDict, get_type_hints
 
 from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 
-from littlehorse.agents._built_deps import BuiltDeps, Part, data_below, is_unrecordable
+from littlehorse.agents._built_deps import BuiltDeps, Part, data_below, is_harmless, is_unrecordable
+from littlehorse.agents._losses import Loss
 from littlehorse.agents._memory_state import is_position
 from littlehorse.agents._paths import digest_of
 from littlehorse.agents._renamed_fields import Layout, present_path, with_present_names
@@ -29,6 +29,8 @@ class CarriedField(TypedDict):
 
     json: NotRequired[str]
     is_lost: NotRequired[bool]
+    is_harmless: NotRequired[bool]
+    """Whether a lost field is a client, or a flag beside a client or a secret, which the next run sets again."""
     given: NotRequired[str]
     """A digest of the value that the run was given. If the next run is given another, that one counts."""
 
@@ -41,9 +43,9 @@ class CarriedContext:
         self._given = context.snapshot()
         self._shows_digests = shows_digests
 
-    def restore(self, fields: Mapping[str, CarriedField], layout: Layout) -> list[str]:
-        """Repeats the changes of earlier runs, and returns a warning for each that is lost. Raises Renamed."""
-        lost = []
+    def restore(self, fields: Mapping[str, CarriedField], layout: Layout) -> list[Loss]:
+        """Repeats the changes of earlier runs, and returns those that are lost. Raises Renamed."""
+        lost: dict[str, Loss] = {}
         values: dict[str, tuple[Part, object]] = {}
         for old_path, field in fields.items():
             path = present_path(self._context.value, old_path, layout)
@@ -53,25 +55,20 @@ class CarriedContext:
             if part is None or is_replaced or not self._context.is_own(path):
                 continue
             if field.get("is_lost"):
-                lost.append(path)
+                lost[path] = _loss_of(path, is_harmless=field.get("is_harmless", False))
             elif "json" not in field:
                 part.delete()
             else:
                 try:
                     values[path] = part, _read(field["json"], _annotation_of(part))
                 except (PydanticUserError, ValidationError):  # a release has changed the annotation
-                    lost.append(path)
+                    lost[path] = _loss_of(path, is_harmless=False)
         for path, (part, value) in values.items():
             if self._context.may_describe(path, value, lost):
-                lost.append(path)
+                lost[path] = _loss_of(path, is_harmless=True)
             else:
                 part.assign(value)
-        return [
-            f"The conversation lacks the field {path} of the context, and the run continues without it. Its value did "
-            "not fit its annotation, had a text that no message shows, or was a flag or a time beside such a field. "
-            "If later turns need it, annotate its type, and let a tool return its text. Make a credential a SecretStr"
-            for path in lost
-        ]
+        return list(lost.values())
 
     def changes(self, shown: str | None) -> dict[str, CarriedField]:
         """Returns how the context differs from the given one. With `shown`, all its texts must occur there."""
@@ -82,8 +79,10 @@ class CarriedContext:
         for path, part in parts.items():
             if path in secrets:  # the function gives the next run its credentials
                 continue
-            is_lost = is_unrecordable(changed[path]) or is_position(changed[path])
-            if is_lost or self._context.may_describe(path, part.value, secrets):
+            if is_harmless(changed[path]) or self._context.may_describe(path, part.value, secrets):
+                fields[path] = CarriedField(is_lost=True, is_harmless=True)
+                continue
+            if is_unrecordable(changed[path]) or is_position(changed[path]):
                 fields[path] = CarriedField(is_lost=True)
                 continue
             field = _field_of(part)
@@ -105,6 +104,18 @@ def texts_in(value: object) -> Iterator[str]:
     elif isinstance(value, Collection):
         for item in value.items() if isinstance(value, Mapping) else value:
             yield from texts_in(item)
+
+
+def _loss_of(path: str, *, is_harmless: bool) -> Loss:
+    fact = f"The conversation lacks the field {path} of the context"
+    if is_harmless:
+        return Loss(fact, "It had a client, or was a flag or a time beside a missing field", is_harmless=True)
+    remedy = (
+        "Its value did not fit its annotation, or had a text that no message shows. Annotate its type, make a "
+        "credential a SecretStr, and let a tool return any other text. To go on without the field, remove it from the "
+        "conversation's `state`"
+    )
+    return Loss(fact, remedy)
 
 
 def _read(text: str, annotation: Any) -> object:

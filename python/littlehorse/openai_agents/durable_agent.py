@@ -13,6 +13,7 @@ from agents.result import RunResult, RunResultStreaming
 from pydantic_core import to_jsonable_python
 
 from littlehorse.agents._built_deps import BuiltDeps
+from littlehorse.agents._losses import report_losses
 from littlehorse.agents._renamed_fields import layout_of, present_path
 from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Unsupported
@@ -49,11 +50,11 @@ class AgentLoop(Loop):
     _has_earlier_deps = False
 
     def restore_context(self, context: CarriedContext) -> None:
-        """Continues with the context of the conversation. Raises Renamed."""
+        """Continues with the context of the conversation. Raises Renamed or Unsupported."""
         layout = self._carried.get("declared", {})
         for name in self._given_names() if self._has_earlier_deps else ():
             present_path(self.deps, name, layout)
-        self._steps.journal.warn(*context.restore(self._carried.get("context", {}), layout))
+        report_losses(self._steps.journal, context.restore(self._carried.get("context", {}), layout))
 
     def declared_fields(self, changed: Iterable[str]) -> dict[str, list[str]]:
         """Returns what lets the next run notice that a field of the context was renamed."""

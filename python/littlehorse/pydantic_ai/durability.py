@@ -157,7 +157,7 @@ class Durability(BaseDurabilityCapability[Any]):
         title = output_context.function_name or "output"
         step = self._steps.next(f"output/{call.tool_call_id if call else ''}", title, self._options.model)
         if (record := self._steps.journal.records.get(step.key)) is not None:
-            self._changes.repeat(ctx, record)
+            await self._changes.repeat(ctx, record)
             result = await self._steps.replay(step)
             return decode(result)
         async with self._steps.execute(step) as record:

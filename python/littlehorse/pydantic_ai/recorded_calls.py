@@ -216,7 +216,7 @@ class RecordedToolset(WrapperToolset[Any]):
         title = f"{name}({', '.join(f'{key}={reprlib.repr(value)}' for key, value in tool_args.items())})"
         step = self.steps.next(f"tool/{name}/{ctx.tool_call_id}", title, self.options.of_tool(name), is_tool=True)
         if (record := self.steps.journal.records.get(step.key)) is not None:
-            self.changes.repeat(ctx, record)
+            await self.changes.repeat(ctx, record)
             return decode(await self.steps.replay(step))
         # A new release may offer a tool, or drop its approval, after the call was refused.
         decision = self.decisions.of(self.steps.turn, ctx.tool_call_id)

@@ -17,9 +17,13 @@ from pydantic_ai import RunContext, RunUsage, UserError
 from pydantic_ai.run import PendingMessage, PendingMessageQueue  # type: ignore[attr-defined]
 
 from littlehorse.agents._built_deps import BuiltDeps
-from littlehorse.agents.journal import Journal, Record
+from littlehorse.agents._losses import report_losses
+from littlehorse.agents._renamed_fields import Renamed
+from littlehorse.agents.failures import Unsupported
+from littlehorse.agents.journal import Record
 from littlehorse.agents.recorded_values import decode, encode
 from littlehorse.agents.state_changes import StateChanges
+from littlehorse.agents.steps import Steps
 from littlehorse.pydantic_ai.compaction_requests import encode_compaction, pending_compaction, restore_compaction
 
 _CHANGING_FIELDS = ("deps", "metadata")
@@ -79,12 +83,12 @@ class InFlightGuard:
 class RunChanges:
     """The changes of all tool calls in one pass through the loop.
 
-    Parameters: `deps_state` is the part of the dependencies that belongs to the run, and `journal` gets the
-    warnings about lost changes.
+    Parameters: `deps_state` is the part of the dependencies that belongs to the run, and `steps` are interrupted
+    if a lost change fails the run.
     """
 
-    def __init__(self, deps_state: object, journal: Journal) -> None:
-        self._journal = journal
+    def __init__(self, deps_state: object, steps: Steps) -> None:
+        self._steps = steps
         self.deps_state = deps_state
         self.state = StateChanges()
 
@@ -121,7 +125,7 @@ class RunChanges:
             if (pending := pending_compaction(ctx)) is not None and pending is not compaction:
                 record["compaction"] = {"version": self.state.next_version(), **encode_compaction(ctx)}
 
-    def repeat(self, ctx: RunContext[Any], record: Record) -> None:
+    async def repeat(self, ctx: RunContext[Any], record: Record) -> None:
         """Applies the recorded changes of a tool."""
         if "usage" in record:
             usage: RunUsage = decode(record["usage"])
@@ -129,7 +133,11 @@ class RunChanges:
         for method, arguments in record.get("queue", ()):
             getattr(ctx.pending_messages, method)(*decode(arguments))
         targets = {name: self._targets(ctx)[name] for name in _CHANGING_FIELDS}
-        self._journal.warn(*self.state.restore(targets, record, is_strict=self._journal.has_paths))
+        journal = self._steps.journal
+        try:
+            report_losses(journal, self.state.restore(targets, record, is_strict=journal.has_paths))
+        except (Unsupported, Renamed) as error:
+            await self._steps.interrupt(error)
         if "compaction" in record and self.state.advance("compaction", "", record["compaction"]["version"]):
             restore_compaction(ctx, record["compaction"])
         if "cancels" in record:

@@ -19,8 +19,8 @@ from littlehorse import lh_struct
 from littlehorse.config import LHConfig
 from littlehorse.definitions.retention import require_failed_retention
 from littlehorse.definitions.retry_policy import NEEDS_UPGRADE, has_extended_policy
-from littlehorse.definitions.spec_extensions import INPUT_SCHEMAS, PYTHON_RULES
-from littlehorse.definitions.spec_schemas import choose_rules_of_agent
+from littlehorse.definitions.spec_extensions import PYTHON_RULES
+from littlehorse.definitions.spec_schemas import choose_rules_of_agent, is_present_agent
 from littlehorse.definitions.workflow_release import RELEASE_SETTING, is_outdated, release_of, set_release
 from littlehorse.definitions.workflow_source import put_source
 from littlehorse.model.common_enums_pb2 import VariableType
@@ -71,7 +71,7 @@ def register_workflow(
     """Does the same with `put` in place of PutWfSpec."""
     request = workflow.compile_repeatably()
     stub = config.stub()
-    if INPUT_SCHEMAS in request.thread_specs:
+    if is_present_agent(request):
         get = _definitions(stub, timeout, _raise_unless_hidden)
         choose_rules_of_agent(request, get("GetLatestWfSpec", GetLatestWfSpecRequest(name=request.name)))
     for external_event in workflow.external_events_to_register:

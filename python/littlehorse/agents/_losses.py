@@ -1,0 +1,32 @@
+"""Decides whether a run fails or warns if it misses a change of its dependencies or a field of its conversation."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from littlehorse.agents.failures import Unsupported
+from littlehorse.agents.journal import Journal
+
+
+@dataclass(frozen=True)
+class Loss:
+    """A value that a replay or a later turn does not get (11/E-6619)."""
+
+    fact: str
+    remedy: str
+    is_harmless: bool = False
+    """Whether every run may go on, as it may without a client that the program creates again."""
+
+    @property
+    def warning(self) -> str:
+        """The text for a run that goes on."""
+        return f"{self.fact}. The run continues without it. {self.remedy}"
+
+
+def report_losses(journal: Journal, losses: Sequence[Loss]) -> None:
+    """Raises Unsupported for a harmful loss, unless the agent or the run has the rules of 0.4.0. Otherwise it warns."""
+    for loss in losses:
+        if journal.refuses_losses and journal.has_paths and not loss.is_harmless:
+            raise Unsupported(f"{loss.fact}. {loss.remedy}")
+    journal.warn(*(loss.warning for loss in losses))
