@@ -167,3 +167,4 @@ def test_the_files_of_jobs_stay_text_if_an_earlier_release_has_begun_them(
         assert translate_once(config) == sent
         assert client.run(key).result(app.Note, timeout=SECONDS).text == received
     assert caplog.text.count("In the jobs of translate, the bytes of Pydantic models stay text") == is_text
+    assert caplog.text.count("In the jobs of translate, the bytes of Pydantic models are base64") == (not releases)

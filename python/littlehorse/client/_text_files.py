@@ -1,4 +1,4 @@
-"""Says that the files of a task's jobs stay text, because 0.4.0 has registered their workflow (03/E-6317)."""
+"""Says how the files in the jobs of another program's task are written, unless their model chooses (03/E-6317)."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from littlehorse.values.schemas import schema_of
 from littlehorse.values.schemas._files import has_files
 
 _log = Log("client")
+_ADVICE = 'To choose, set val_json_bytes and ser_json_bytes to "base64" or "utf8" in the configuration of the model'
 
 
 @by_annotation
@@ -21,9 +22,10 @@ def may_have_files(annotation: Any) -> bool:
 
 @functools.lru_cache(maxsize=1024)
 def warn_of_text_files(task: str) -> None:
-    """Logs the warning, once for each task."""
-    _log.warning(
-        "In the jobs of %s, the bytes of Pydantic models stay text, as they were up to 0.4.0. To choose, set "
-        'val_json_bytes and ser_json_bytes to "base64" or "utf8" in the configuration of the model',
-        task,
-    )
+    """Logs once for each task that its files stay text, because 0.4.0 has registered the workflow of its jobs."""
+    _log.warning("In the jobs of %s, the bytes of Pydantic models stay text, as up to 0.4.0. %s", task, _ADVICE)
+
+
+def warn_of_new_files(task: str) -> None:
+    """Logs at a task's first job on a server that its files are base64. The program may be older than that rule."""
+    _log.warning("In the jobs of %s, the bytes of Pydantic models are base64, unlike up to 0.4.0. %s", task, _ADVICE)

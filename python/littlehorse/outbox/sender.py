@@ -228,9 +228,9 @@ class _StoredJobCall(JobCall):
     def _inputs_for(self, task_def: TaskDef) -> dict[str, VariableValue]:
         """Matches the values with the inputs by name, and by position where a parameter was renamed, as workers do."""
         message = self._message
-        if self.keeps_text and message.text_values:
+        self.has_files |= bool(message.text_values)
+        if self.keeps_text:
             message = replace(message, values=message.values | message.text_values)
-            self.has_text_files = True
         if message.is_untyped and self.call_rules.needs_binding:
             self.named = {name: read(value) for name, value in message.values.items()}
             return self._inputs_with_binding(task_def, self.call_rules)[0]

@@ -156,8 +156,8 @@ class JobCall:
     """The names of the inputs of the TaskDef."""
     encodes_files: bool = True
     """Whether the workflow of the jobs has files as base64 (03/E-6317)."""
-    has_text_files: bool = False
-    """Whether `to_job` or `result_schema` has met files that stay text."""
+    has_files: bool = False
+    """Whether `to_job` or `result_schema` has met files for another program, in a model that chooses no encoding."""
 
     def __post_init__(self) -> None:
         self.task = _declared_task(self.task)
@@ -201,10 +201,9 @@ class JobCall:
         definition = self._definition()
         if definition is None or not definition.is_external:
             return ""
-        if not self.keeps_text:
-            return _result_schema_of(definition.signature)
-        self.has_text_files |= may_have_files(definition.result_type)
-        return _result_schema_with_texts(definition.signature)
+        self.has_files |= may_have_files(definition.result_type)
+        describe = _result_schema_with_texts if self.keeps_text else _result_schema_of
+        return describe(definition.signature)
 
     @property
     def keeps_text(self) -> bool:
@@ -344,7 +343,7 @@ class JobCall:
             if not self.is_deployed and (records := _records_for_other_language(value)):
                 if not self.keeps_text or has_aliases(records):
                     return self._for_other_language(value, records, declared)
-                self.has_text_files |= may_have_files(records)
+                self.has_files |= may_have_files(records)
             written = unambiguous_input(_to_value(value, annotation, declared), declared.name, self.input_schema)
             return sent_by_python(written, value, has_schema=False) if self.is_deployed else written
         if is_external:
@@ -363,7 +362,7 @@ class JobCall:
         return with_notes(_to_value(value, annotation, declared), notes_of(written))  # the TaskDef is an earlier one
 
     def _for_other_language(self, value: Any, annotation: Any, declared: VariableDef) -> VariableValue:
-        self.has_text_files |= self.keeps_text and may_have_files(annotation)
+        self.has_files |= may_have_files(annotation)
         return _to_value(value, annotation, declared, is_external=True, encodes_files=not self.keeps_text)
 
     def _definition(self) -> TaskDefinition[..., Any] | None:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import grpc
 
 from littlehorse.client._starts.job_call import JobCall
-from littlehorse.client._text_files import warn_of_text_files
+from littlehorse.client._text_files import warn_of_new_files, warn_of_text_files
 from littlehorse.connection import redirection
 from littlehorse.connection._start_fields import with_result_schema
 from littlehorse.connection.reads import ABSENT_CODES, find
@@ -93,7 +93,10 @@ class JobRegistry:
             self._workflows[job_call.name] = _Cached(
                 workflow, job_call.is_deployed, job_call.input_schema, job_call.input_names, time.monotonic()
             )
-            return _completed(request, job_call)
+            completed = _completed(request, job_call)
+            if workflow.is_first and job_call.has_files and not job_call.is_deployed:
+                warn_of_new_files(job_call.name)
+            return completed
 
     def forget(self, task: str) -> None:
         """Removes the definitions of a task from the cache."""
@@ -103,7 +106,7 @@ class JobRegistry:
 def _completed(request: RunWfRequest, job_call: JobCall) -> RunWfRequest:
     """Returns the request with the schema of the result, and warns if files stay text."""
     result_schema = job_call.result_schema()
-    if job_call.has_text_files:
+    if job_call.has_files and job_call.keeps_text:
         warn_of_text_files(job_call.name)
     return with_result_schema(request, result_schema)
 

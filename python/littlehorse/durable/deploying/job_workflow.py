@@ -233,6 +233,8 @@ class JobWorkflow:
         self.call_rules = rules_by_name(wf_spec)
         self.has_expiry = EXPIRES in self._variables
         self.encodes_files = encodes_files(wf_spec)
+        self.is_first = False
+        """Whether this process has just registered it, and there was no version before."""
         self._required = {variable.var_def.name for variable in thread.variable_defs if variable.required}
 
     def request(self, job: Job) -> RunWfRequest | None:
@@ -352,6 +354,7 @@ def _register(
             registered = JobWorkflow(task_def, call("PutWfSpec", wanted))
             require_failed_retention(wanted, registered.wf_spec)
             registered.backoff = options.backoff
+            registered.is_first = latest is None
             candidates = [registered]
         except grpc.RpcError as error:
             if refusal_reason(error).code == "FROZEN_VARIABLE":  # 02/V-6
