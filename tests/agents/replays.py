@@ -21,7 +21,7 @@ class Replay(NamedTuple):
 
     @property
     def warnings(self) -> list[str]:
-        """What an agent of 0.4.0 logs."""
+        """What the losses say."""
         return [loss.warning for loss in self.losses]
 
     @property
@@ -30,22 +30,22 @@ class Replay(NamedTuple):
         return not all(loss.is_harmless for loss in self.losses)
 
 
-def recorded(state: object, change: Callable[[], object]) -> Record:
+def recorded(state: object, change: Callable[[], object], *, is_old: bool = False) -> Record:
     """Returns what a step stores of a change."""
     record: Record = {}
-    with StateChanges().observing({"deps": state}, record):
+    with StateChanges(lambda: not is_old).observing({"deps": state}, record):
         change()
     stored: Record = json.loads(json.dumps(record))
     return stored
 
 
-def replay(build: Callable[[], Any], *changes: Change, is_built: bool = True) -> Replay:
+def replay(build: Callable[[], Any], *changes: Change, is_built: bool = True, is_old: bool = False) -> Replay:
     """Replays steps that have made these changes."""
     first = build()
     state = BuiltDeps(first, build) if is_built else first
-    records = [recorded(state, partial(change, first)) for change in changes]
+    records = [recorded(state, partial(change, first), is_old=is_old) for change in changes]
     found = Replay(build(), [])
     for record in records:
         target = BuiltDeps(found.deps, build) if is_built else found.deps
-        found.losses.extend(StateChanges().restore({"deps": target}, record))
+        found.losses.extend(StateChanges(lambda: not is_old).restore({"deps": target}, record))
     return found

@@ -307,7 +307,7 @@ async def test_a_conversation_shows_no_text_that_only_the_context_has(
     provider.script *= 2
     report = await report_of_turn(create, conversation, is_old=is_old, is_harmless=kind is SecretStr)
     assert ("lacks the field session" in report) == (kind is str)
-    turns = [1, 2] if is_old or kind is SecretStr else [1]
+    turns = [1, 1] if is_old else [1, 2] if kind is SecretStr else [1]
     assert sessions == [(number, kind("open sesame")) for number in turns]
     assert readers_of("sesame") == set()
 

@@ -222,7 +222,7 @@ async def test_a_lost_change_is_named_with_its_reason(name: str, is_old: bool) -
 
     async with started(partial(DurableLoop, work, deps=lambda _: {"it": create()}), is_old=is_old) as run:
         await answer(run, {"approved": True})
-        assert reason in await report_of_loss(run, goes_on=is_old)
+        assert ("has changed it" if is_old else reason) in await report_of_loss(run, goes_on=is_old)
     assert shop.effects == (["ordered"] if is_old else [])
 
 

@@ -336,7 +336,7 @@ async def test_a_large_cache_is_lost_only_in_a_replay(is_old: bool) -> None:
         await answer(run, {"approved": True})
         assert "has changed cache" in await report_of_loss(run, goes_on=is_old)
         if is_old:
-            assert await run.result() == {"cache": "", "page": "2"}
+            assert await run.result() == {"cache": ""}
 
 
 @pytest.mark.usefixtures("lh_server")
@@ -357,7 +357,8 @@ async def test_a_rerun_lacks_the_changes(is_old: bool, has_data: bool) -> None:
         await run.result()
         again = await run.rerun("work-approval")
         await answer(again, {"approved": True})
-        assert "only to the run that made them" in await report_of_loss(again, goes_on=is_old or not has_data)
+        report = await report_of_loss(again, goes_on=is_old or not has_data)
+        assert ("rules of 0.4.0" if is_old else "only to the run that made them") in report
 
 
 def test_a_test_world_has_the_present_rule(world: World) -> None:
@@ -501,7 +502,7 @@ def desk_of_langgraph() -> tuple[Any, Any]:
 @pytest.mark.parametrize("library", [desk_of_pydantic_ai, desk_of_openai_agents, desk_of_langgraph])
 @with_both_rules
 @in_event_loop
-async def test_a_run_with_crashes_fails_or_equals_its_library(
+async def test_a_run_with_crashes_fails_or_warns(
     library: Callable[[], tuple[Any, Any]], is_old: bool, provider: Provider, caplog: pytest.LogCaptureFixture
 ) -> None:
     """11/E-6618, 11/E-6619: the error or both logs name the cache."""
@@ -510,5 +511,5 @@ async def test_a_run_with_crashes_fails_or_equals_its_library(
     async with started(partial(durable, model=PATIENT, deps=lambda _: Desk()), Crashes(), is_old) as run:
         assert "has changed cache in the dependencies" in await report_of_loss(run, goes_on=is_old)
         if is_old:
-            assert await run.result() == await alone()
+            assert await run.result() != await alone()  # 0.4.0 has restored none of these fields
             assert "has changed cache in the dependencies" in caplog.text

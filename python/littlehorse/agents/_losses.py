@@ -24,9 +24,15 @@ class Loss:
         return f"{self.fact}. The run continues without it. {self.remedy}"
 
 
+def dropped_as_before(what: str) -> Loss:
+    """Returns the loss of a value that 0.4.0 did not keep either."""
+    remedy = "To keep such values, deploy the agent under a new name, or start a new run if it already has one"
+    return Loss(f"{what}, because the agent or the run has the rules of 0.4.0", remedy)
+
+
 def report_losses(journal: Journal, losses: Sequence[Loss]) -> None:
     """Raises Unsupported for a harmful loss, unless the agent or the run has the rules of 0.4.0. Otherwise it warns."""
     for loss in losses:
-        if journal.refuses_losses and journal.has_paths and not loss.is_harmless:
+        if journal.keeps_whole_state() and not loss.is_harmless:
             raise Unsupported(f"{loss.fact}. {loss.remedy}")
     journal.warn(*(loss.warning for loss in losses))

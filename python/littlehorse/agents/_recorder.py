@@ -88,7 +88,7 @@ class StepRecorder:
         self._steps = steps
         self._options = options
         self._deps_state: object = None
-        self._changes = StateChanges()
+        self._changes = StateChanges(steps.journal.keeps_whole_state)
         records = steps.journal.records
         finished = [key for key, record in records.items() if "result" in record and not self._is_verdict(record)]
         self._supervisor = Supervisor(
@@ -422,7 +422,10 @@ class StepRecorder:
             except _UNRECORDABLE as error:
                 if not is_inner:
                     await self._steps.interrupt(Unsupported(f"The result of {step.title} cannot be recorded: {error}"))
-            if is_inner and not ("result" in record and _fits(record)):
+            # As with 0.4.0, a tool that is called again gets the changes of its inner steps by repeating them.
+            is_dropped = bool(step.parent) and "lost" in record.get("deps", {})
+            is_repeated = is_dropped and not self._steps.journal.keeps_whole_state()
+            if is_repeated or (is_inner and not ("result" in record and _fits(record))):
                 record.update(result=None, is_unrecorded=True)
         return result
 

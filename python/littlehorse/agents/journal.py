@@ -160,6 +160,10 @@ class Journal:
         """Whether the run has begun after 0.4.0, which recorded neither inner steps nor all guardrails."""
         return bool(self.records["run"].get("has_paths"))
 
+    def keeps_whole_state(self) -> bool:
+        """Returns whether all changes are restored and carried, and not only those that 0.4.0 kept (11/E-6619)."""
+        return self.refuses_losses and self.has_paths
+
     def discard_notes(self) -> None:
         """Omits the records of `note` from the next checkpoint."""
         self._notes.clear()

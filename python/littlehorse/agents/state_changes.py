@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict, deque
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import is_dataclass
 from typing import Any
 
@@ -29,7 +29,7 @@ from littlehorse.agents._library_data import (
     is_data_record,
     restore_data,
 )
-from littlehorse.agents._losses import Loss
+from littlehorse.agents._losses import Loss, dropped_as_before
 from littlehorse.agents._memory_state import encode_position, is_position, restore_position
 from littlehorse.agents._renamed_fields import Renamed, layout_of, present_path
 from littlehorse.agents.journal import IS_HARMLESS, IS_SECRET, Record
@@ -51,9 +51,10 @@ class _CreatedAgain(Unrestorable):
 
 
 class StateChanges:
-    """The changes of all steps in one pass through the loop."""
+    """The changes of all steps in one pass through the loop. Without `is_whole`, only those that 0.4.0 kept."""
 
-    def __init__(self) -> None:
+    def __init__(self, is_whole: Callable[[], bool] = lambda: True) -> None:
+        self._is_whole = is_whole
         # Parallel calls are replayed in the order of their starts, so the latest version of each field must win.
         self._version = 0
         self._versions: dict[tuple[str, str], int] = {}
@@ -66,12 +67,13 @@ class StateChanges:
     @contextmanager
     def observing(self, targets: Mapping[str, object], record: Record, names: Iterable[str] = ()) -> Iterator[None]:
         """Adds to `record` what a block changes in the targets with these names; by default in all."""
-        before = {name: snapshot(targets[name]) for name in names or targets}
+        is_whole = self._is_whole()
+        before = {name: snapshot(targets[name], is_whole=is_whole) for name in names or targets}
         try:
             yield
         finally:
             for name, old in before.items():
-                if change := change_since(old, targets[name]):
+                if change := change_since(old, targets[name], is_whole=is_whole):
                     record[name] = {"version": self.next_version(), **change}
 
     def restore(self, targets: Mapping[str, object], record: Record, *, is_strict: bool = True) -> list[Loss]:
@@ -96,6 +98,9 @@ class StateChanges:
             fact = "The dependencies lack a change, because the server gives changes only to the run that made them"
             remedy = "Start a new run. If this is no rerun, upgrade the servers and rescue it"
             return [Loss(fact, remedy, is_harmless=IS_HARMLESS in change)]
+        if isinstance(target, BuiltDeps) and not self._is_whole():
+            paths = [*change["set"], *change["deleted"], *change.get("lost", ())]
+            return [dropped_as_before(_lost_change(target, path)) for path in paths]
         losses: list[Loss] = []
         values = _with_present_names(target, change, losses, is_strict)
         lost = {key: Unrestorable(_NO_RECORD) for key in change.get("lost", ())}
@@ -115,18 +120,22 @@ class StateChanges:
         for key in lost.keys() & change.get("clients", ()):
             if _fields(target).get(key) is None:  # otherwise, the step has changed data beside the connection
                 lost[key] = _CreatedAgain("it has a new connection")
+        if not self._is_whole():
+            return losses + [dropped_as_before(_lost_change(target, key)) for key in lost]
         return losses + [_loss_of(target, key, error) for key, error in lost.items()]
 
 
-def change_since(old: Mapping[str, object], target: object) -> Record:
+def change_since(old: Mapping[str, object], target: object, *, is_whole: bool = True) -> Record:
     """Returns how a value differs from an earlier snapshot; empty if it does not."""
     if isinstance(target, BuiltDeps):
         changed, deleted = target.change_since(old)
         if not (changed or deleted):
             return {}
+        if not is_whole:
+            return {"set": {}, "deleted": [], "lost": sorted(set(map(target.field_of, [*changed, *deleted])))}
         marks = [IS_SECRET] if deleted or not all(map(is_harmless, changed.values())) else [IS_SECRET, IS_HARMLESS]
         return _change(target.value, _within_limit(changed), deleted) | dict.fromkeys(marks, True)
-    new = snapshot(target)
+    new = snapshot(target, is_whole=is_whole)
     differing = {key: value for key, value in new.items() if key not in old or old[key] != value}
     lost = sorted(key for key, value in differing.items() if is_unrecordable(value))
     changed = {key: value for key, value in differing.items() if key not in lost}
@@ -159,9 +168,13 @@ def _change(root: object, changed: Mapping[str, object], deleted: list[str]) -> 
     return {"set": changed, "deleted": deleted} | ({"declared": layout} if layout else {})
 
 
-def _loss_of(target: object, path: str, error: Unrestorable) -> Loss:
+def _lost_change(target: object, path: str) -> str:
     field = (target.field_of(path) if isinstance(target, BuiltDeps) else path).replace("\0", ".").strip(".")
-    fact = f"A step has changed {field or 'an item'} in the dependencies, and that change is lost, because {error}"
+    return f"A step has changed {field or 'an item'} in the dependencies, and that change is lost"
+
+
+def _loss_of(target: object, path: str, error: Unrestorable) -> Loss:
+    fact = f"{_lost_change(target, path)}, because {error}"
     if isinstance(error, _CreatedAgain):
         return Loss(fact, "To avoid that, create it in the function that builds the dependencies", is_harmless=True)
     remedy = (
@@ -239,32 +252,35 @@ def _fields(target: Any) -> dict[str, Any]:
     return attributes_of(target)
 
 
-def snapshot(target: Any) -> dict[str, Any]:
+def snapshot(target: Any, *, is_whole: bool = True) -> dict[str, Any]:
     """Returns the JSON of each part of a value that can change."""
     if isinstance(target, BuiltDeps):
         return target.snapshot()
     found: dict[str, Any] = {}
     for key, value in _fields(target).items():
-        if is_data(type(value)):
-            found[key] = encode_data(value)
-            continue
-        if (position := encode_position(value)) is not None:
-            found[key] = position
-            continue
         try:
-            found[key] = encode_state(value)
-        # An attribute of the object cannot be recorded, but the object's own JSON may leave that attribute out.
+            found[key] = _encode_field(value, is_whole)
         except _UNRECORDABLE:
             if holds_data(value):
-                found[key] = encode_data(value)
-                continue
-            if not _has_iterator(value):
-                with suppress(*_UNRECORDABLE):
-                    found[key] = encode(value)
-                    continue
-            if (stand_in := stand_in_for(value)) is not None:  # a resource is no state of the run
+                found[key] = encode_data(value) if is_whole else {UNRECORDABLE: encode_data(value)}
+            elif (position := encode_position(value)) is not None:
+                found[key] = position if is_whole else {UNRECORDABLE: position}
+            elif (stand_in := stand_in_for(value)) is not None:  # a resource is no state of the run
                 found[key] = stand_in
     return found
+
+
+def _encode_field(value: object, is_whole: bool) -> object:
+    """Raises like `encode_state`."""
+    if is_whole and is_data(type(value)):
+        return encode_data(value)
+    try:
+        return encode_state(value)
+    except _UNRECORDABLE:
+        if _has_iterator(value) or (is_whole and holds_data(value)):
+            raise
+    # An attribute of the object cannot be recorded, but the object's own JSON may leave that attribute out.
+    return encode(value)
 
 
 def _has_iterator(value: object, depth: int = DEPTH_MAX) -> bool:

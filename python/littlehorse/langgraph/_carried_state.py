@@ -15,7 +15,7 @@ from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.base import CheckpointTuple, empty_checkpoint
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 
-from littlehorse.agents._losses import Loss, report_losses
+from littlehorse.agents._losses import Loss, dropped_as_before, report_losses
 from littlehorse.agents._renamed_fields import require_no_rename
 from littlehorse.langgraph._stored_classes import classes_in, require_same_classes
 from littlehorse.langgraph.checkpointer import JournalCheckpointer
@@ -90,6 +90,9 @@ class CarriedState:
         )
         lost = loop._carried.get("lost", ())
         losses = [Loss(f"The conversation lacks the field {name} of the graph's state", remedy) for name in lost]
+        if not loop._steps.journal.keeps_whole_state():
+            names = [*lost, *(name for fields in loop._carried.pop("fields", {}).values() for name in fields)]
+            losses = [dropped_as_before(f"This turn lacks the field {name} of the graph's state") for name in names]
         report_losses(loop._steps.journal, losses)
 
     async def restore(

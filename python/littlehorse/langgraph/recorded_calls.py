@@ -26,6 +26,7 @@ from langgraph.errors import GraphBubbleUp, GraphRecursionError, is_invalid_resu
 from pydantic import ValidationError
 from pydantic_core import to_jsonable_python
 
+from littlehorse.agents._built_deps import BuiltDeps
 from littlehorse.agents._inner_langchain import arguments_of, variant_of
 from littlehorse.agents._paths import digest_of, enclosing_step
 from littlehorse.agents.failures import Diverged, Unsupported
@@ -89,6 +90,8 @@ class GraphLoop(Loop):
 
     async def restore_context(self) -> None:
         """Repeats what the finished nodes have changed in the context, because they do not run again."""
+        if not (self._steps.journal.keeps_whole_state() or isinstance(self._deps_state, BuiltDeps)):
+            self._deps_state = BuiltDeps(self.deps, None)  # 0.4.0 restored nothing in the context of a graph
         self._first_context = snapshot(self._deps_state)
         record = self._steps.journal.records.get(_CONTEXT, {})
         self._steps.journal.warn(*record.get("warnings", ()))
@@ -98,7 +101,8 @@ class GraphLoop(Loop):
 
     def note_context(self) -> None:
         """Stores all changes of the context so far with the next checkpoint."""
-        change = change_since(self._first_context, self._deps_state) or {"set": {}, "deleted": []}
+        is_whole = self._steps.journal.keeps_whole_state()
+        change = change_since(self._first_context, self._deps_state, is_whole=is_whole) or {"set": {}, "deleted": []}
         noted = self._steps.journal.records.get(_CONTEXT, {}).get("deps", {"set": {}, "deleted": []})
         if any(noted.get(part) != change.get(part) for part in ("set", "deleted", "lost")):
             record: Record = {"deps": {"version": self._changes.next_version(), **change}}

@@ -13,7 +13,7 @@ from agents.result import RunResult, RunResultStreaming
 from pydantic_core import to_jsonable_python
 
 from littlehorse.agents._built_deps import BuiltDeps
-from littlehorse.agents._losses import report_losses
+from littlehorse.agents._losses import dropped_as_before, report_losses
 from littlehorse.agents._renamed_fields import layout_of, present_path
 from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Unsupported
@@ -51,6 +51,12 @@ class AgentLoop(Loop):
 
     def restore_context(self, context: CarriedContext) -> None:
         """Continues with the context of the conversation. Raises Renamed or Unsupported."""
+        if not self._steps.journal.keeps_whole_state():
+            missing = [f"the field {path} of the context" for path in self._carried.pop("context", {})]
+            if agent := self._carried.pop("agent", ""):
+                missing.append(f"the handoff to {agent}")
+            report_losses(self._steps.journal, [dropped_as_before(f"This turn lacks {each}") for each in missing])
+            return
         layout = self._carried.get("declared", {})
         for name in self._given_names() if self._has_earlier_deps else ():
             present_path(self.deps, name, layout)
@@ -78,6 +84,9 @@ class AgentLoop(Loop):
 
     def _choose_deps(self, given: object) -> object:
         """A run without `deps` has those of the conversation."""
+        if not self._steps.journal.keeps_whole_state():
+            self._carried.pop("deps", None)
+            return given
         chosen = self._carried.get("deps", given) if given in ({}, None) else given
         self._has_earlier_deps = chosen is not given
         self._carried.pop("deps", None)

@@ -90,7 +90,7 @@ class RunChanges:
     def __init__(self, deps_state: object, steps: Steps) -> None:
         self._steps = steps
         self.deps_state = deps_state
-        self.state = StateChanges()
+        self.state = StateChanges(steps.journal.keeps_whole_state)
 
     @contextmanager
     def recording(self, ctx: RunContext[Any], record: Record) -> Iterator[RunContext[Any]]:

@@ -1,0 +1,130 @@
+"""A change is restored whole or fails the run, and an agent of 0.4.0 keeps what 0.4.0 kept (11/E-6619)."""
+
+import io
+import itertools
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, TypedDict
+
+import httpx
+import pytest
+
+from tests.agents.provider import Provider
+from tests.agents.replays import replay
+from tests.agents.runs import in_event_loop, log_of, started, with_both_rules
+
+
+def respond(request: httpx.Request) -> httpx.Response:
+    """Accepts any credential."""
+    if request.url.path == "/login":
+        return httpx.Response(200, headers={"set-cookie": "session=sesame"})
+    is_known = "authorization" in request.headers or "cookie" in request.headers or request.url.query
+    return httpx.Response(200 if is_known else 401)
+
+
+def connect(**options: Any) -> httpx.Client:
+    """Returns a client of `respond`."""
+    return httpx.Client(transport=httpx.MockTransport(respond), base_url="http://shop.invalid", **options)
+
+
+@dataclass
+class Shop:
+    """Dependencies that log in on first use."""
+
+    http: Any = field(default_factory=connect)
+    token: Any = None
+    calls: int = 0
+
+    def by_header(self) -> int:
+        """Returns the status of a request."""
+        if self.token is None:
+            self.token = self.http.headers["Authorization"] = "sesame"
+        return int(self.http.get("/").status_code)
+
+    def by_cookie(self) -> int:
+        """See `by_header`."""
+        if self.token is None:
+            self.token = self.http.post("/login").status_code
+        return int(self.http.get("/").status_code)
+
+    def by_new_client(self) -> int:
+        """See `by_header`."""
+        if self.token is None:
+            self.token, self.http = 1, connect(headers={"Authorization": "sesame"})
+        return int(self.http.get("/").status_code)
+
+
+@pytest.mark.parametrize("use", [Shop.by_header, Shop.by_cookie, Shop.by_new_client])
+def test_an_old_agent_logs_in_again(use: Any) -> None:
+    """0.4.0 restored nothing in dependencies that a function builds."""
+    found = replay(Shop, use, is_old=True)
+    assert use(found.deps) == use(Shop()) == 200
+    assert "has changed token" in "".join(found.warnings)
+
+
+def test_an_old_agent_restores_only_the_json_of_given_dependencies() -> None:
+    """It names the other fields."""
+
+    def change(deps: Any) -> None:
+        deps["calls"] += 1
+        deps["text"].write(str(next(deps["ids"])))
+
+    found = replay(
+        lambda: {"calls": 0, "text": io.StringIO(), "ids": itertools.count()}, change, is_built=False, is_old=True
+    )
+    assert (found.deps["calls"], found.deps["text"].getvalue(), next(found.deps["ids"])) == (1, "", 0)
+    assert ["new name" in each for each in found.warnings] == [True, True]
+
+
+class Count(TypedDict, total=False):
+    """The state of a graph."""
+
+    calls: int
+
+
+def counting_graph() -> Any:
+    """Returns a graph that counts in its state."""
+    from langgraph.graph import StateGraph
+
+    from littlehorse.langgraph import DurableGraph
+
+    graph = StateGraph(Count).add_node("count", lambda state: {"calls": state.get("calls", 0) + 1})
+    return DurableGraph(graph.set_entry_point("count").compile(), name="desk", input=lambda prompt, _: {})
+
+
+@pytest.mark.usefixtures("lh_server")
+@with_both_rules
+@in_event_loop
+async def test_only_a_new_graph_carries_its_fields(is_old: bool) -> None:
+    """11/E-6607: with 0.4.0, a field could be the budget of one run."""
+    async with started(counting_graph, is_old=is_old) as run:
+        await run.result()
+        conversation = await run.variable("conversation")
+    async with started(counting_graph, is_old=is_old, conversation=conversation) as run:
+        assert await run.result() == {"calls": 1 if is_old else 2}
+        assert ("lacks the field calls" in await log_of(run)) == is_old
+
+
+@pytest.mark.usefixtures("lh_server")
+@in_event_loop
+async def test_each_turn_of_an_old_agent_begins_anew(provider: Provider) -> None:
+    """11/E-6607: with the first agent, and with the context that it is given."""
+    import agents
+
+    from littlehorse.openai_agents import DurableAgent
+
+    seen = []
+
+    def instruct(context: Any, _: object) -> str:
+        seen.append(dict(context.context))
+        return "Help"
+
+    triage = agents.Agent(name="desk", model="fake", instructions=instruct)
+    state = {"workflow": "desk", "agent": "billing", "deps": {"user": "ada"}, "context": {"calls": {"json": "3"}}}
+    provider.script = []
+    async with started(
+        partial(DurableAgent, triage), is_old=True, conversation={"messages": [], "state": state}
+    ) as run:
+        await run.result()
+        assert seen == [{}]
+        assert "lacks the field calls" in await log_of(run)
