@@ -7,6 +7,7 @@ import time
 from array import array
 from collections import UserDict
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -86,9 +87,9 @@ async def test_a_replay_restores_only_the_data_of_its_run() -> None:
             for each in (deps.queue, deps.tables["orders"], deps.cart):
                 each.append("tea")
             deps.account.calls += 1
-            deps.connection = object()
 
         await loop.tool("add", {}, add)
+        await loop.tool("connect", {}, lambda: setattr(deps, "connection", ThreadPoolExecutor()))
         await loop.approve("order", {})
         return [deps.cart, deps.queue, deps.tables["orders"] is table, deps.connection, vars(deps.account)]
 
@@ -229,10 +230,10 @@ async def turn(create: Any, **inputs: Any) -> tuple[object, Any]:
         return outcome, await run.variable("conversation")
 
 
-async def report_of_turn(create: Any, conversation: object, *, is_old: bool, is_harmless: bool = False) -> str:
+async def report_of_turn(create: Any, conversation: object, *, is_old: bool) -> str:
     """Returns the log or the error of a run whose conversation lacks a field."""
     async with started(create, is_old=is_old, conversation=conversation) as run:
-        return await report_of_loss(run, goes_on=is_old or is_harmless)
+        return await report_of_loss(run, goes_on=is_old)
 
 
 @dataclass
@@ -285,7 +286,7 @@ class Login:
 async def test_a_conversation_shows_no_text_that_only_the_context_has(
     kind: type, is_old: bool, provider: Provider
 ) -> None:
-    """11/E-6607: the next turn logs in again if the text is declared as a credential, or the agent is of 0.4.0."""
+    """11/E-6607: an agent of 0.4.0 logs in again, and any other fails rather than keep only the expiry."""
     import agents
 
     from littlehorse.openai_agents import DurableAgent
@@ -305,9 +306,10 @@ async def test_a_conversation_shows_no_text_that_only_the_context_has(
     provider.script = [[("call", {})]]
     _, conversation = await turn(create, is_old=is_old)
     provider.script *= 2
-    report = await report_of_turn(create, conversation, is_old=is_old, is_harmless=kind is SecretStr)
-    assert ("lacks the field session" in report) == (kind is str)
-    turns = [1, 1] if is_old else [1, 2] if kind is SecretStr else [1]
+    report = await report_of_turn(create, conversation, is_old=is_old)
+    assert "lacks the field session" in report or (is_old and kind is SecretStr)
+    assert "lacks the field" in report
+    turns = [1, 1] if is_old else [1]
     assert sessions == [(number, kind("open sesame")) for number in turns]
     assert readers_of("sesame") == set()
 

@@ -195,7 +195,7 @@ def test_a_client_that_is_opened_on_first_use_is_no_change() -> None:
     """11/E-6616."""
     deps: dict[str, object] = {}
     with httpx.Client() as connection:
-        assert recorded(deps, lambda: deps.update(shop=SimpleNamespace(connection=connection))) == {}
+        assert recorded(deps, lambda: deps.update(shop=connection)) == {}
 
 
 LOST = {

@@ -193,18 +193,19 @@ def test_a_service_causes_no_warning(is_built: bool, tmp_path: Path) -> None:
 
     def build() -> dict[str, object]:
         log = (tmp_path / "log").open("a")
-        return {"database": database(tmp_path / "shop.db"), "log": log, "api": None, "session": None, "calls": 0}
+        return {"database": database(tmp_path / "shop.db"), "log": log, "session": None, "calls": 0}
 
     def use(deps: Any) -> None:
         insert(deps["database"])
         deps["log"].write("tea")
-        deps.update(api=Api(), session=Api().session, calls=1)
+        deps.update(calls=1)
 
-    found = replay(build, use, is_built=is_built)
+    found = replay(build, use, lambda deps: deps.update(session=Api().session), is_built=is_built)
     assert (found.deps["calls"], found.warnings) == (1, [])
 
 
 CLIENTS: dict[str, Callable[[Any], object]] = {
+    "total": lambda _: Holder(session=Api().session, total=7),
     "headers": lambda _: Holder(session=Api().session, headers={"accept": "text/csv"}),
     "library's headers": lambda _: SimpleNamespace(api=Api(), headers=httpx.Headers()),
     "inner wrapper": lambda _: Holder(api=Api()),
@@ -216,11 +217,11 @@ CLIENTS: dict[str, Callable[[Any], object]] = {
 
 @pytest.mark.parametrize("is_built", [True, False])
 @pytest.mark.parametrize("name", CLIENTS)
-def test_a_client_that_a_step_creates_fails_no_run(name: str, is_built: bool, tmp_path: Path) -> None:
-    """11/E-6619: the program creates it again."""
+def test_a_new_object_around_a_client_is_lost(name: str, is_built: bool, tmp_path: Path) -> None:
+    """11/E-6619: it may have data."""
     start = {"it": None, "session": Api().session, "path": str(tmp_path / "shop.db")}
     found = replay(start.copy, lambda deps: deps.update(it=CLIENTS[name](deps)), is_built=is_built)
-    assert (found.deps.get("it"), found.fails) == (None, False)
+    assert (found.deps["it"], found.fails) == (None, True)
 
 
 @pytest.mark.parametrize("is_built", [True, False])
@@ -244,14 +245,14 @@ def test_data_that_refers_to_a_client_is_no_client(change: Change) -> None:
 
 
 @pytest.mark.parametrize("create", [Api, Sample, lambda: Api().session], ids=["wrapper", "object", "client"])
-@pytest.mark.parametrize("mark", [True, time.time()], ids=["flag", "time"])
+@pytest.mark.parametrize("mark", [True, time.time(), 7, "sesame"], ids=["flag", "time", "number", "text"])
 def test_a_missing_field_is_not_marked_as_ready(create: Callable[[], object], mark: object) -> None:
     """11/E-6619: the program would not create it again."""
-    start = {"it": None, "ready": 0.5, "total": 0}
-    found = replay(start.copy, lambda deps: deps.update(it=create(), ready=mark, total=9.5))
-    assert found.deps == start | {"total": 9.5}
-    assert "has changed ready" in "".join(found.warnings)
-    assert found.fails == (create is Sample)
+    found = replay(lambda: {"it": None, "ready": 0.5}, lambda deps: deps.update(it=create(), ready=mark))
+    (warning,) = found.warnings
+    assert "has changed it" in warning
+    assert "in the function that builds the dependencies" in warning
+    assert found.fails
 
 
 @pytest.mark.usefixtures("lh_server")
@@ -345,7 +346,7 @@ async def test_a_large_cache_is_lost_only_in_a_replay(is_old: bool) -> None:
 @in_event_loop
 async def test_a_rerun_lacks_the_changes(is_old: bool, has_data: bool) -> None:
     """11/E-6619: the server keeps them from another run."""
-    change = {"calls": 1} if has_data else {"api": Holder(api=Api()), "is_ready": True}
+    change = {"calls": 1} if has_data else {"session": Api().session}
 
     async def work(loop: Loop, prompt: str) -> str:
         await loop.tool("count", {}, lambda: loop.deps.update(change))
@@ -358,7 +359,7 @@ async def test_a_rerun_lacks_the_changes(is_old: bool, has_data: bool) -> None:
         again = await run.rerun("work-approval")
         await answer(again, {"approved": True})
         report = await report_of_loss(again, goes_on=is_old or not has_data)
-        assert ("rules of 0.4.0" if is_old else "only to the run that made them") in report
+        assert (("rules of 0.4.0" if is_old else "only to the run that made them") in report) == has_data
 
 
 def test_a_test_world_has_the_present_rule(world: World) -> None:

@@ -8,10 +8,12 @@ from typing import Any, TypedDict
 
 import httpx
 import pytest
+from pydantic import BaseModel, PrivateAttr, SecretStr
 
+from littlehorse.agents._built_deps import BuiltDeps
 from tests.agents.provider import Provider
-from tests.agents.replays import replay
-from tests.agents.runs import in_event_loop, log_of, started, with_both_rules
+from tests.agents.replays import recorded, replay
+from tests.agents.runs import PATIENT, Crashes, failure, in_event_loop, log_of, started, with_both_rules
 
 
 def respond(request: httpx.Request) -> httpx.Response:
@@ -128,3 +130,66 @@ async def test_each_turn_of_an_old_agent_begins_anew(provider: Provider) -> None
         await run.result()
         assert seen == [{}]
         assert "lacks the field calls" in await log_of(run)
+
+
+@pytest.mark.parametrize("is_built", [True, False])
+@pytest.mark.parametrize("start", [Shop, partial(Shop, None)], ids=["replaced", "lazy"])
+def test_a_new_client_beside_its_guard_fails(start: Any, is_built: bool) -> None:
+    """The program would not create it again."""
+    found = replay(start, Shop.by_new_client, is_built=is_built)
+    assert found.fails
+    assert "has changed http" in found.warnings[0]
+
+
+class Lazy(BaseModel):
+    """Dependencies from JSON with a client."""
+
+    _http: Any = PrivateAttr(None)
+
+
+@with_both_rules
+def test_the_place_of_a_lazy_client_keeps_its_default(is_old: bool) -> None:
+    """The program reads it before it creates the client again."""
+    found = replay(Lazy, lambda deps: setattr(deps, "_http", connect()), is_built=False, is_old=is_old)
+    assert (found.deps._http, found.warnings) == (None, [])
+
+
+@pytest.mark.usefixtures("lh_server")
+@in_event_loop
+async def test_a_node_that_creates_a_client_beside_its_guard_fails() -> None:
+    """Also if a later node has changed nothing."""
+    from langgraph.graph import StateGraph
+    from langgraph.runtime import get_runtime
+
+    from littlehorse.langgraph import DurableGraph
+
+    graph = StateGraph(Count).add_node("call", lambda _: {"calls": get_runtime(Shop).context.by_new_client()})
+    compiled = graph.add_node("wait", lambda _: {}).add_edge("call", "wait").set_entry_point("call").compile()
+    create = partial(DurableGraph, compiled, name="desk", model=PATIENT, input=lambda *_: {}, deps=lambda _: Shop(None))
+    async with started(create, Crashes()) as run:
+        assert "has changed http" in await failure(run)
+
+
+TURNS: dict[str, tuple[list[Any], str]] = {
+    "secret alone": ([lambda it: setattr(it, "token", SecretStr("sesame")), lambda it: setattr(it, "calls", 1)], ""),
+    "client alone": ([lambda it: setattr(it, "http", connect()), lambda it: setattr(it, "calls", 1)], ""),
+    "secret and guard": ([lambda it: vars(it).update(token=SecretStr("sesame"), calls=1)], "token"),
+    "client and guard": ([Shop.by_new_client], "http"),
+}
+
+
+@pytest.mark.parametrize("name", TURNS)
+def test_a_turn_fails_if_it_has_only_a_part_of_a_change(name: str) -> None:
+    """11/E-6607."""
+    from littlehorse.openai_agents._carried_context import CarriedContext
+
+    changes, missing = TURNS[name]
+    first, second = Shop(), Shop()
+    context = CarriedContext(BuiltDeps(first, Shop).with_whole_dicts(), shows_digests=True)
+    steps = [recorded(BuiltDeps(first, Shop), partial(change, first)).get("deps", {}) for change in changes]
+    fields = context.changes("", steps)
+    losses = CarriedContext(BuiltDeps(second, Shop).with_whole_dicts(), shows_digests=True).restore(fields, {})
+    facts = [loss.fact for loss in losses if not loss.is_harmless]
+    assert [f"field {missing} " in fact for fact in facts] == ([True] if missing else [])
+    assert missing or second.calls == first.calls
+    assert "sesame" not in str(fields)

@@ -10,9 +10,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
-from datetime import datetime
+from collections.abc import Callable, Iterator, Mapping
 from enum import Enum
 from functools import cached_property
 from types import BuiltinFunctionType, MethodType, SimpleNamespace
@@ -56,17 +54,14 @@ ENTRIES_MAX = 256
 SHARED_BYTES_MAX = 64 * 1024
 """Size beyond which a field is compared in each step only if it belongs to the run. A shared cache may be huge."""
 
-TIMESTAMP_MIN = 1e9
-"""Number from which on a field may be a time in seconds since 1970. Few amounts are as large."""
-
 UNRECORDABLE = "unrecordable"
 """The only key of what stands for data that has no JSON form."""
 
-NEW_CLIENT = {UNRECORDABLE: "client"}
-"""Stands for an object around a connection that a step has created. The program creates it again."""
+NEW_CLIENT = {UNRECORDABLE: "new client"}
+"""Stands for a library's bare client, pool or connection that a step has put into a field."""
 
-NEW_CLIENTS_FLAG = {UNRECORDABLE: "flag"}
-"""Stands for a flag or a time that was set together with a new connection."""
+_IDENTITY = "resource"
+"""The first key of what stands for a resource. It shows whether a step has replaced that object."""
 
 _POOL_METHODS = ("dispose", "shutdown", "disconnect")
 _CLIENT_NAMES = ("Client", "Pool", "PoolManager")
@@ -118,15 +113,6 @@ class Part(NamedTuple):
         return self.holder if isinstance(self.holder, dict) else None
 
 
-@dataclass
-class _History:
-    """What the earlier comparisons of a pass have found."""
-
-    latest: Mapping[str, object] | None = None
-    describing: set[str] = field(default_factory=set)
-    """The flags and times that were set together with a new connection."""
-
-
 class BuiltDeps:
     """The data in the dependencies, by dotted paths. `rebuild` calls their function again, if they have one."""
 
@@ -139,17 +125,14 @@ class BuiltDeps:
         self._is_whole = is_collection and not isinstance(value, dict) and entries_max >= 0
         self._root = self._as_root(value)
         self._shared_parts: dict[str, frozenset[int]] = {}
-        self._history = _History()
 
     def with_whole_dicts(self) -> BuiltDeps:
         """Returns the same dependencies, in which only fields with an annotation have paths."""
-        whole = BuiltDeps(self.value, self._rebuild, entries_max=-1)
-        whole._history = self._history
-        return whole
+        return BuiltDeps(self.value, self._rebuild, entries_max=-1)
 
     def snapshot(self) -> Snapshot:
         """Returns what `change_since` compares. It is valid only in this process."""
-        found = {path: data for path, data in self._walk(self._root, "", DEPTH_MAX) if data is not _RESOURCE}
+        found = dict(self._walk(self._root, "", DEPTH_MAX))
         if self._ignored is None:
             large = (path for path, data in found.items() if len(json.dumps(data)) > SHARED_BYTES_MAX)
             self._ignored = {path for path in large if not self.is_own(path)}
@@ -163,49 +146,15 @@ class BuiltDeps:
         known = set(differing)
         outermost = [path for path in differing if known.isdisjoint(_holders_of(path)) and self.is_own(path)]
         changed: dict[str, object] = {}
-        deleted, opened = [], []
+        deleted = []
         for path in outermost:
             part = self.find(path)
             assert part is not None  # `is_own` has found it
             if part.name not in _fields_of(part.holder):
                 deleted.append(path)
-            elif (data := self._data_of_field(path, part.value)) is _RESOURCE or self._is_client(path):
-                opened.append(path)  # a connection may be opened on first use
-            elif self.wraps_client(path):
-                opened.append(path)
-                changed[path] = NEW_CLIENT
             else:
-                changed[path] = {UNRECORDABLE: True} if is_unrecordable(data) else data
-        # A graph compares with the start of its run, so only the latest comparison shows what was changed together.
-        latest, self._history.latest = self._history.latest or old, new
-        recent = {path for path in outermost if new.get(path, _RESOURCE) != latest.get(path, _RESOURCE)}
-        for path in recent.intersection(changed) if opened else ():
-            if (part := self.find(path)) and self.may_describe(path, part.value, recent.intersection(opened)):
-                self._history.describing.add(path)
-        for path in self._history.describing.intersection(changed):
-            changed[path] = NEW_CLIENTS_FLAG
+                changed[path] = recorded_form(self._data_of_field(path, part.value), part.value)
         return changed, sorted(deleted)
-
-    def may_describe(self, path: str, value: object, missing: Iterable[str]) -> bool:
-        """Returns whether a field may say that a missing field of its object is ready, as a flag or an expiry does.
-
-        Without that field, it would keep the program from filling the missing one again.
-        """
-        is_time = isinstance(value, datetime) or (isinstance(value, int | float) and value >= TIMESTAMP_MIN)
-        holders = (each.rpartition(".")[0] for other in missing for each in (other, self.field_of(other)))
-        return (is_time or isinstance(value, bool)) and path.rpartition(".")[0] in holders
-
-    def wraps_client(self, path: str) -> bool:
-        """Returns whether a field has an object around a client or a pool, or a dict of such objects.
-
-        A cart or its item may refer to a client of the dependencies, so such a client counts only for a simple field.
-        """
-        value = self._value_at(path)
-        has_collection = any(isinstance(each, _COLLECTIONS) for each in (value, *_fields_of(value).values()))
-        is_simple = not has_collection and self.field_of(path) == path
-        known = {id(self._root)} if is_simple else self._ids_around(path)
-        objects = list(value.values()) if type(value) is dict else [value]
-        return bool(objects) and all(self._has_client(each, known, DEPTH_MAX) for each in objects)
 
     def field_of(self, path: str) -> str:
         """Returns a path without the keys of inner dicts, which may be secret."""
@@ -277,30 +226,6 @@ class BuiltDeps:
             else:
                 yield path, self._data_of_field(path, value)
 
-    def _value_at(self, path: str) -> object:
-        return _holder_in(self._root, f"{path}.")
-
-    def _ids_around(self, path: str) -> set[int]:
-        """Returns the ids of the objects that contain a field, and of their fields."""
-        holders = [self._root, *map(self._value_at, _holders_of(path))]
-        return {id(each) for holder in holders for each in (holder, *_fields_of(holder).values())}
-
-    def _has_client(self, holder: object, known: set[int], depth: int) -> bool:
-        if not (depth and self._has_fields(holder)) or is_row(holder):
-            return False
-        values = (each for each in _fields_of(holder).values() if id(each) not in known)
-        return any(_is_service(each) or self._has_client(each, known, depth - 1) for each in values)
-
-    def _is_client(self, path: str) -> bool:
-        """Returns whether a field has an object with a connection of its own, and no collection for data."""
-        value = self._value_at(path)
-        if not self._has_fields(value):
-            return False
-        known = self._ids_around(path)
-        values = _fields_of(value).values()
-        has_connection = any(is_connection(each) and id(each) not in known and not trace_of(each) for each in values)
-        return has_connection and not any(isinstance(each, _COLLECTIONS) or is_data(type(each)) for each in values)
-
     def _is_record(self, value: object) -> bool:
         return type(value) is dict and len(value) <= self._entries_max and all(isinstance(key, str) for key in value)
 
@@ -318,7 +243,7 @@ class BuiltDeps:
         if not (is_data(type(value)) or (self._is_whole and value is self.value)):
             data = self._data_of(value)
             if not ((data is _RESOURCE or is_unrecordable(data)) and holds_data(value)):
-                return data
+                return _identity_of(value) if data is _RESOURCE else data
         return encode_data(value, self.surroundings(path))
 
     def _data_of(self, value: object, depth: int = DEPTH_MAX) -> object:
@@ -330,7 +255,7 @@ class BuiltDeps:
         except _ENCODING_ERRORS:
             if (trace := trace_of(value)) is not None:
                 return {UNRECORDABLE: trace}
-            if not depth or (can_be_closed(type(value)) and not _is_closable_data(value)):
+            if not depth or _has_close_of_library(type(value)):
                 return _RESOURCE
         if isinstance(value, (*_COLLECTIONS, tuple, frozenset)):
             parts = [self._data_of(item, depth - 1) for item in _items_of(value)]
@@ -358,7 +283,7 @@ class BuiltDeps:
 def data_below(snapshot: Mapping[str, object], path: str) -> Snapshot:
     """Returns the JSON of a field and of the fields in it, which is the same in every process."""
     below = {each: data for each, data in snapshot.items() if path in (each, *_holders_of(each))}
-    return {each: data for each, data in below.items() if not _has_only_key(data, _HOLDER, UNRECORDABLE)}
+    return {each: data for each, data in below.items() if not _has_only_key(data, _HOLDER, _IDENTITY, UNRECORDABLE)}
 
 
 def is_unrecordable(data: object) -> bool:
@@ -366,16 +291,26 @@ def is_unrecordable(data: object) -> bool:
     return _has_only_key(data, UNRECORDABLE)
 
 
+def is_resource(data: object) -> bool:
+    """Returns whether JSON only stands for a resource."""
+    return _has_only_key(data, _IDENTITY)
+
+
 def stand_in_for(value: object) -> object:
-    """Returns what shows the changes of data that has no JSON form; None for a resource."""
-    deps = BuiltDeps({"": value}, None)
-    data = deps._data_of(value)
-    return data if is_unrecordable(data) and not deps._is_client("") else None
+    """Returns what shows the changes of a value that has no JSON form."""
+    data = BuiltDeps({"": value}, None)._data_of(value)
+    return data if is_unrecordable(data) else _identity_of(value)
 
 
-def is_harmless(data: object) -> bool:
-    """Returns whether JSON stands for a change that the program makes again if it is missing (11/E-6619)."""
-    return data in (NEW_CLIENT, NEW_CLIENTS_FLAG)
+def recorded_form(data: object, value: object) -> object:
+    """Returns what a record has for a changed field, whose snapshot has `data`."""
+    if not (is_resource(data) or is_unrecordable(data)):
+        return data
+    return NEW_CLIENT if _is_bare_client(value) else {UNRECORDABLE: True}
+
+
+def _identity_of(resource: object) -> dict[str, object]:
+    return {_IDENTITY: id(resource)}
 
 
 def _has_only_key(data: object, *keys: str) -> bool:
@@ -392,19 +327,26 @@ def _has_state(value: object) -> bool:
     return _may_be_large(value) or trace_of(value) is not None
 
 
-def _is_service(value: object) -> bool:
-    """Returns whether an object is a connection, or a library's client or pool, which may have no `close`."""
+def _is_bare_client(value: object) -> bool:
+    """Returns whether a value is a library's client, pool or connection, or a collection of nothing else."""
     kind = type(value)
-    if is_connection(value):
-        return not (trace_of(value) or _is_closable_data(value))
+    if isinstance(value, _COLLECTIONS):
+        return bool(value) and all(not isinstance(it, _COLLECTIONS) and _is_bare_client(it) for it in _items_of(value))
+    if is_applications(kind) or kind is SimpleNamespace or is_row(value) or trace_of(value):
+        return False
+    return any(map(_is_service, (value, *_fields_of(value).values())))
+
+
+def _is_service(value: object) -> bool:
+    """Returns whether an object is a connection, or a client or a pool without `close`."""
+    kind = type(value)
     is_pool = any(callable(getattr(kind, name, None)) for name in _POOL_METHODS)
-    return (is_pool or kind.__name__.endswith(_CLIENT_NAMES)) and not is_applications(kind) and not trace_of(value)
+    return is_connection(value) or is_pool or kind.__name__.endswith(_CLIENT_NAMES)
 
 
-def _is_closable_data(value: object) -> bool:
-    """Returns whether an object of the application has collections, but no connection."""
-    values = _fields_of(value).values() if is_applications(type(value)) else ()
-    return any(isinstance(each, _COLLECTIONS) for each in values) and not any(map(is_connection, values))
+def _has_close_of_library(kind: type) -> bool:
+    """An application's own `close` does not show that its object has no data."""
+    return any(can_be_closed(each) and not is_applications(each) for each in kind.__mro__)
 
 
 def _digest_of_table(table: Any) -> str:

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.journal import Journal
 
+CREATE_EARLIER = "Create the client, or log in, in the function that builds the dependencies (`deps=`)"
+
 
 @dataclass(frozen=True)
 class Loss:
@@ -16,7 +18,7 @@ class Loss:
     fact: str
     remedy: str
     is_harmless: bool = False
-    """Whether every run may go on, as it may without a client that the program creates again."""
+    """Whether every run may go on, as it may without the cookies of a client."""
 
     @property
     def warning(self) -> str:

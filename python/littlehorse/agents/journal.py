@@ -55,7 +55,7 @@ IS_SECRET = "is_secret"
 """Marks the `deps` of a record."""
 
 IS_HARMLESS = "is_harmless"
-"""Marks secret `deps` without which a rerun can go on, because they have only clients and their flags."""
+"""Marks secret `deps` without which a rerun can go on, because they have only cookies."""
 
 _SECRETS = "journal"
 """The key of the secrets in the type notes. The server's `read/get.rs` knows it."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import is_dataclass
 from typing import Any
@@ -14,10 +14,12 @@ from pydantic_core import PydanticSerializationError
 
 from littlehorse.agents._built_deps import (
     DEPTH_MAX,
+    NEW_CLIENT,
     UNRECORDABLE,
     BuiltDeps,
-    is_harmless,
+    is_resource,
     is_unrecordable,
+    recorded_form,
     stand_in_for,
 )
 from littlehorse.agents._library_data import (
@@ -29,7 +31,7 @@ from littlehorse.agents._library_data import (
     is_data_record,
     restore_data,
 )
-from littlehorse.agents._losses import Loss, dropped_as_before
+from littlehorse.agents._losses import CREATE_EARLIER, Loss, dropped_as_before
 from littlehorse.agents._memory_state import encode_position, is_position, restore_position
 from littlehorse.agents._renamed_fields import Renamed, layout_of, present_path
 from littlehorse.agents.journal import IS_HARMLESS, IS_SECRET, Record
@@ -46,8 +48,8 @@ _OTHER_KEYS = "\0"
 """Name for the items of a dict whose keys are not text."""
 
 
-class _CreatedAgain(Unrestorable):
-    """A client is lost, or a flag that would keep the program from filling another field again."""
+class _MissingClient(Unrestorable):
+    """A replay lacks a client that the other changes of a step may rely on."""
 
 
 class StateChanges:
@@ -104,52 +106,58 @@ class StateChanges:
         losses: list[Loss] = []
         values = _with_present_names(target, change, losses, is_strict)
         lost = {key: Unrestorable(_NO_RECORD) for key in change.get("lost", ())}
-        # Whether a flag is restored depends on the fields that may be lost, so these come first.
-        for key in [*sorted(values, key=lambda key: not _may_be_lost(values[key])), *change["deleted"]]:
+        for key in [*values, *change["deleted"]]:
             if not self.advance(name, key, change["version"]):
                 continue
             try:
                 if isinstance(target, BuiltDeps):
-                    _restore_built(target, key, values, lost)
+                    _restore_built(target, key, values)
                 elif key in values:
                     _assign(target, key, _decode_field(values[key], _fields(target).get(key)))
                 else:
                     _holder(target, key).pop(key, None)
             except Unrestorable as error:
                 lost[key] = error.with_traceback(None)  # its frames would keep the dependencies in a cycle
-        for key in lost.keys() & change.get("clients", ()):
-            if _fields(target).get(key) is None:  # otherwise, the step has changed data beside the connection
-                lost[key] = _CreatedAgain("it has a new connection")
         if not self._is_whole():
             return losses + [dropped_as_before(_lost_change(target, key)) for key in lost]
         return losses + [_loss_of(target, key, error) for key, error in lost.items()]
 
 
-def change_since(old: Mapping[str, object], target: object, *, is_whole: bool = True) -> Record:
-    """Returns how a value differs from an earlier snapshot; empty if it does not."""
-    if isinstance(target, BuiltDeps):
-        changed, deleted = target.change_since(old)
-        if not (changed or deleted):
-            return {}
-        if not is_whole:
-            return {"set": {}, "deleted": [], "lost": sorted(set(map(target.field_of, [*changed, *deleted])))}
-        marks = [IS_SECRET] if deleted or not all(map(is_harmless, changed.values())) else [IS_SECRET, IS_HARMLESS]
-        return _change(target.value, _within_limit(changed), deleted) | dict.fromkeys(marks, True)
-    new = snapshot(target, is_whole=is_whole)
-    differing = {key: value for key, value in new.items() if key not in old or old[key] != value}
-    lost = sorted(key for key, value in differing.items() if is_unrecordable(value))
-    changed = {key: value for key, value in differing.items() if key not in lost}
-    # A value that has lost its JSON form is deleted, so that no step reads the outdated one.
-    deleted = sorted((old.keys() - new.keys()) | {key for key in lost if key in old and not _may_be_lost(old[key])})
-    if not (differing or deleted):
+def change_since(
+    old: Mapping[str, object], target: object, *, is_whole: bool = True, needed: Collection[str] | None = None
+) -> Record:
+    """Returns how a value differs from an earlier snapshot; empty if it does not.
+
+    A new client counts only beside another change. If the snapshot is several steps old, `needed` has those that count.
+    """
+    changed, deleted = target.change_since(old) if isinstance(target, BuiltDeps) else _difference(old, target, is_whole)
+    clients = {path for path, data in changed.items() if data == NEW_CLIENT}
+    if needed is None:
+        needed = clients if deleted or changed.keys() - clients else ()
+    changed = {path: data for path, data in changed.items() if path not in clients or path in needed}
+    if not (changed or deleted):
         return {}
-    clients = [key for key, value in differing.items() if _may_be_lost(value) and _wraps_client(target, key)]
-    notes = {name: keys for name, keys in {"lost": lost, "clients": clients}.items() if keys}
-    return _change(target, changed, deleted) | notes
+    if isinstance(target, BuiltDeps) and is_whole:
+        return _change(target.value, _within_limit(changed), deleted) | {IS_SECRET: True}
+    if isinstance(target, BuiltDeps):
+        return {"set": {}, "deleted": [], "lost": sorted(set(map(target.field_of, [*changed, *deleted])))}
+    # A worker of 0.4.0 ignores this list.
+    lost = [] if is_whole else sorted(key for key, data in changed.items() if is_unrecordable(data))
+    kept = {key: data for key, data in changed.items() if key not in lost}
+    return _change(target, kept, deleted) | ({"lost": lost} if lost else {})
 
 
-def _wraps_client(target: object, key: str) -> bool:
-    return BuiltDeps(_fields(target), None).wraps_client(key.replace(".", "\0"))
+def _difference(old: Mapping[str, object], target: object, is_whole: bool) -> tuple[dict[str, object], list[str]]:
+    """Like `BuiltDeps.change_since`, for a value whose fields are compared as a whole."""
+    new, values = snapshot(target, is_whole=is_whole), _fields(target)
+    changed = {key: recorded_form(data, values[key]) for key, data in new.items() if key not in old or old[key] != data}
+    if is_whole:
+        return changed, sorted(old.keys() - new.keys())
+    # 0.4.0 deleted a value that had lost its JSON form. The `None` in the place of a client stays.
+    had_json = {key for key, data in old.items() if not (is_unrecordable(data) or is_resource(data))}
+    outdated = {key for key in had_json if is_unrecordable(changed.get(key))}
+    placeholders = {key for key in outdated if old[key] is None and changed[key] == NEW_CLIENT}
+    return changed, sorted((had_json - new.keys()) | (outdated - placeholders))
 
 
 def _within_limit(changed: Mapping[str, object]) -> dict[str, object]:
@@ -175,11 +183,12 @@ def _lost_change(target: object, path: str) -> str:
 
 def _loss_of(target: object, path: str, error: Unrestorable) -> Loss:
     fact = f"{_lost_change(target, path)}, because {error}"
-    if isinstance(error, _CreatedAgain):
-        return Loss(fact, "To avoid that, create it in the function that builds the dependencies", is_harmless=True)
+    if isinstance(error, _MissingClient):
+        return Loss(fact, CREATE_EARLIER)
     remedy = (
-        "Store such data outside the worker, or keep it as JSON data, or as dataclasses or Pydantic models that are "
-        "defined at the top level of a module. Create a service or a cache once, for all runs"
+        "Create a client, a lock or an object around one in the function that builds the dependencies (`deps=`), and a "
+        "cache once for all runs. Keep other data outside the worker, or as JSON data, or as dataclasses or Pydantic "
+        "models of such data that are defined at the top level of a module"
     )
     return Loss(fact, remedy)
 
@@ -207,30 +216,29 @@ def _with_present_names(target: object, change: Record, losses: list[Loss], is_s
     return present
 
 
-def _may_be_lost(encoded: object) -> bool:
-    return is_unrecordable(encoded) or is_data_record(encoded) or is_position(encoded)
-
-
-def _restore_built(deps: BuiltDeps, path: str, values: Mapping[str, object], lost: Iterable[str]) -> None:
+def _restore_built(deps: BuiltDeps, path: str, values: Mapping[str, object]) -> None:
     """Raises Unrestorable."""
     encoded = values.get(path)
-    if is_harmless(encoded):
-        raise _CreatedAgain("it has or may describe a new connection")
-    if is_unrecordable(encoded):
-        raise Unrestorable(_NO_RECORD)
-    if (part := deps.find(path)) is None:  # the object is lost or a client, or a release has removed it
+    _require_record(encoded)
+    if (part := deps.find(path)) is None:  # the object is lost, or a release has removed it
         return
     if path not in values:
         part.delete()
         return
     value = _decode_field(encoded, part.value, deps.surroundings(path) if is_data_record(encoded) else None)
-    if deps.may_describe(path, value, lost):
-        raise _CreatedAgain("it may describe another field that is not restored")
     part.assign(_with_factory(value, part.value))
+
+
+def _require_record(encoded: object) -> None:
+    if encoded == NEW_CLIENT:
+        raise _MissingClient("the step has created a client and has also changed other fields")
+    if is_unrecordable(encoded):
+        raise Unrestorable(_NO_RECORD)
 
 
 def _decode_field(encoded: object, present: object, around: Surroundings | None = None) -> object:
     """Returns the recorded value of a field, which may be the present object. Raises Unrestorable."""
+    _require_record(encoded)
     if is_position(encoded):
         return restore_position(encoded, present)
     return restore_data(encoded, present, around or Surroundings()) if is_data_record(encoded) else decode(encoded)
@@ -265,8 +273,8 @@ def snapshot(target: Any, *, is_whole: bool = True) -> dict[str, Any]:
                 found[key] = encode_data(value) if is_whole else {UNRECORDABLE: encode_data(value)}
             elif (position := encode_position(value)) is not None:
                 found[key] = position if is_whole else {UNRECORDABLE: position}
-            elif (stand_in := stand_in_for(value)) is not None:  # a resource is no state of the run
-                found[key] = stand_in
+            else:
+                found[key] = stand_in_for(value)
     return found
 
 

@@ -26,7 +26,7 @@ from langgraph.errors import GraphBubbleUp, GraphRecursionError, is_invalid_resu
 from pydantic import ValidationError
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._built_deps import BuiltDeps
+from littlehorse.agents._built_deps import NEW_CLIENT, BuiltDeps
 from littlehorse.agents._inner_langchain import arguments_of, variant_of
 from littlehorse.agents._paths import digest_of, enclosing_step
 from littlehorse.agents.failures import Diverged, Unsupported
@@ -68,6 +68,9 @@ class GraphLoop(Loop):
         self._steps.is_restart = lambda error: isinstance(error, GraphBubbleUp) or is_invalid_resume(error)
         self._node_contexts: dict[str, StepContext] = {}
         self._first_context: dict[str, object] = {}
+        self._latest_context: dict[str, object] = {}
+        self._needed_clients: set[str] = set()
+        """The new clients in the context on which other changes may rely."""
         self.values = StoredValues(self._steps.journal)
         self.tool_paths = ToolPaths(self._steps.journal, self.values)
         self.tools: dict[str, BaseTool] = {}
@@ -96,13 +99,16 @@ class GraphLoop(Loop):
         record = self._steps.journal.records.get(_CONTEXT, {})
         self._steps.journal.warn(*record.get("warnings", ()))
         await self._restore(record)
-        if record:  # the next node must not seem to have made these changes
-            change_since(self._first_context, self._deps_state)
+        self._latest_context = snapshot(self._deps_state) if record else self._first_context
 
     def note_context(self) -> None:
         """Stores all changes of the context so far with the next checkpoint."""
+        latest = change_since(self._latest_context, self._deps_state).get("set", {})
+        self._needed_clients.update(path for path, data in latest.items() if data == NEW_CLIENT)
+        self._latest_context = snapshot(self._deps_state)
         is_whole = self._steps.journal.keeps_whole_state()
-        change = change_since(self._first_context, self._deps_state, is_whole=is_whole) or {"set": {}, "deleted": []}
+        change = change_since(self._first_context, self._deps_state, is_whole=is_whole, needed=self._needed_clients)
+        change = change or {"set": {}, "deleted": []}
         noted = self._steps.journal.records.get(_CONTEXT, {}).get("deps", {"set": {}, "deleted": []})
         if any(noted.get(part) != change.get(part) for part in ("set", "deleted", "lost")):
             record: Record = {"deps": {"version": self._changes.next_version(), **change}}

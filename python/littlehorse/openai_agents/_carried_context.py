@@ -9,18 +9,19 @@ context, the conversation therefore carries only texts that its messages show an
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import is_dataclass
 from enum import Enum
 from typing import Any, NotRequired, TypedDict, get_type_hints
 
 from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 
-from littlehorse.agents._built_deps import BuiltDeps, Part, data_below, is_harmless, is_unrecordable
-from littlehorse.agents._losses import Loss
+from littlehorse.agents._built_deps import NEW_CLIENT, BuiltDeps, Part, data_below, is_unrecordable
+from littlehorse.agents._losses import CREATE_EARLIER, Loss
 from littlehorse.agents._memory_state import is_position
 from littlehorse.agents._paths import digest_of
 from littlehorse.agents._renamed_fields import Layout, present_path, with_present_names
+from littlehorse.agents.journal import Record
 from littlehorse.agents.recorded_values import SECRETS, attributes_of
 
 
@@ -29,8 +30,10 @@ class CarriedField(TypedDict):
 
     json: NotRequired[str]
     is_lost: NotRequired[bool]
+    is_needed: NotRequired[bool]
+    """Whether a lost field is a client or a secret, on which another change of its step may rely."""
     is_harmless: NotRequired[bool]
-    """Whether a lost field is a client, or a flag beside a client or a secret, which the next run sets again."""
+    """Whether the next run may go on without a lost field."""
     given: NotRequired[str]
     """A digest of the value that the run was given. If the next run is given another, that one counts."""
 
@@ -45,8 +48,7 @@ class CarriedContext:
 
     def restore(self, fields: Mapping[str, CarriedField], layout: Layout) -> list[Loss]:
         """Repeats the changes of earlier runs, and returns those that are lost. Raises Renamed."""
-        lost: dict[str, Loss] = {}
-        values: dict[str, tuple[Part, object]] = {}
+        losses = []
         for old_path, field in fields.items():
             path = present_path(self._context.value, old_path, layout)
             given = {old_path + each.removeprefix(path): data for each, data in data_below(self._given, path).items()}
@@ -55,32 +57,28 @@ class CarriedContext:
             if part is None or is_replaced or not self._context.is_own(path):
                 continue
             if field.get("is_lost"):
-                lost[path] = _loss_of(path, is_harmless=field.get("is_harmless", False))
+                losses.append(_loss_of(path, field))
             elif "json" not in field:
                 part.delete()
             else:
                 try:
-                    values[path] = part, _read(field["json"], _annotation_of(part))
+                    part.assign(_read(field["json"], _annotation_of(part)))
                 except (PydanticUserError, ValidationError):  # a release has changed the annotation
-                    lost[path] = _loss_of(path, is_harmless=False)
-        for path, (part, value) in values.items():
-            if self._context.may_describe(path, value, lost):
-                lost[path] = _loss_of(path, is_harmless=True)
-            else:
-                part.assign(value)
-        return list(lost.values())
+                    losses.append(_loss_of(path, field))
+        return losses
 
-    def changes(self, shown: str | None) -> dict[str, CarriedField]:
-        """Returns how the context differs from the given one. With `shown`, all its texts must occur there."""
+    def changes(self, shown: str | None, steps: Iterable[Record]) -> dict[str, CarriedField]:
+        """Returns how the context differs from the given one, after `steps` with these recorded changes.
+
+        With `shown`, all its texts must occur there.
+        """
         changed, deleted = self._context.change_since(self._given)
         fields = {path: CarriedField() for path in deleted}
         parts = {path: part for path in changed if (part := self._context.find(path))}
-        secrets = [path for path, part in parts.items() if isinstance(part.value, SECRETS)]
+        omitted = []
         for path, part in parts.items():
-            if path in secrets:  # the function gives the next run its credentials
-                continue
-            if is_harmless(changed[path]) or self._context.may_describe(path, part.value, secrets):
-                fields[path] = CarriedField(is_lost=True, is_harmless=True)
+            if isinstance(part.value, SECRETS) or changed[path] == NEW_CLIENT:  # the next run gets them again
+                omitted.append(path)
                 continue
             if is_unrecordable(changed[path]) or is_position(changed[path]):
                 fields[path] = CarriedField(is_lost=True)
@@ -88,6 +86,7 @@ class CarriedContext:
             field = _field_of(part)
             is_shown = shown is None or "json" not in field or all(text in shown for text in texts_in(part.value))
             fields[path] = field if is_shown else CarriedField(is_lost=True)
+        fields |= _needed_fields(omitted, list(fields), steps)
         for path, field in fields.items() if self._shows_digests else ():
             field["given"] = digest_of(data_below(self._given, path))
         return fields
@@ -106,14 +105,31 @@ def texts_in(value: object) -> Iterator[str]:
             yield from texts_in(item)
 
 
-def _loss_of(path: str, *, is_harmless: bool) -> Loss:
+def _needed_fields(omitted: list[str], carried: list[str], steps: Iterable[Record]) -> dict[str, CarriedField]:
+    """Returns the omitted fields that a step has changed together with a carried one."""
+    needed = {}
+    for step in steps:
+        paths = [*step.get("set", ()), *step.get("deleted", ())]
+        if _touched(carried, paths):
+            needed |= {path: CarriedField(is_lost=True, is_needed=True) for path in _touched(omitted, paths)}
+    return needed
+
+
+def _touched(fields: list[str], paths: list[str]) -> list[str]:
+    """Returns the fields that contain one of these paths, or are part of one."""
+    return [it for it in fields if any(f"{it}.".startswith(f"{path}.") or path.startswith(f"{it}.") for path in paths)]
+
+
+def _loss_of(path: str, field: CarriedField) -> Loss:
     fact = f"The conversation lacks the field {path} of the context"
-    if is_harmless:
-        return Loss(fact, "It had a client, or was a flag or a time beside a missing field", is_harmless=True)
+    if field.get("is_needed") or field.get("is_harmless"):
+        fact += ", which has a client or a credential, and which a step has changed together with other fields"
+        remedy = f"{CREATE_EARLIER}. To go on with a new context, remove `context` from the conversation's `state`"
+        return Loss(fact, remedy, is_harmless=field.get("is_harmless", False))
     remedy = (
-        "Its value did not fit its annotation, or had a text that no message shows. Annotate its type, make a "
-        "credential a SecretStr, and let a tool return any other text. To go on without the field, remove it from the "
-        "conversation's `state`"
+        "Its value did not fit its annotation, or had a text that no message shows. Annotate its type, get a "
+        "credential in the function that builds the context (`deps=`), and let a tool return any other text. To go on "
+        "with a new context, remove `context` from the conversation's `state`"
     )
     return Loss(fact, remedy)
 

@@ -75,6 +75,12 @@ class AgentLoop(Loop):
         state = self._deps_state if isinstance(self._deps_state, BuiltDeps) else BuiltDeps(self.deps, None)
         return CarriedContext(state.with_whole_dicts(), shows_digests=not self._has_masked_input())
 
+    def recorded_changes(self) -> list[Record]:
+        """Returns what each step has changed in the context. Those of inner agents are left out."""
+        records = self._steps.journal.records
+        inner = {record.get("context_key") for record in records.values()}
+        return [record["deps"] for key, record in records.items() if "deps" in record and key not in inner]
+
     def shown_texts(self) -> str | None:
         """Returns what the conversation shows, if a function has built the context; otherwise None."""
         if not isinstance(self._deps_state, BuiltDeps):
@@ -159,7 +165,7 @@ class DurableAgent(DurableLoop):
             )
             result = await self._continue(loop, agent, state, config, None)
             loop.messages = result.to_input_list()
-        changes = context.changes(loop.shown_texts())
+        changes = context.changes(loop.shown_texts(), loop.recorded_changes())
         last_agent = self._name_of(original_of(result.last_agent))
         state_parts = {"agent": last_agent, "context": changes, "declared": loop.declared_fields(changes)}
         loop._carried = {key: part for key, part in (loop._carried | state_parts).items() if part or key == "deps"}
