@@ -168,9 +168,7 @@ def test_one_of_two_equal_parts_is_not_guessed() -> None:
 
 RESOURCES = {
     "client": (
-        lambda: httpx.Client(
-            transport=httpx.MockTransport(lambda _: httpx.Response(200, headers={"set-cookie": "a=1"}))
-        ),
+        lambda: httpx.Client(transport=httpx.MockTransport(lambda _: httpx.Response(200))),
         lambda it: it.get("http://shop.invalid"),
     ),
     "pool": (ThreadPoolExecutor, lambda it: it.submit(int).result()),

@@ -4,10 +4,12 @@ import io
 import itertools
 from dataclasses import dataclass, field
 from functools import partial
+from types import SimpleNamespace
 from typing import Any, TypedDict
 
 import httpx
 import pytest
+import requests
 from pydantic import BaseModel, PrivateAttr, SecretStr
 
 from littlehorse.agents._built_deps import BuiltDeps
@@ -174,7 +176,13 @@ TURNS: dict[str, tuple[list[Any], str]] = {
     "secret alone": ([lambda it: setattr(it, "token", SecretStr("sesame")), lambda it: setattr(it, "calls", 1)], ""),
     "client alone": ([lambda it: setattr(it, "http", connect()), lambda it: setattr(it, "calls", 1)], ""),
     "secret and guard": ([lambda it: vars(it).update(token=SecretStr("sesame"), calls=1)], "token"),
-    "client and guard": ([Shop.by_new_client], "http"),
+    "header and guard": ([lambda it: (it.http.headers.update({"key": "sesame"}), setattr(it, "calls", 1))], "http"),
+    "header and secret": (
+        [lambda it: (it.http.headers.update({"key": "a"}), setattr(it, "token", SecretStr("a")))],
+        "",
+    ),
+    "cookie and count": ([lambda it: (it.http.post("/login"), setattr(it, "calls", 1))], ""),
+    "client and guard": ([lambda it: vars(it).update(http=connect(), calls=1)], "http"),
 }
 
 
@@ -193,3 +201,92 @@ def test_a_turn_fails_if_it_has_only_a_part_of_a_change(name: str) -> None:
     assert [f"field {missing} " in fact for fact in facts] == ([True] if missing else [])
     assert missing or second.calls == first.calls
     assert "sesame" not in str(fields)
+
+
+@pytest.mark.parametrize("is_built", [True, False])
+@pytest.mark.parametrize("use", [Shop.by_header, Shop.by_cookie])
+def test_a_login_on_first_use_is_restored(use: Any, is_built: bool) -> None:
+    """11/E-6618: the guard and the credential, which no reader of the run sees."""
+    found = replay(Shop, use, is_built=is_built)
+    assert (found.deps.token is not None, use(found.deps), found.warnings) == (True, use(Shop()), [])
+    shop = Shop()
+    assert recorded(BuiltDeps(shop, Shop) if is_built else shop, partial(use, shop))["deps"]["is_secret"]
+
+
+def sent(client: Any) -> object:
+    """Returns the address and the headers of a client's next request."""
+    if isinstance(client, requests.Session):
+        prepared = client.prepare_request(requests.Request("GET", "http://shop.invalid/"))
+        return prepared.url, dict(prepared.headers.lower_items())
+    request = client.get("/").request
+    return request.url, dict(request.headers)
+
+
+SETTINGS: dict[str, Any] = {
+    "header": lambda it: it.headers.update({"Authorization": "sesame"}),
+    "removed header": lambda it: it.headers.pop("accept"),
+    "cookie": lambda it: it.cookies.set("session", "sesame"),
+    "auth": lambda it: setattr(it, "auth", ("ada", "sesame")),
+    "params": lambda it: setattr(it, "params", {"key": "sesame"}),
+}
+
+
+@pytest.mark.parametrize("is_built", [True, False])
+@pytest.mark.parametrize("create", [connect, requests.Session], ids=["httpx", "requests"])
+@pytest.mark.parametrize("name", SETTINGS)
+def test_the_settings_of_a_client_are_restored(name: str, create: Any, is_built: bool) -> None:
+    """11/E-6618: also in a wrapper."""
+    change, alone = SETTINGS[name], create()
+    change(alone)
+    found = replay(
+        lambda: {"bare": create(), "sdk": SimpleNamespace(api=Shop(create()))},
+        lambda deps: (change(deps["bare"]), change(deps["sdk"].api.http)),
+        is_built=is_built,
+    )
+    assert (sent(found.deps["bare"]), sent(found.deps["sdk"].api.http)) == (sent(alone), sent(alone))
+    assert found.warnings == []
+
+
+def test_a_guard_is_restored_with_the_client_in_its_record() -> None:
+    """11/E-6618."""
+
+    def use(deps: Any) -> int:
+        return Shop.by_header(deps["it"].shop)
+
+    found = replay(lambda: {"it": SimpleNamespace(shop=Shop())}, use, is_built=False)
+    assert (found.deps["it"].shop.token, use(found.deps), found.warnings) == ("sesame", 200, [])
+
+
+def test_dependencies_that_are_a_client() -> None:
+    """11/E-6618."""
+    assert replay(connect, SETTINGS["header"]).deps.get("/").status_code == 200
+
+
+def test_the_key_of_an_sdk_is_restored() -> None:
+    """11/E-6618."""
+    from openai import OpenAI
+
+    found = replay(lambda: {"it": OpenAI(api_key="old")}, lambda deps: setattr(deps["it"], "api_key", "new"))
+    assert (found.deps["it"].api_key, found.warnings) == ("new", [])
+
+
+def test_a_shared_client_is_left_alone() -> None:
+    """11/E-6618."""
+    shop = Shop()
+    assert recorded(BuiltDeps(shop, partial(Shop, shop.http)), partial(SETTINGS["header"], shop.http)) == {}
+
+
+@pytest.mark.parametrize(
+    ("changes", "fails"),
+    [
+        ([lambda it: setattr(it.http, "auth", lambda request: request)], True),
+        ([lambda it: setattr(it, "http", connect(headers={"Authorization": "sesame"}))], True),
+        ([lambda it: setattr(it, "http", connect())], False),
+        ([lambda it: setattr(it, "token", connect()), lambda it: SETTINGS["header"](it.token)], True),
+        ([lambda it: setattr(it, "token", connect()), lambda it: it.token.post("/login")], False),
+    ],
+    ids=["function", "other client", "equal client", "header of a lazy client", "cookie of a lazy client"],
+)
+def test_a_setting_that_cannot_be_restored_is_lost(changes: list[Any], fails: bool) -> None:
+    """11/E-6618."""
+    assert replay(Shop, *changes).fails == fails

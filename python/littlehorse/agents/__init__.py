@@ -18,6 +18,7 @@ loop runs again, and recorded steps return their results without being executed.
 | `step_context`, `dependencies`, `_built_deps` | the WorkerContext of a tool; the input `deps`, and its state |
 | `_library_data`, `_database_rows` | the state in the objects of other libraries, and in the rows of an ORM |
 | `_memory_state` | the state in iterators, and in what looks like a resource but ends with the process |
+| `_client_settings` | the headers, cookies and credentials of a run's own HTTP clients |
 | `_losses` | fail or warn if a change cannot be restored |
 | `in_memory` | the same workflow for a test world |
 

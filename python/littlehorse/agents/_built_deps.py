@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from pydantic import BaseModel
 
+from littlehorse.agents._client_settings import SETTINGS, has_settings, is_http_client, own_settings, settings_of
 from littlehorse.agents._database_rows import (
     discard_change,
     is_django_row,
@@ -122,7 +123,8 @@ class BuiltDeps:
         self._entries_max = entries_max
         self._ignored: set[str] | None = None
         is_collection = isinstance(value, _COLLECTIONS) or is_data(type(value))
-        self._is_whole = is_collection and not isinstance(value, dict) and entries_max >= 0
+        is_whole = is_collection and not isinstance(value, dict) and entries_max >= 0
+        self._is_whole = is_whole or _is_http_client_of_library(type(value))
         self._root = self._as_root(value)
         self._shared_parts: dict[str, frozenset[int]] = {}
 
@@ -152,8 +154,13 @@ class BuiltDeps:
             assert part is not None  # `is_own` has found it
             if part.name not in _fields_of(part.holder):
                 deleted.append(path)
-            else:
-                changed[path] = recorded_form(self._data_of_field(path, part.value), part.value)
+                continue
+            data: Any = recorded_form(old.get(path), self._data_of_field(path, part.value), part.value)
+            if has_settings(data):
+                own = own_settings(data.pop(SETTINGS), part.value, _holder_in(self._twin, f"{path}."))
+                data |= {SETTINGS: own} if own else {}
+            if data != {}:
+                changed[path] = data
         return changed, sorted(deleted)
 
     def field_of(self, path: str) -> str:
@@ -238,13 +245,15 @@ class BuiltDeps:
 
     def _data_of_field(self, path: str, value: object) -> object:
         """Returns the record of a library's data, or of a value with such data; otherwise like `_data_of`."""
+        if _is_http_client_of_library(type(value)):
+            return with_settings(_RESOURCE, value)
         if (position := encode_position(value)) is not None:
             return position
         if not (is_data(type(value)) or (self._is_whole and value is self.value)):
             data = self._data_of(value)
             if not ((data is _RESOURCE or is_unrecordable(data)) and holds_data(value)):
-                return _identity_of(value) if data is _RESOURCE else data
-        return encode_data(value, self.surroundings(path))
+                return with_settings(data, value) if data is _RESOURCE or is_unrecordable(data) else data
+        return with_settings(encode_data(value, self.surroundings(path)), value)
 
     def _data_of(self, value: object, depth: int = DEPTH_MAX) -> object:
         """Returns the JSON of a value, or else what shows its changes, or _RESOURCE."""
@@ -273,6 +282,8 @@ class BuiltDeps:
         kind = type(value)
         if isinstance(value, (type, Enum, str, int, tuple, *_COLLECTIONS, *SECRETS)):
             return False
+        if _is_http_client_of_library(kind):
+            return False
         if is_data(kind) and (self._is_whole or value is not self._root):
             return False
         has_attributes = hasattr(value, "__dict__") or (is_applications(kind) and hasattr(kind, "__slots__"))
@@ -299,18 +310,37 @@ def is_resource(data: object) -> bool:
 def stand_in_for(value: object) -> object:
     """Returns what shows the changes of a value that has no JSON form."""
     data = BuiltDeps({"": value}, None)._data_of(value)
-    return data if is_unrecordable(data) else _identity_of(value)
+    return with_settings(data if is_unrecordable(data) else _RESOURCE, value)
 
 
-def recorded_form(data: object, value: object) -> object:
-    """Returns what a record has for a changed field, whose snapshot has `data`."""
-    if not (is_resource(data) or is_unrecordable(data)):
-        return data
-    return NEW_CLIENT if _is_bare_client(value) else {UNRECORDABLE: True}
+def recorded_form(old: Any, new: Any, value: object) -> object:
+    """Returns what a record has for a changed field, from its two snapshots."""
+    is_stand_in = is_resource(new) or is_unrecordable(new)
+    if not (is_stand_in or has_settings(new)):
+        return new
+    before, after = old[SETTINGS] if has_settings(old) else {}, new.get(SETTINGS, {})
+    settings = {name: after.get(name) for name in before | after if before.get(name) != after.get(name)}
+    if isinstance(old, dict) and _without_settings(old) == _without_settings(new):
+        return {SETTINGS: settings}
+    if not is_stand_in:
+        return _without_settings(new) | ({SETTINGS: settings} if settings else {})
+    # A replay has the client that was replaced, so the program may never notice that its credentials are missing.
+    is_replaced = is_resource(old) and not (isinstance(value, _COLLECTIONS) or settings.keys().isdisjoint(after))
+    return NEW_CLIENT if _is_bare_client(value) and not is_replaced else {UNRECORDABLE: True}
 
 
-def _identity_of(resource: object) -> dict[str, object]:
-    return {_IDENTITY: id(resource)}
+def with_settings(data: Any, value: object) -> dict[str, object]:
+    """Adds the settings of the clients in a value to its snapshot."""
+    snapshot: dict[str, object] = {_IDENTITY: id(value)} if data is _RESOURCE else data
+    return snapshot | {SETTINGS: settings} if (settings := settings_of(value)) else snapshot
+
+
+def _without_settings(data: Mapping[str, object]) -> dict[str, object]:
+    return {key: part for key, part in data.items() if key != SETTINGS}
+
+
+def _is_http_client_of_library(kind: type) -> bool:
+    return is_http_client(kind) and not (is_applications(kind) or has_declared_fields(kind))
 
 
 def _has_only_key(data: object, *keys: str) -> bool:

@@ -7,6 +7,7 @@ therefore restored only to fields that have begun with the same value as before 
 from __future__ import annotations
 
 from littlehorse.agents._built_deps import BuiltDeps, data_below, is_unrecordable
+from littlehorse.agents._client_settings import has_only_cookies, is_settings
 from littlehorse.agents._library_data import can_restore_data, is_data_record
 from littlehorse.agents._memory_state import distance_to, is_position
 from littlehorse.agents._paths import digest_of
@@ -31,18 +32,20 @@ class InnerContext:
         return change and change | {"version": self._changes.next_version(), _START: self._start_of(change)}
 
     def restore(self, change: Record) -> bool:
-        """Applies a change. Returns false, without an effect, if that is impossible."""
+        """Applies a change. Returns false if that is impossible; without an effect, unless a setting is refused."""
         if _START not in change or change[_START] != self._start_of(change):
             return False
         if any(map(is_unrecordable, change["set"].values())):
             return False
         if not all(self._can_restore(path, value) for path, value in change["set"].items()):
             return False
-        self._changes.restore({"context": self.state}, {"context": change})
-        return True
+        losses = self._changes.restore({"context": self.state}, {"context": change})
+        return all(loss.is_harmless for loss in losses)
 
     def _can_restore(self, path: str, encoded: object) -> bool:
         part = self.state.find(path)
+        if is_settings(encoded):
+            return has_only_cookies(encoded) or (part is not None and part.value is not None)
         if part is not None and is_position(encoded):
             return distance_to(encoded, part.value) is not None
         return part is None or not is_data_record(encoded) or can_restore_data(encoded, part.value)

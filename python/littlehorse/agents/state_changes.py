@@ -17,10 +17,20 @@ from littlehorse.agents._built_deps import (
     NEW_CLIENT,
     UNRECORDABLE,
     BuiltDeps,
+    Part,
     is_resource,
     is_unrecordable,
     recorded_form,
     stand_in_for,
+    with_settings,
+)
+from littlehorse.agents._client_settings import (
+    SETTINGS,
+    has_only_cookies,
+    has_settings,
+    is_settings,
+    restore_settings,
+    settings_of,
 )
 from littlehorse.agents._library_data import (
     Surroundings,
@@ -76,6 +86,8 @@ class StateChanges:
         finally:
             for name, old in before.items():
                 if change := change_since(old, targets[name], is_whole=is_whole):
+                    if IS_SECRET in change and name != "deps":  # the journal would show it to every reader
+                        change = {"set": {}, "deleted": [], "lost": [*change["set"], *change["deleted"]]}
                     record[name] = {"version": self.next_version(), **change}
 
     def restore(self, targets: Mapping[str, object], record: Record, *, is_strict: bool = True) -> list[Loss]:
@@ -107,20 +119,29 @@ class StateChanges:
         values = _with_present_names(target, change, losses, is_strict)
         lost = {key: Unrestorable(_NO_RECORD) for key in change.get("lost", ())}
         for key in [*values, *change["deleted"]]:
-            if not self.advance(name, key, change["version"]):
-                continue
+            encoded = values.get(key)
             try:
-                if isinstance(target, BuiltDeps):
-                    _restore_built(target, key, values)
-                elif key in values:
-                    _assign(target, key, _decode_field(values[key], _fields(target).get(key)))
-                else:
-                    _holder(target, key).pop(key, None)
+                if not is_settings(encoded) and self.advance(name, key, change["version"]):
+                    _restore_field(target, key, values)
+                if has_settings(encoded):
+                    losses += self._restore_settings(name, target, key, encoded, change["version"])
             except Unrestorable as error:
                 lost[key] = error.with_traceback(None)  # its frames would keep the dependencies in a cycle
         if not self._is_whole():
             return losses + [dropped_as_before(_lost_change(target, key)) for key in lost]
         return losses + [_loss_of(target, key, error) for key, error in lost.items()]
+
+    def _restore_settings(self, name: str, target: object, key: str, encoded: Any, version: int) -> list[Loss]:
+        """Raises _MissingClient, but never for cookies."""
+        latest = {it: data for it, data in encoded[SETTINGS].items() if self.advance(name, f"{key}.{it}", version)}
+        part = target.find(key) if isinstance(target, BuiltDeps) else Part(target, key, _fields(target).get(key))
+        try:
+            restore_settings(latest, part.value if part else None)
+        except Unrestorable as error:
+            if not has_only_cookies(encoded):
+                raise _MissingClient(*error.args) from None
+            return [Loss(f"{_lost_change(target, key)}, because {error}", CREATE_EARLIER, is_harmless=True)]
+        return []
 
 
 def change_since(
@@ -133,24 +154,29 @@ def change_since(
     changed, deleted = target.change_since(old) if isinstance(target, BuiltDeps) else _difference(old, target, is_whole)
     clients = {path for path, data in changed.items() if data == NEW_CLIENT}
     if needed is None:
-        needed = clients if deleted or changed.keys() - clients else ()
+        has_other = any(data != NEW_CLIENT and not has_only_cookies(data) for data in changed.values())
+        needed = clients if deleted or has_other else ()
     changed = {path: data for path, data in changed.items() if path not in clients or path in needed}
     if not (changed or deleted):
         return {}
+    is_harmless = not deleted and all(map(has_only_cookies, changed.values()))
+    marks = dict.fromkeys([IS_SECRET, IS_HARMLESS] if is_harmless else [IS_SECRET], True)
     if isinstance(target, BuiltDeps) and is_whole:
-        return _change(target.value, _within_limit(changed), deleted) | {IS_SECRET: True}
+        return _change(target.value, _within_limit(changed), deleted) | marks
     if isinstance(target, BuiltDeps):
         return {"set": {}, "deleted": [], "lost": sorted(set(map(target.field_of, [*changed, *deleted])))}
-    # A worker of 0.4.0 ignores this list.
-    lost = [] if is_whole else sorted(key for key, data in changed.items() if is_unrecordable(data))
+    if is_whole:
+        return _change(target, changed, deleted) | (marks if any(map(has_settings, changed.values())) else {})
+    lost = sorted(key for key, data in changed.items() if is_unrecordable(data) or is_settings(data))
     kept = {key: data for key, data in changed.items() if key not in lost}
-    return _change(target, kept, deleted) | ({"lost": lost} if lost else {})
+    return _change(target, kept, deleted) | ({"lost": lost} if lost else {})  # a worker of 0.4.0 ignores that list
 
 
 def _difference(old: Mapping[str, object], target: object, is_whole: bool) -> tuple[dict[str, object], list[str]]:
     """Like `BuiltDeps.change_since`, for a value whose fields are compared as a whole."""
     new, values = snapshot(target, is_whole=is_whole), _fields(target)
-    changed = {key: recorded_form(data, values[key]) for key, data in new.items() if key not in old or old[key] != data}
+    differing = [key for key in new if key not in old or old[key] != new[key]]
+    changed = {key: recorded_form(old.get(key), new[key], values[key]) for key in differing}
     if is_whole:
         return changed, sorted(old.keys() - new.keys())
     # 0.4.0 deleted a value that had lost its JSON form. The `None` in the place of a client stays.
@@ -216,6 +242,16 @@ def _with_present_names(target: object, change: Record, losses: list[Loss], is_s
     return present
 
 
+def _restore_field(target: object, key: str, values: Mapping[str, object]) -> None:
+    """Raises Unrestorable."""
+    if isinstance(target, BuiltDeps):
+        _restore_built(target, key, values)
+    elif key in values:
+        _assign(target, key, _decode_field(values[key], _fields(target).get(key)))
+    else:
+        _holder(target, key).pop(key, None)
+
+
 def _restore_built(deps: BuiltDeps, path: str, values: Mapping[str, object]) -> None:
     """Raises Unrestorable."""
     encoded = values.get(path)
@@ -270,7 +306,8 @@ def snapshot(target: Any, *, is_whole: bool = True) -> dict[str, Any]:
             found[key] = _encode_field(value, is_whole)
         except _UNRECORDABLE:
             if holds_data(value):
-                found[key] = encode_data(value) if is_whole else {UNRECORDABLE: encode_data(value)}
+                data = with_settings(encode_data(value), value)
+                found[key] = data if is_whole else {UNRECORDABLE: data}
             elif (position := encode_position(value)) is not None:
                 found[key] = position if is_whole else {UNRECORDABLE: position}
             else:
@@ -281,11 +318,11 @@ def snapshot(target: Any, *, is_whole: bool = True) -> dict[str, Any]:
 def _encode_field(value: object, is_whole: bool) -> object:
     """Raises like `encode_state`."""
     if is_whole and is_data(type(value)):
-        return encode_data(value)
+        return with_settings(encode_data(value), value)
     try:
         return encode_state(value)
     except _UNRECORDABLE:
-        if _has_iterator(value) or (is_whole and holds_data(value)):
+        if _has_iterator(value) or (is_whole and (holds_data(value) or settings_of(value))):
             raise
     # An attribute of the object cannot be recorded, but the object's own JSON may leave that attribute out.
     return encode(value)

@@ -26,7 +26,8 @@ from langgraph.errors import GraphBubbleUp, GraphRecursionError, is_invalid_resu
 from pydantic import ValidationError
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._built_deps import NEW_CLIENT, BuiltDeps
+from littlehorse.agents._built_deps import BuiltDeps
+from littlehorse.agents._client_settings import has_only_cookies
 from littlehorse.agents._inner_langchain import arguments_of, variant_of
 from littlehorse.agents._paths import digest_of, enclosing_step
 from littlehorse.agents.failures import Diverged, Unsupported
@@ -70,7 +71,7 @@ class GraphLoop(Loop):
         self._first_context: dict[str, object] = {}
         self._latest_context: dict[str, object] = {}
         self._needed_clients: set[str] = set()
-        """The new clients in the context on which other changes may rely."""
+        """The fields of the context in which a new client would be missed."""
         self.values = StoredValues(self._steps.journal)
         self.tool_paths = ToolPaths(self._steps.journal, self.values)
         self.tools: dict[str, BaseTool] = {}
@@ -104,7 +105,7 @@ class GraphLoop(Loop):
     def note_context(self) -> None:
         """Stores all changes of the context so far with the next checkpoint."""
         latest = change_since(self._latest_context, self._deps_state).get("set", {})
-        self._needed_clients.update(path for path, data in latest.items() if data == NEW_CLIENT)
+        self._needed_clients.update(path for path, data in latest.items() if not has_only_cookies(data))
         self._latest_context = snapshot(self._deps_state)
         is_whole = self._steps.journal.keeps_whole_state()
         change = change_since(self._first_context, self._deps_state, is_whole=is_whole, needed=self._needed_clients)

@@ -17,6 +17,7 @@ from typing import Any, NotRequired, TypedDict, get_type_hints
 from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 
 from littlehorse.agents._built_deps import NEW_CLIENT, BuiltDeps, Part, data_below, is_unrecordable
+from littlehorse.agents._client_settings import has_only_cookies, is_settings
 from littlehorse.agents._losses import CREATE_EARLIER, Loss
 from littlehorse.agents._memory_state import is_position
 from littlehorse.agents._paths import digest_of
@@ -77,8 +78,8 @@ class CarriedContext:
         parts = {path: part for path in changed if (part := self._context.find(path))}
         omitted = []
         for path, part in parts.items():
-            if isinstance(part.value, SECRETS) or changed[path] == NEW_CLIENT:  # the next run gets them again
-                omitted.append(path)
+            if isinstance(part.value, SECRETS) or changed[path] == NEW_CLIENT or is_settings(changed[path]):
+                omitted.append(path)  # the next run gets them again
                 continue
             if is_unrecordable(changed[path]) or is_position(changed[path]):
                 fields[path] = CarriedField(is_lost=True)
@@ -107,11 +108,14 @@ def texts_in(value: object) -> Iterator[str]:
 
 def _needed_fields(omitted: list[str], carried: list[str], steps: Iterable[Record]) -> dict[str, CarriedField]:
     """Returns the omitted fields that a step has changed together with a carried one."""
-    needed = {}
+    needed: dict[str, CarriedField] = {}
     for step in steps:
-        paths = [*step.get("set", ()), *step.get("deleted", ())]
+        cookies = [path for path, data in step.get("set", {}).items() if has_only_cookies(data)]
+        paths = [path for path in (*step.get("set", ()), *step.get("deleted", ())) if path not in cookies]
         if _touched(carried, paths):
             needed |= {path: CarriedField(is_lost=True, is_needed=True) for path in _touched(omitted, paths)}
+            for path in _touched(omitted, cookies):
+                needed.setdefault(path, CarriedField(is_lost=True, is_harmless=True))
     return needed
 
 
