@@ -341,25 +341,29 @@ async def test_a_large_cache_is_lost_only_in_a_replay(is_old: bool) -> None:
 
 
 @pytest.mark.usefixtures("lh_server")
-@pytest.mark.parametrize("has_data", [True, False], ids=["data", "client"])
+@pytest.mark.parametrize("has_data", [True, False], ids=["data", "cookie"])
 @with_both_rules
 @in_event_loop
 async def test_a_rerun_lacks_the_changes(is_old: bool, has_data: bool) -> None:
     """11/E-6619: the server keeps them from another run."""
-    change = {"calls": 1} if has_data else {"session": Api().session}
+
+    def change(deps: Any) -> None:
+        deps["session"].cookies.set("visit", "1")
+        if has_data:
+            deps["calls"] = 1
 
     async def work(loop: Loop, prompt: str) -> str:
-        await loop.tool("count", {}, lambda: loop.deps.update(change))
+        await loop.tool("count", {}, partial(change, loop.deps))
         await loop.approve("order", {})
         return "ordered"
 
-    async with started(partial(DurableLoop, work, deps=lambda _: {}), is_old=is_old) as run:
+    async with started(partial(DurableLoop, work, deps=lambda _: {"session": Api().session}), is_old=is_old) as run:
         await answer(run, {"approved": True})
         await run.result()
         again = await run.rerun("work-approval")
         await answer(again, {"approved": True})
         report = await report_of_loss(again, goes_on=is_old or not has_data)
-        assert (("rules of 0.4.0" if is_old else "only to the run that made them") in report) == has_data
+        assert ("rules of 0.4.0" if is_old else "only to the run that made them") in report
 
 
 def test_a_test_world_has_the_present_rule(world: World) -> None:

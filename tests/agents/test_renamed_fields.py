@@ -253,7 +253,7 @@ async def test_a_run_of_an_earlier_release_continues(
 
     monkeypatch.setattr("littlehorse.agents.journal.Journal.has_paths", False)
     release_line(cart_with("item"), monkeypatch)
-    async with started(partial(DurableLoop, work, deps=lambda _: {})) as run:
+    async with started(partial(DurableLoop, work)) as run:
         await open_form(run)
         release_line(cart_with("unrelated"), monkeypatch)
         await answer(run, {"approved": True})
