@@ -181,7 +181,8 @@ TURNS: dict[str, tuple[list[Any], str]] = {
         [lambda it: (it.http.headers.update({"key": "a"}), setattr(it, "token", SecretStr("a")))],
         "",
     ),
-    "cookie and count": ([lambda it: (it.http.post("/login"), setattr(it, "calls", 1))], ""),
+    "cookie and count": ([lambda it: (it.http.post("/login"), setattr(it, "calls", 1))], "http"),
+    "cookie alone": ([lambda it: it.http.post("/login"), lambda it: setattr(it, "calls", 1)], ""),
     "client and guard": ([lambda it: vars(it).update(http=connect(), calls=1)], "http"),
 }
 
@@ -284,8 +285,22 @@ def test_a_shared_client_is_left_alone() -> None:
         ([lambda it: setattr(it, "http", connect())], False),
         ([lambda it: setattr(it, "token", connect()), lambda it: SETTINGS["header"](it.token)], True),
         ([lambda it: setattr(it, "token", connect()), lambda it: it.token.post("/login")], False),
+        (
+            [
+                lambda it: setattr(it, "token", connect()),
+                lambda it: vars(it).update(calls=it.token.post("/login").status_code),
+            ],
+            True,
+        ),
     ],
-    ids=["function", "other client", "equal client", "header of a lazy client", "cookie of a lazy client"],
+    ids=[
+        "function",
+        "other client",
+        "equal client",
+        "header of a lazy client",
+        "cookie of a lazy client",
+        "and its guard",
+    ],
 )
 def test_a_setting_that_cannot_be_restored_is_lost(changes: list[Any], fails: bool) -> None:
     """11/E-6618."""

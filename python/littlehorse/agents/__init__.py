@@ -19,6 +19,7 @@ loop runs again, and recorded steps return their results without being executed.
 | `_library_data`, `_database_rows` | the state in the objects of other libraries, and in the rows of an ORM |
 | `_memory_state` | the state in iterators, and in what looks like a resource but ends with the process |
 | `_client_settings` | the headers, cookies and credentials of a run's own HTTP clients |
+| `_same_objects` | keeps an object that is in two fields one object |
 | `_losses` | fail or warn if a change cannot be restored |
 | `in_memory` | the same workflow for a test world |
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
 from functools import cached_property
 from types import BuiltinFunctionType, MethodType, SimpleNamespace
@@ -44,6 +44,7 @@ from littlehorse.agents._library_data import (
     slots_of,
 )
 from littlehorse.agents._memory_state import encode_position, trace_of
+from littlehorse.agents._same_objects import Link, Names, join, links_in
 from littlehorse.agents.recorded_values import SECRETS, attributes_of, encode_exactly
 
 DEPTH_MAX = 4
@@ -162,6 +163,14 @@ class BuiltDeps:
             if data != {}:
                 changed[path] = data
         return changed, sorted(deleted)
+
+    def links(self, paths: Iterable[str]) -> list[Link]:
+        """Returns the objects in these changed fields that are in another place too."""
+        return links_in(self._root, set(map(names_in, paths)))
+
+    def join(self, links: Iterable[Link], paths: Iterable[str]) -> None:
+        """Replaces the copies in these restored fields."""
+        join(self._root, links, set(map(names_in, paths)))
 
     def field_of(self, path: str) -> str:
         """Returns a path without the keys of inner dicts, which may be secret."""
@@ -289,6 +298,11 @@ class BuiltDeps:
         has_attributes = hasattr(value, "__dict__") or (is_applications(kind) and hasattr(kind, "__slots__"))
         is_open = kind is type(self.value) or is_applications(kind) or is_row(value)
         return has_declared_fields(kind) or (is_open and has_attributes)
+
+
+def names_in(path: str) -> Names:
+    """Returns the names of a path."""
+    return tuple(name.replace(_DOT, ".") for name in path.split("."))
 
 
 def data_below(snapshot: Mapping[str, object], path: str) -> Snapshot:

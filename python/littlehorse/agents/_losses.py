@@ -18,7 +18,7 @@ class Loss:
     fact: str
     remedy: str
     is_harmless: bool = False
-    """Whether every run may go on, as it may without the cookies of a client."""
+    """Whether every run may go on, as it may after a step that has changed only cookies."""
 
     @property
     def warning(self) -> str:

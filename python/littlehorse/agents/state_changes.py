@@ -44,6 +44,7 @@ from littlehorse.agents._library_data import (
 from littlehorse.agents._losses import CREATE_EARLIER, Loss, dropped_as_before
 from littlehorse.agents._memory_state import encode_position, is_position, restore_position
 from littlehorse.agents._renamed_fields import Renamed, layout_of, present_path
+from littlehorse.agents._same_objects import Link, Names, join, links_in
 from littlehorse.agents.journal import IS_HARMLESS, IS_SECRET, Record
 from littlehorse.agents.recorded_values import attributes_of, decode, encode, encode_state, require_whole_instances
 
@@ -118,27 +119,31 @@ class StateChanges:
         losses: list[Loss] = []
         values = _with_present_names(target, change, losses, is_strict)
         lost = {key: Unrestorable(_NO_RECORD) for key in change.get("lost", ())}
+        restored = []
         for key in [*values, *change["deleted"]]:
             encoded = values.get(key)
             try:
                 if not is_settings(encoded) and self.advance(name, key, change["version"]):
                     _restore_field(target, key, values)
+                    restored.append(key)
                 if has_settings(encoded):
-                    losses += self._restore_settings(name, target, key, encoded, change["version"])
+                    losses += self._restore_settings(name, target, key, change, encoded)
             except Unrestorable as error:
                 lost[key] = error.with_traceback(None)  # its frames would keep the dependencies in a cycle
+        _join(target, change.get("links", ()), restored)
         if not self._is_whole():
             return losses + [dropped_as_before(_lost_change(target, key)) for key in lost]
         return losses + [_loss_of(target, key, error) for key, error in lost.items()]
 
-    def _restore_settings(self, name: str, target: object, key: str, encoded: Any, version: int) -> list[Loss]:
-        """Raises _MissingClient, but never for cookies."""
+    def _restore_settings(self, name: str, target: object, key: str, change: Record, encoded: Any) -> list[Loss]:
+        """Raises _MissingClient, unless the step has changed only cookies, which any response may set."""
+        version = change["version"]
         latest = {it: data for it, data in encoded[SETTINGS].items() if self.advance(name, f"{key}.{it}", version)}
         part = target.find(key) if isinstance(target, BuiltDeps) else Part(target, key, _fields(target).get(key))
         try:
             restore_settings(latest, part.value if part else None)
         except Unrestorable as error:
-            if not has_only_cookies(encoded):
+            if IS_HARMLESS not in change:
                 raise _MissingClient(*error.args) from None
             return [Loss(f"{_lost_change(target, key)}, because {error}", CREATE_EARLIER, is_harmless=True)]
         return []
@@ -162,11 +167,12 @@ def change_since(
     is_harmless = not deleted and all(map(has_only_cookies, changed.values()))
     marks = dict.fromkeys([IS_SECRET, IS_HARMLESS] if is_harmless else [IS_SECRET], True)
     if isinstance(target, BuiltDeps) and is_whole:
-        return _change(target.value, _within_limit(changed), deleted) | marks
+        return _change(target.value, _within_limit(changed), deleted) | _links(target, changed) | marks
     if isinstance(target, BuiltDeps):
         return {"set": {}, "deleted": [], "lost": sorted(set(map(target.field_of, [*changed, *deleted])))}
     if is_whole:
-        return _change(target, changed, deleted) | (marks if any(map(has_settings, changed.values())) else {})
+        change = _change(target, changed, deleted) | _links(target, changed)
+        return change | marks if any(map(has_settings, changed.values())) else change
     lost = sorted(key for key, data in changed.items() if is_unrecordable(data) or is_settings(data))
     kept = {key: data for key, data in changed.items() if key not in lost}
     return _change(target, kept, deleted) | ({"lost": lost} if lost else {})  # a worker of 0.4.0 ignores that list
@@ -200,6 +206,22 @@ def _within_limit(changed: Mapping[str, object]) -> dict[str, object]:
 def _change(root: object, changed: Mapping[str, object], deleted: list[str]) -> Record:
     layout = layout_of(root, changed)
     return {"set": changed, "deleted": deleted} | ({"declared": layout} if layout else {})
+
+
+def _links(target: object, keys: Iterable[str]) -> Record:
+    links = target.links(keys) if isinstance(target, BuiltDeps) else links_in(target, _names_of(target, keys))
+    return {"links": links} if links else {}
+
+
+def _join(target: object, links: Iterable[Link], keys: Iterable[str]) -> None:
+    if isinstance(target, BuiltDeps):
+        target.join(links, keys)
+    else:
+        join(target, links, _names_of(target, keys))
+
+
+def _names_of(target: object, keys: Iterable[str]) -> set[Names]:
+    return {()} if isinstance(target, list) else {(key,) for key in keys}
 
 
 def _lost_change(target: object, path: str) -> str:

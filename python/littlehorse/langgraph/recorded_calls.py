@@ -111,7 +111,7 @@ class GraphLoop(Loop):
         change = change_since(self._first_context, self._deps_state, is_whole=is_whole, needed=self._needed_clients)
         change = change or {"set": {}, "deleted": []}
         noted = self._steps.journal.records.get(_CONTEXT, {}).get("deps", {"set": {}, "deleted": []})
-        if any(noted.get(part) != change.get(part) for part in ("set", "deleted", "lost")):
+        if any(noted.get(part) != change.get(part) for part in ("set", "deleted", "lost", "links")):
             record: Record = {"deps": {"version": self._changes.next_version(), **change}}
             if warnings := self._steps.journal.warnings:  # this record lacks what is lost, and a crash drops the log
                 record["warnings"] = list(warnings)

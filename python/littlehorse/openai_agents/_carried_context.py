@@ -12,16 +12,18 @@ import json
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import is_dataclass
 from enum import Enum
+from itertools import chain
 from typing import Any, NotRequired, TypedDict, get_type_hints
 
 from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 
-from littlehorse.agents._built_deps import NEW_CLIENT, BuiltDeps, Part, data_below, is_unrecordable
-from littlehorse.agents._client_settings import has_only_cookies, is_settings
+from littlehorse.agents._built_deps import NEW_CLIENT, BuiltDeps, Part, data_below, is_unrecordable, names_in
+from littlehorse.agents._client_settings import is_settings
 from littlehorse.agents._losses import CREATE_EARLIER, Loss
 from littlehorse.agents._memory_state import is_position
 from littlehorse.agents._paths import digest_of
 from littlehorse.agents._renamed_fields import Layout, present_path, with_present_names
+from littlehorse.agents._same_objects import Link, is_within, keys_in
 from littlehorse.agents.journal import Record
 from littlehorse.agents.recorded_values import SECRETS, attributes_of
 
@@ -33,8 +35,8 @@ class CarriedField(TypedDict):
     is_lost: NotRequired[bool]
     is_needed: NotRequired[bool]
     """Whether a lost field is a client or a secret, on which another change of its step may rely."""
-    is_harmless: NotRequired[bool]
-    """Whether the next run may go on without a lost field."""
+    links: NotRequired[list[Link]]
+    """Its objects that are in another place too."""
     given: NotRequired[str]
     """A digest of the value that the run was given. If the next run is given another, that one counts."""
 
@@ -50,6 +52,7 @@ class CarriedContext:
     def restore(self, fields: Mapping[str, CarriedField], layout: Layout) -> list[Loss]:
         """Repeats the changes of earlier runs, and returns those that are lost. Raises Renamed."""
         losses = []
+        restored: dict[str, list[Link]] = {}
         for old_path, field in fields.items():
             path = present_path(self._context.value, old_path, layout)
             given = {old_path + each.removeprefix(path): data for each, data in data_below(self._given, path).items()}
@@ -64,8 +67,10 @@ class CarriedContext:
             else:
                 try:
                     part.assign(_read(field["json"], _annotation_of(part)))
+                    restored[path] = field.get("links", [])
                 except (PydanticUserError, ValidationError):  # a release has changed the annotation
                     losses.append(_loss_of(path, field))
+        self._context.join(chain(*restored.values()), restored)
         return losses
 
     def changes(self, shown: str | None, steps: Iterable[Record]) -> dict[str, CarriedField]:
@@ -77,6 +82,7 @@ class CarriedContext:
         fields = {path: CarriedField() for path in deleted}
         parts = {path: part for path in changed if (part := self._context.find(path))}
         omitted = []
+        links = self._context.links(parts)
         for path, part in parts.items():
             if isinstance(part.value, SECRETS) or changed[path] == NEW_CLIENT or is_settings(changed[path]):
                 omitted.append(path)  # the next run gets them again
@@ -85,7 +91,10 @@ class CarriedContext:
                 fields[path] = CarriedField(is_lost=True)
                 continue
             field = _field_of(part)
-            is_shown = shown is None or "json" not in field or all(text in shown for text in texts_in(part.value))
+            if own_links := [link for link in links if is_within(link["copy"], [names_in(path)])]:
+                field["links"] = own_links
+            texts = chain(texts_in(part.value), *map(keys_in, own_links))
+            is_shown = shown is None or "json" not in field or all(text in shown for text in texts)
             fields[path] = field if is_shown else CarriedField(is_lost=True)
         fields |= _needed_fields(omitted, list(fields), steps)
         for path, field in fields.items() if self._shows_digests else ():
@@ -110,12 +119,9 @@ def _needed_fields(omitted: list[str], carried: list[str], steps: Iterable[Recor
     """Returns the omitted fields that a step has changed together with a carried one."""
     needed: dict[str, CarriedField] = {}
     for step in steps:
-        cookies = [path for path, data in step.get("set", {}).items() if has_only_cookies(data)]
-        paths = [path for path in (*step.get("set", ()), *step.get("deleted", ())) if path not in cookies]
+        paths = [*step.get("set", ()), *step.get("deleted", ())]
         if _touched(carried, paths):
             needed |= {path: CarriedField(is_lost=True, is_needed=True) for path in _touched(omitted, paths)}
-            for path in _touched(omitted, cookies):
-                needed.setdefault(path, CarriedField(is_lost=True, is_harmless=True))
     return needed
 
 
@@ -126,10 +132,10 @@ def _touched(fields: list[str], paths: list[str]) -> list[str]:
 
 def _loss_of(path: str, field: CarriedField) -> Loss:
     fact = f"The conversation lacks the field {path} of the context"
-    if field.get("is_needed") or field.get("is_harmless"):
+    if field.get("is_needed"):
         fact += ", which has a client or a credential, and which a step has changed together with other fields"
         remedy = f"{CREATE_EARLIER}. To go on with a new context, remove `context` from the conversation's `state`"
-        return Loss(fact, remedy, is_harmless=field.get("is_harmless", False))
+        return Loss(fact, remedy)
     remedy = (
         "Its value did not fit its annotation, or had a text that no message shows. Annotate its type, get a "
         "credential in the function that builds the context (`deps=`), and let a tool return any other text. To go on "
