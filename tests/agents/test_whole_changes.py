@@ -111,7 +111,7 @@ async def test_only_a_new_graph_carries_its_fields(is_old: bool) -> None:
 
 @pytest.mark.usefixtures("lh_server")
 @in_event_loop
-async def test_each_turn_of_an_old_agent_begins_anew(provider: Provider) -> None:
+async def test_each_turn_of_an_old_agent_begins_again(provider: Provider) -> None:
     """11/E-6607: with the first agent, and with the context that it is given."""
     import agents
 

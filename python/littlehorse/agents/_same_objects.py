@@ -101,7 +101,8 @@ def _parts_of(holder: object, *, is_root: bool) -> Iterator[tuple[Hop, object]]:
     if isinstance(holder, dict):
         yield from (([key], item) for key, item in holder.copy().items() if type(key) in (str, int))
     elif isinstance(holder, list | tuple | deque):
-        yield from (([index], item) for index, item in enumerate(tuple(holder)))
+        for index, item in enumerate(tuple(holder)):
+            yield [index], item
     elif is_root or _is_record(holder):
         yield from attributes_of(holder).items()
 
