@@ -8,7 +8,7 @@ FOLDER = Path(__file__).parent
 # log. `resumed`: stopped, restarted and killed after some work, so the log continues where the stores end.
 ENDS = ("stopped", "crashed", "resumed")
 # The commits of the releases that `make pin` has recorded, by their versions.
-PINNED_RELEASES = {"0.2.0": "aec81bf6", "0.3.0": "08f6e2e8", "0.4.0": "163dba0a", "0.5.0": "ba5fa838"}
+PINNED_RELEASES = {"0.2.0": "aec81bf6", "0.3.0": "08f6e2e8", "0.4.0": "163dba0a", "0.5.0": "5d08c903"}
 
 
 def releases_since(version: str) -> list[str]:
