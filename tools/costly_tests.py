@@ -17,8 +17,8 @@ from tools.processor_time import read_records
 
 # Leaves about four of ten processor minutes for the Rust tests and for the collection in each test process.
 BUDGET_SECONDS = 360.0
-# About the cost of one start of Python with the SDK.
-CHEAP_SECONDS_MAX = 0.5
+# A little less than one start of Python with the SDK costs.
+CHEAP_SECONDS_MAX = 0.35
 # Records of `.ci/run` also have these folders, which are no part of `make test`.
 OTHER_TIERS = ("tests/packaging/", "tests/tidy/")
 
