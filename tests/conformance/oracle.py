@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 from dataclasses import dataclass
 from unittest.mock import AsyncMock, patch
 
@@ -30,8 +31,11 @@ class Outcome:
     result: Facts
 
 
-def direct_call(oracle: Release, fields: Fields, amendment: Fields | None) -> Outcome:
-    """Calls the plain workflow without a server. Its wait returns the amendment at once."""
+def direct_call(oracle: Release, fields: Fields, amendment: Fields | None, *, keeps_text: bool = False) -> Outcome:
+    """Calls the plain workflow without a server. Its wait returns the amendment at once.
+
+    With `keeps_text`, the file of the result is the text that another language writes for it.
+    """
     app = oracle.module("app")
     amended = None if amendment is None else Sample(amendment, oracle).python()
     effects: list[Effect] = []
@@ -46,5 +50,7 @@ def direct_call(oracle: Release, fields: Fields, amendment: Fields | None) -> Ou
         patch.object(oracle.module("ledger"), "book", book),
         patch.multiple(app, amendment=AsyncMock(return_value=amended), TIMER_SECONDS=0),
     ):
-        result = asyncio.run(call())
-    return Outcome(effects, facts_of(vars(result)))
+        result = vars(asyncio.run(call()))
+    if keeps_text:
+        result["scan"] = base64.b64encode(result["scan"])
+    return Outcome(effects, facts_of(result))

@@ -59,6 +59,8 @@ def obstacle(row: Row) -> str | None:
         return "workflows call tasks instead of starting jobs, and the scene `awaited agent` calls an agent"
     if scene.target.is_job and row.operation == "supplied result" and disturbance.moment is Moment.EFFECT:
         return "a job whose result is supplied has no effect during which an outage could begin"
+    if (row.scene, row.operation, row.interface) == ("external job", "schedule", "released client"):
+        return "that client writes no aliases in a schedule, and the server has no schema from which to add them"
     if row.operation == "search" and not scene.searchable:
         return "jobs and agents have no searchable values"
     return None

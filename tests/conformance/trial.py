@@ -83,9 +83,13 @@ class Trial:
         self.interface = INTERFACES[row.interface](self._actor(access), self.scene.target, company.folder, stack)
 
     def _has_timer(self) -> bool:
-        """The timer of an external job is its retry, which only a caller with the declaration asks for."""
+        """The timer of an external job is its retry, which only a caller with the declaration asks for.
+
+        A schedule cannot ask for it (09/E-4235).
+        """
         is_by_name = self.operation.method in _STARTS and self.row.interface not in _TYPED_INTERFACES
-        return not (self.scene.is_external and self.scene.target.is_job and is_by_name)
+        has_no_retry = is_by_name or self.operation.method == "schedule"
+        return not (self.scene.is_external and self.scene.target.is_job and has_no_retry)
 
     def _variables(self, site: Site, folder: Path) -> dict[str, str]:
         has_outage = self.disturbance.moment is Moment.EFFECT
@@ -295,7 +299,10 @@ class Trial:
         run.delete()
 
     def _expected(self, oracle: Release, case: Case) -> Outcome:
-        outcome = direct_call(oracle, case.fields, case.amendment)
+        # The jobs that 0.4.0 has begun keep its text for files, because programs decode that themselves (03/E-6317).
+        is_begun_by_release = self.row.interface == "released client" and self.operation.method in _STARTS
+        keeps_text = is_begun_by_release and self.scene.is_external and self.scene.target.is_job
+        outcome = direct_call(oracle, case.fields, case.amendment, keeps_text=keeps_text)
         if not self.scene.target.is_job:
             return outcome
         # A job has only the second effect, and none if its result was supplied.

@@ -12,6 +12,7 @@ from littlehorse.client.values import by_annotation
 from littlehorse.definitions.calls import BINDING_ANNOTATION, BINDING_INPUT, Arguments, CallRules, as_omitted
 from littlehorse.durable.definitions import AnyDefinition, TaskDefinition, WorkflowDefinition
 from littlehorse.exceptions import SerdeException
+from littlehorse.logs import Log
 from littlehorse.model import VariableValue
 from littlehorse.text.definition_names import definition_name
 from littlehorse.utils import to_variable_value
@@ -24,6 +25,8 @@ from littlehorse.values.passing.conditions import has_own_code, require_conditio
 from littlehorse.values.schemas import schema_of
 from littlehorse.values.schemas._own_classes import sent_by_python
 from littlehorse.worker.task_definition import input_name
+
+_log = Log("client")
 
 AnyWorkflow = str | WorkflowDefinition[..., Any]
 """The name of a workflow, or its decorated function."""
@@ -45,6 +48,19 @@ def scheduled_workflow(target: AnyWorkflow | TaskDefinition[..., Any]) -> AnyWor
     if target.overrides:
         raise TypeError(f"A schedule uses the options in the decorator of {target.name}: remove with_options")
     return f"task-{target.name}"
+
+
+def warn_of_unused_options(target: AnyWorkflow | TaskDefinition[..., Any]) -> None:
+    """Names the options in the declaration of an external task, which its scheduled jobs do not get (09/E-4235)."""
+    if isinstance(target, TaskDefinition) and target.is_external:
+        unused = sorted(target.given_options & {"retries", "timeout", "backoff"})
+        if unused:
+            _log.warning(
+                "The scheduled jobs of the external task %s do not get the %s of its declaration. To use them, "
+                "schedule a workflow that calls the task",
+                target.name,
+                " and ".join(unused),
+            )
 
 
 class _PositionalInput(NamedTuple):

@@ -15,6 +15,7 @@ from littlehorse.client._starts.workflow_call import (
     AnyWorkflow,
     require_clear_options,
     scheduled_workflow,
+    warn_of_unused_options,
     workflow_name,
 )
 from littlehorse.client.asynchronous.bulk_start import CONCURRENCY_DEFAULT, AsyncBulkStart
@@ -370,7 +371,7 @@ class AsyncClient:
 
         Args:
             workflow: The workflow or its name; each run uses the latest version at that time. A task, or
-                `task-NAME`, starts jobs with the options of its decorator.
+                `task-NAME`, starts jobs with the options of its decorator, unless it is external.
             cron: Minute, hour, day of month, month and day of week, as in a crontab. `L` is the month's last day.
             every: The time between two starts, instead of `cron`. The first one is that long from now. Whole days
                 keep their local time when the clocks change.
@@ -395,6 +396,7 @@ class AsyncClient:
         has_times = any(option is not None for option in (every, time_zone, first_date, last_date))
         is_plain = not has_times and (overlap, catch_up, update) == ("allow", "all", False)
         name = workflow_name(scheduled_workflow(workflow))
+        warn_of_unused_options(workflow)
         if named_task(name):
             await self._connection.fetch_with(lambda call: register_if_missing(call, name))
         adapted = await scheduled_inputs(self._connection, name, inputs or {}, workflow)

@@ -1,0 +1,26 @@
+"""A schedule says which options of an external task its jobs do not get (09/E-4235)."""
+
+import pytest
+
+from littlehorse.client import Client
+from littlehorse.config import LHConfig
+from littlehorse.durable import external_task
+from littlehorse.model import PutTaskDefRequest
+from littlehorse.testing import Server
+
+
+@external_task(name="archive", retries=3, timeout=600)
+async def archive_patiently() -> None: ...
+
+
+@external_task
+async def archive() -> None: ...
+
+
+def test_unused_options_are_named(lh_server: Server, caplog: pytest.LogCaptureFixture) -> None:
+    with LHConfig() as config, Client() as client:
+        config.stub().PutTaskDef(PutTaskDefRequest(name="archive"))
+        client.schedule(archive, "0 0 1 1 *")
+        assert "scheduled jobs" not in caplog.text
+        client.schedule(archive_patiently, "0 0 1 1 *")
+    assert "archive do not get the retries and timeout of its declaration" in caplog.text
