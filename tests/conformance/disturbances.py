@@ -91,8 +91,13 @@ def _fill_disk(stage: Stage) -> None:
             return str(error)
         raise AssertionError("a workflow that does not exist has started")
 
-    filler = disks.fill(stage.site.server.data_dir.parent, _FREE_BYTES)
-    eventually(lambda: "is full" in refusal(), "the server has noticed the full disk", pause=0.1)
+    def is_full() -> bool:
+        disks.fill(disk, _FREE_BYTES)  # the server may have deleted files meanwhile
+        return "is full" in refusal()
+
+    disk = stage.site.server.data_dir.parent
+    filler = disks.fill(disk, _FREE_BYTES)
+    eventually(is_full, "the server has noticed the full disk", pause=0.1)
     _outlast_task(stage)
     filler.unlink()
     eventually(lambda: "full" not in refusal(), "the server has noticed the free space", pause=0.1)
