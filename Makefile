@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists the main ones. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-bench advisories test-wheel test-last-release test-packaging test-versions verify verify-macos image-test fix bench bench-cost check-cost check-sweep bench-goals bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
+.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-bench advisories test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-cost check-cost check-sweep bench-goals bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -14,7 +14,7 @@ LOCUST := .venv-locust
 DOCS := $(VENV)/docs
 AUDIT := $(VENV)/audit
 STAMPS := $(VENV)/stamps
-WEB := python/littlehorse/web/dashboard/web
+WEB := python/littlehorse/_web/dashboard/web
 PROVIDER := tests/support/openid_provider
 PY := $(VENV)/bin/python
 PROTOS := $(wildcard proto/littlehorse/*.proto proto/admin/*.proto proto/internal/*.proto)
@@ -38,12 +38,12 @@ WHEEL = $(PY) -m pip wheel --disable-pip-version-check --no-deps
 PORTABLE = MATURIN_PEP517_ARGS="--profile wheel --compatibility pypi $$MATURIN_PEP517_ARGS"
 # The Python tests of `make check`.
 QUICK_TESTS := tests/connection/admin tests/durable/compiler tests/durable/language \
-	tests/sdk/values tests/sdk/workflow tests/shard tests/runs/story tests/web/dashboard/serving/test_built_page.py \
+	tests/values tests/workflow tests/shard tests/runs/story tests/web/dashboard/serving/test_built_page.py \
 	tests/wire/calls tests/wire/runs
 # The Python tests of `make test`, by part. The server gets every folder that is not named here, so none is left out.
 DURABLE_TESTS := tests/agents tests/durable tests/examples tests/pydantic_ai tests/released
-SDK_TESTS := tests/applications tests/client tests/sdk tests/testing
-CLI_TESTS := tests/cli tests/conformance tests/docs tests/interfaces tests/mcp_server tests/operations tests/runs
+SDK_TESTS := tests/applications tests/client tests/contract tests/testing tests/values tests/worker tests/workflow
+CLI_TESTS := tests/cli tests/conformance tests/docs tests/interfaces tests/mcp tests/operations tests/runs
 WEB_TESTS := tests/web
 OTHER_TIERS := tests/packaging tests/tidy
 SERVER_TESTS := tests $(addprefix --ignore ,$(DURABLE_TESTS) $(SDK_TESTS) $(CLI_TESTS) $(WEB_TESTS) $(OTHER_TIERS))
@@ -61,7 +61,7 @@ MAIN_PARTS := test-durable test-sdk test-cli test-web test-server test-wire
 SLOW_PARTS := $(addprefix test-slow-,durable sdk cli web server faults cluster)
 # A part with & runs beside those that follow it. The tests of faults and clusters need a calm machine, and come last.
 REST_PARTS := 'test-rust-slow&' test-slow-durable 'docs&' 'check-peers&' test-slow-cli 'test-packaging&' \
-	test-last-release $(addprefix test-slow-,sdk server web faults cluster)
+	$(addprefix test-slow-,sdk server web faults cluster)
 .PHONY: $(SLOW_PARTS)
 # Number of concurrent Python tests: two more than processors, because tests often wait. Each process costs a collection.
 TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2) --dist worksteal
@@ -216,22 +216,22 @@ limit-soak: build ## kill servers and workers, and count how many limited tasks 
 	$(PY) -m tests.server.limits.soak $(LIMIT_ARGS)
 
 worker-soak: build ## signal, block and pause workers and their server, and look for attempts that overlap or end twice (WORKER_ARGS="--faults 200 --seed 1")
-	$(PY) -m tests.sdk.worker.soak $(WORKER_ARGS)
+	$(PY) -m tests.worker.soak $(WORKER_ARGS)
 
 ledger-soak: build ## reset, kill and restart a cluster and its workers; no run may fail, and no effect repeat (LEDGER_ARGS="--faults 200 --kills-workers")
-	$(PY) -m tests.cluster.workers.soak $(LEDGER_ARGS)
+	$(PY) -m tests.server.cluster.live.workers.soak $(LEDGER_ARGS)
 
 cluster-soak: build $(STAMPS)/checker ## three servers that are killed, restarted and replaced under load (CLUSTER_ARGS="--kills 100 --seed 1")
-	$(PY) -m tests.cluster $(CLUSTER_ARGS)
+	$(PY) -m tests.server.cluster.live $(CLUSTER_ARGS)
 
 cluster-flood: build ## kill leaders under a million tasks, then check every result (FLOOD_ARGS="--operations 10000")
-	$(PY) -m tests.cluster.flood $(FLOOD_ARGS)
+	$(PY) -m tests.server.cluster.live.flood $(FLOOD_ARGS)
 
 growth-soak: build ## splits, moves, kills, restores, full disks and lost shards under load (GROWTH_ARGS="--splits 5 --seed 1")
-	$(PY) -m tests.cluster.growth $(GROWTH_ARGS)
+	$(PY) -m tests.server.cluster.live.growth $(GROWTH_ARGS)
 
 nemesis-soak: build $(STAMPS)/checker ## frozen servers, bad disks, links and clocks during splits, moves and backups (NEMESIS_ARGS="--faults 300 --seed 1")
-	$(PY) -m tests.cluster.nemesis $(NEMESIS_ARGS)
+	$(PY) -m tests.server.cluster.live.nemesis $(NEMESIS_ARGS)
 
 backups: build ## back up a server under load, restore and start each backup (BACKUP_ARGS="--backups 100")
 	$(PY) -m tests.faults.backups $(BACKUP_ARGS)
@@ -323,9 +323,9 @@ test-slow-durable: FOLDERS = $(DURABLE_TESTS)
 test-slow-sdk: FOLDERS = $(SDK_TESTS)
 test-slow-cli: FOLDERS = $(CLI_TESTS)
 test-slow-web: FOLDERS = $(WEB_TESTS)
-test-slow-server: FOLDERS = $(SERVER_TESTS) $(addprefix --ignore tests/,faults cluster bench)
+test-slow-server: FOLDERS = $(SERVER_TESTS) $(addprefix --ignore tests/,faults server/cluster/live bench)
 test-slow-faults: FOLDERS = tests/faults
-test-slow-cluster: FOLDERS = tests/cluster
+test-slow-cluster: FOLDERS = tests/server/cluster/live
 test-bench: FOLDERS = tests/bench
 # Fewer at a time: unlike the others, these tests keep the processors busy.
 $(SLOW_PARTS) test-bench: TOGETHER = -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) --dist worksteal
@@ -336,10 +336,6 @@ $(SLOW_PARTS) test-bench: ready
 test-wheel: build
 	@echo "== The README's first commands with an installed wheel"
 	$(PY) -m pytest tests/packaging/test_install.py -k "readme or annotations"
-
-test-last-release: ready
-	@echo "== The last release's own tests against this build"
-	$(PY) -m tests.released.own_tests $(TOGETHER)
 
 # In one process, because the tests share their wheels.
 test-packaging: build
@@ -413,7 +409,7 @@ $(STAMPS)/checker: $(RUST) Cargo.lock $(STAMPS)/requirements
 
 $(WIRE)/stamp: requirements/wire.txt | $(STAMPS)/prerequisites
 	@echo "== the published client, in $(WIRE)"
-	@test -x $(WIRE)/bin/python || $(PY) -m venv $(WIRE)
+	@test -x $(WIRE)/bin/python || "$$(tools/wire_python.sh)" -m venv $(WIRE)
 	@$(WIRE)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r requirements/wire.txt
 	@touch $@
 

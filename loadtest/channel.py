@@ -7,7 +7,7 @@ import grpc
 from gevent.threadpool import ThreadPool
 from google.protobuf.message import Message
 
-from littlehorse.connection.admin.client import rpc_on
+from littlehorse._connection.admin.client import rpc_on
 
 TIMEOUT_S = 30.0
 THREADS_MAX = 10_000

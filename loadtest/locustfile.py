@@ -6,7 +6,7 @@ import uuid
 
 from locust import LoadTestShape, User, constant_throughput, events, task
 
-from littlehorse.connection.admin.run_start_pb2 import RunAndAwaitWfRequest
+from littlehorse._connection.admin.run_start_pb2 import RunAndAwaitWfRequest
 from littlehorse.model import LHStatus, RunWfRequest, SearchWfRunRequest, VariableValue, WfRun
 from loadtest.channel import Channel
 from loadtest.profiles import PROFILES

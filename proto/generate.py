@@ -1,8 +1,8 @@
 """Generates the Python message modules from the proto files: `python proto/generate.py` (needs grpcio-tools).
 
 proto/littlehorse/*.proto  ->  python/littlehorse/model/             the public contract, with stubs and service
-proto/admin/*.proto        ->  python/littlehorse/connection/admin/  administrative RPCs, which the contract lacks
-proto/internal/*.proto     ->  python/littlehorse/server/internal/   commands and records of the server
+proto/admin/*.proto        ->  python/littlehorse/_connection/admin/  administrative RPCs, which the contract lacks
+proto/internal/*.proto     ->  python/littlehorse/_server/internal/   commands and records of the server
 
 protoc registers files and classes under bare names (PY-4: `object_id.proto`, `object_id_pb2`), which existing programs
 can observe, so those stay. Only the `import` statements between generated modules are rewritten to their real package,
@@ -39,10 +39,10 @@ class GenerationError(RuntimeError):
 
 def main(package: Path = PACKAGE) -> None:
     """Generates all modules in the folder of the package `littlehorse`; raises GenerationError if protoc fails."""
-    model, admin, internal = package / "model", package / "connection" / "admin", package / "server" / "internal"
+    model, admin, internal = package / "model", package / "_connection" / "admin", package / "_server" / "internal"
     package_of = {f"{path.stem}_pb2": "littlehorse.model" for path in MODEL_PROTOS.glob("*.proto")}
-    package_of |= {f"{path.stem}_pb2": "littlehorse.server.internal" for path in INTERNAL_PROTOS.glob("*.proto")}
-    package_of |= {f"{path.stem}_pb2": "littlehorse.connection.admin" for path in ADMIN_PROTOS.glob("*.proto")}
+    package_of |= {f"{path.stem}_pb2": "littlehorse._server.internal" for path in INTERNAL_PROTOS.glob("*.proto")}
+    package_of |= {f"{path.stem}_pb2": "littlehorse._connection.admin" for path in ADMIN_PROTOS.glob("*.proto")}
     with tempfile.TemporaryDirectory() as scratch:
         descriptors = run_protoc(MODEL_PROTOS, [MODEL_PROTOS], Path(scratch) / "model", with_service=True)
         install(Path(scratch) / "model", model, package_of)

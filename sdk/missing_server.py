@@ -1,4 +1,4 @@
-"""Takes the place of `littlehorse.server` in the package without the server: importing it says how to get one."""
+"""Takes the place of `littlehorse._server` in the package without the server: importing it says how to get one."""
 
 import sys
 

@@ -80,8 +80,10 @@ def _modules(omitted_folders: list[str]) -> Files:
         source |= _files(Path(folder), "littlehorse/")
     omitted = tuple(f"littlehorse/{folder}/" for folder in omitted_folders)
     files = {name: content for name, content in source.items() if not name.startswith(omitted)}
-    files["littlehorse/server/__init__.py"] = (HERE / "missing_server.py").read_bytes()
-    files["littlehorse/commit.txt"] = runpy.run_path(str(PACKAGE / "own_version.py"))["own_commit"]().encode()
+    files["littlehorse/_server/__init__.py"] = (HERE / "missing_server.py").read_bytes()
+    files["littlehorse/commit.txt"] = runpy.run_path(str(PACKAGE / "_process" / "own_version.py"))[
+        "own_commit"
+    ]().encode()
     return files | _files(ROOT / "tools" / "wheel.data" / "purelib", "", BUILT)
 
 

@@ -63,7 +63,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.get_closest_marker("slow") and not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(SLOW_TEST_SECONDS))
-    items.sort(key=lambda item: item.path != ROOT / "tests" / "cluster" / "test_replicas.py")
+    items.sort(key=lambda item: item.path != ROOT / "tests/server/cluster/live/test_replicas.py")
 
 
 def _client_variables() -> dict[str, str]:
@@ -92,9 +92,9 @@ def _forget_tasks() -> None:
 
 
 _WARNINGS_LOGGED_ONCE = {
-    "littlehorse.client._text_files": "warn_of_text_files",
-    "littlehorse.client._unknown_fields": "_log_once",
-    "littlehorse.connection.client_settings": "_warn",
+    "littlehorse.client.text_files": "warn_of_text_files",
+    "littlehorse.client.unknown_fields": "_log_once",
+    "littlehorse._connection.client_settings": "_warn",
     "littlehorse.durable.activation.host": "_log_once",
     "littlehorse.durable.activation.rendering": "_log_description",
     "littlehorse.durable.direct": "_warn_once",

@@ -106,7 +106,7 @@ def _install(library: Path, site: Path) -> Path:
     shutil.copytree(ROOT / "python", site, ignore=shutil.ignore_patterns("_core.*.so", "__pycache__"))
     shutil.copy(library, site / "littlehorse" / "_core.abi3.so")
     program, python = site / "lh", site / "python"
-    run = "from littlehorse.cli.main import main; raise SystemExit(main())"
+    run = "from littlehorse._cli.main import main; raise SystemExit(main())"
     python.write_text(f'#!/bin/sh\nPYTHONPATH="{site}" exec "{sys.executable}" "$@"\n', "utf-8")
     program.write_text(f'#!/bin/sh\nexec "{python}" -c "{run}" "$@"\n', "utf-8")
     python.chmod(0o755)

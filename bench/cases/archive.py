@@ -12,8 +12,8 @@ from bench.driver import Drive
 from bench.server import BenchError, running_server
 from bench.setting import Setting
 from bench.summary import Summary, ratio, single_server, summarize
-from littlehorse.connection.admin.admin_pb2 import ArchiveStatus, GetArchiveRequest, SetArchiveRequest
-from littlehorse.connection.admin.client import AdminClient
+from littlehorse._connection.admin.admin_pb2 import ArchiveStatus, GetArchiveRequest, SetArchiveRequest
+from littlehorse._connection.admin.client import AdminClient
 
 POLL_S = 0.2
 

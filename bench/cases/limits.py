@@ -15,9 +15,9 @@ from bench.driver import Drive, drive
 from bench.server import running_server
 from bench.setting import Setting
 from bench.summary import Summary, ratio, single_server, summarize
+from littlehorse._connection.admin.admin_pb2 import Limit
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import Limit
-from littlehorse.connection.admin.client import AdminClient
 from littlehorse.model import TASK_SCHEDULED, CountTaskRunRequest, RunWfRequest, VariableValue
 from littlehorse.worker import LHTaskWorker
 

@@ -24,8 +24,8 @@ from bench.process import cpu_seconds
 from bench.server import BenchError, Server, running_server
 from bench.setting import Setting
 from bench.summary import Durability, Summary
-from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
-from littlehorse.connection.admin.client import AdminClient
+from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.model import LHStatus, RunWfRequest, SearchWfRunRequest, VariableMatch, VariableValue
 
 WF_SPEC = "bench-stored"

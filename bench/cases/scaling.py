@@ -27,14 +27,14 @@ from bench.process import cpu_seconds, disk_bytes, wait_until_idle
 from bench.server import BenchError, Server, running_server
 from bench.setting import Setting
 from bench.summary import Durability, Summary, cpu_ratio, ratio, single_server, summarize
-from littlehorse.connection.admin.admin_pb2 import (
+from littlehorse._connection.admin.admin_pb2 import (
     ClusterStatusRequest,
     ClusterStatusResponse,
     ShardStatus,
     SplitShardRequest,
     TransferShardRequest,
 )
-from littlehorse.connection.admin.client import AdminClient
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.model import RunWfRequest, VariableValue
 
 WAITING = "bench-waiting"

@@ -42,7 +42,7 @@ QUOTA_PER_S = 1_000_000
 
 def tls(setting: Setting) -> Summary:
     """Measures `chain10` over TLS 1.3 and without it."""
-    from tests.security.certificates import Authority  # needs a library that other cases do without
+    from tests.server.security.certificates import Authority  # needs a library that other cases do without
 
     authority = Authority(setting.out / "tls-certificates")
     certificate, key = authority.issue("server", "server")

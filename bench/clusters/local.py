@@ -18,11 +18,11 @@ from bench.driver import driver_path
 from bench.process import listening_ports
 from bench.server import BenchError, Server, running_server
 from bench.setting import default_shards
-from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest, TransferShardRequest
-from littlehorse.connection.admin.client import AdminClient
-from littlehorse.connection.admin.cluster_advice import METADATA, summary
-from littlehorse.connection.admin.cluster_view import ClusterView
-from littlehorse.connection.reads import ignoring
+from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest, TransferShardRequest
+from littlehorse._connection.admin.client import AdminClient
+from littlehorse._connection.admin.cluster_advice import METADATA, summary
+from littlehorse._connection.admin.cluster_view import ClusterView
+from littlehorse._connection.reads import ignoring
 
 FLAGS = ("--split", "off", "--dashboard", "off", "--health", "off")
 START_TIMEOUT_S = 600.0

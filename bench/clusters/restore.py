@@ -9,8 +9,8 @@ import grpc
 
 from bench.contract import TIMEOUT_S
 from bench.server import BenchError, Server
-from littlehorse.connection.admin.admin_pb2 import BackupRequest
-from littlehorse.connection.admin.client import AdminClient
+from littlehorse._connection.admin.admin_pb2 import BackupRequest
+from littlehorse._connection.admin.client import AdminClient
 
 
 def restore_members(source: Server, size: int, folder: Path, lh: Path | None) -> None:

@@ -14,7 +14,7 @@ from bench.goals.figures import AT_MOST_TWICE, Figure, Goal
 from bench.goals.target import Options
 from bench.process import resident_peak_bytes, wait_until_idle
 from bench.server import BenchError
-from littlehorse.connection.reads import ignoring
+from littlehorse._connection.reads import ignoring
 from littlehorse.model import RunWfRequest
 
 RUNS = {"retained": 10_000_000, "sleeping": 2_000_000, "queued": 2_000_000}

@@ -49,8 +49,8 @@ def replicated(setting: Setting) -> Summary:
 @contextlib.contextmanager
 def _security(setting: Setting) -> Iterator[tuple[list[str], dict[str, str]]]:
     """Starts an identity provider. Yields the flags of a server, and the settings of its clients."""
-    from tests.security.certificates import Authority  # needs a library that other cases do without
-    from tests.security.provider import Provider
+    from tests.server.security.certificates import Authority  # needs a library that other cases do without
+    from tests.server.security.provider import Provider
 
     authority = Authority(setting.out / "tls-certificates")
     certificate, key = authority.issue("server", "server")

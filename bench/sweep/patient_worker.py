@@ -5,7 +5,7 @@ import sys
 
 import littlehorse.worker.settings as settings
 from bench.sweep import programs  # noqa: F401  # `lh` keeps the garbage collector away from the program too
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 
 if __name__ == "__main__":
     settings.PREVIEW_SECONDS = settings.LATE_START_SECONDS = 50

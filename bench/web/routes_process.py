@@ -8,12 +8,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from littlehorse.web.application import start_listener
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.guard import Guard
-from littlehorse.web.http_listener import HttpListener
-from littlehorse.web.server_access import ServerAccess
-from littlehorse.web_settings.process import WebSettings
+from littlehorse._web.application import start_listener
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.guard import Guard
+from littlehorse._web.http_listener import HttpListener
+from littlehorse._web.server_access import ServerAccess
+from littlehorse._web.settings.process import WebSettings
 
 
 async def _empty(request: Request) -> Response:

@@ -1,14 +1,11 @@
-"""LittleHorse for Python: workflows, workers and a client (spec 09). The server is in `littlehorse.server`.
+"""LittleHorse for Python: workflows, workers and a client (spec 09). The server is in `littlehorse._server`.
 
 After `import littlehorse`, the submodules below are available as attributes, e.g. `littlehorse.model.WfRun` (section
 1.1). They are imported on first use, so that the server and the command line do not load what only clients need.
 """
 
-import sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
-
-from littlehorse.compat import moved_modules
 
 if TYPE_CHECKING:
     from littlehorse import client_interceptors, config, exceptions, lh_struct, model, utils, worker, workflow
@@ -62,12 +59,10 @@ _MODULE_OF_FUNCTION = {
     "to_variable_value": "utils",
 }
 
-sys.meta_path.insert(0, moved_modules.MovedModuleImporter())
-
 
 def __getattr__(name: str) -> Any:
     """Imports a public name on first use."""
-    if name in _SUBMODULES or name in moved_modules.MOVED:
+    if name in _SUBMODULES:
         return import_module(f"littlehorse.{name}")
     if name in _MODULE_OF_FUNCTION:
         value = getattr(import_module(f"littlehorse.{_MODULE_OF_FUNCTION[name]}"), name)

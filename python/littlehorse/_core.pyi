@@ -4,7 +4,8 @@ from collections.abc import Callable, Mapping, Sequence
 from types import CellType
 from typing import Any, TypeAlias, TypeVar, final
 
-from littlehorse.server._engine_values import (
+from littlehorse._server.cluster.membership.groups import GroupStatus
+from littlehorse._server.engine_values import (
     ArchivedLog,
     EndedRuns,
     Finding,
@@ -18,8 +19,7 @@ from littlehorse.server._engine_values import (
     ShardLogEnd,
     StartKey,
 )
-from littlehorse.server.cluster.membership.groups import GroupStatus
-from littlehorse.server.ports import AuditRecord, ColdHandler, IdentityProvider, Store
+from littlehorse._server.ports import AuditRecord, ColdHandler, IdentityProvider, Store
 
 _T = TypeVar("_T")
 
@@ -105,7 +105,7 @@ class Engine:
         """Checks the serialized request of an RPC that puts a definition against current metadata.
 
         Returns the serialized definition to store, which is the stored one if it is unchanged; for PutWfSpec a
-        `CheckedWfSpec`. Raises `littlehorse.server.errors.RpcError` with the status that the specification requires.
+        `CheckedWfSpec`. Raises `littlehorse._server.errors.RpcError` with the status that the specification requires.
         """
     def check_struct_def_evolution(self, tenant: str, request: bytes, /) -> bool:
         """Returns whether a serialized ValidateStructDefEvolutionRequest is valid (02/SD-7; errors as above)."""
@@ -114,7 +114,7 @@ class Engine:
     def check_grant(self, principal: bytes, tenant: str, rpc: str, request: bytes, /) -> None:
         """Checks like the frontend whether a serialized Principal may send this request of an RPC in a tenant.
 
-        Raises `littlehorse.server.errors.RpcError` if not: PERMISSION_DENIED.
+        Raises `littlehorse._server.errors.RpcError` if not: PERMISSION_DENIED.
         """
     def flush(self, shard: int, /) -> None:
         """Brings the store of run shard `shard` up to everything acknowledged so far."""
@@ -144,7 +144,7 @@ class Engine:
     def change_members(self, shard: int, changes: list[tuple[str, int]], /) -> None:
         """Proposes that servers become "voter", "learner" or "removed", all in one step; see `group_statuses`.
 
-        Raises `littlehorse.server.errors.RpcError`: UNAVAILABLE if this server does not lead, or another change is
+        Raises `littlehorse._server.errors.RpcError`: UNAVAILABLE if this server does not lead, or another change is
         in progress.
         """
     def leader(self, shard: int, /) -> int | None:

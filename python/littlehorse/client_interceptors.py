@@ -16,8 +16,8 @@ import grpc.aio
 from google.rpc.error_details_pb2 import RetryInfo
 from google.rpc.status_pb2 import Status
 
-from littlehorse.connection.proxies import request_proxies
-from littlehorse.connection.trouble import has_no_leader
+from littlehorse._connection.proxies import request_proxies
+from littlehorse._connection.trouble import has_no_leader
 from littlehorse.exceptions import OAuthException
 
 TENANT_ID_HEADER = "tenantid"

@@ -12,6 +12,20 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, overload
 import grpc
 import grpc.aio
 
+from littlehorse._connection import client_settings, proxies, redirection
+from littlehorse._connection.call_watch import CallWatch
+from littlehorse._connection.channel_cache import ChannelCache
+from littlehorse._connection.loopback import is_loopback
+from littlehorse._connection.server_choice import (
+    AsyncFailureObserver,
+    FailureObserver,
+    Health,
+    ServerChoice,
+    order_of_process,
+    probe_channel,
+)
+from littlehorse._connection.server_choice import first_available as first_available  # a released name of this module
+from littlehorse._connection.trouble import check_certificates
 from littlehorse.client_interceptors import (
     AsyncStreamStreamMetadataInterceptor,
     AsyncStreamUnaryMetadataInterceptor,
@@ -22,20 +36,6 @@ from littlehorse.client_interceptors import (
     OAuthCredentialsProvider,
     RetryInterceptor,
 )
-from littlehorse.connection import client_settings, proxies, redirection
-from littlehorse.connection.call_watch import CallWatch
-from littlehorse.connection.channel_cache import ChannelCache
-from littlehorse.connection.loopback import is_loopback
-from littlehorse.connection.server_choice import (
-    AsyncFailureObserver,
-    FailureObserver,
-    Health,
-    ServerChoice,
-    order_of_process,
-    probe_channel,
-)
-from littlehorse.connection.server_choice import first_available as first_available  # a released name of this module
-from littlehorse.connection.trouble import check_certificates
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 

@@ -259,6 +259,6 @@ if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
         """Provides names that the published client has in this module, too."""
-        from littlehorse.compat.reexport import imported_name  # circular import
+        from littlehorse._compat.reexport import imported_name  # circular import
 
         return imported_name(__name__, name)

@@ -80,14 +80,14 @@ def _attributes_of(value: object) -> dict[str, Any]:
 
 def _content_of(value: object) -> Any:
     """Returns the JSON data of a dataclass or pydantic model with e.g. dates; for others as `_attributes_of`."""
-    from littlehorse.values.converter.json_values import is_record, to_json_value  # circular import
+    from littlehorse._values.converter.json_values import is_record, to_json_value  # circular import
 
     return to_json_value(value) if is_record(value) else _attributes_of(value)
 
 
 def _to_json_text(value: object) -> str:
     """Returns the JSON text of a value; raises SerdeException (PY-16)."""
-    from littlehorse.values.converter.json_values import UnsupportedJson, storable_json  # circular import
+    from littlehorse._values.converter.json_values import UnsupportedJson, storable_json  # circular import
 
     try:
         return storable_json(value, _attributes_of)

@@ -8,7 +8,7 @@ use protox::prost_reflect::prost_types::{
 };
 
 /// Fields that we add to messages of the contract. Published workers and servers ignore them. A task carries the W3C
-/// trace context of its attempt (`python/littlehorse/connection/trace_context.py`), a worker of built-in steps names
+/// trace context of its attempt (`python/littlehorse/_connection/trace_context.py`), a worker of built-in steps names
 /// its workflow (`python/littlehorse/worker/step_workers.py`), and reads give a NodeRun an `lhadmin.StepContext`,
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.

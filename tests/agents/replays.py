@@ -5,9 +5,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
-from littlehorse.agents._built_deps import BuiltDeps
-from littlehorse.agents._losses import Loss
+from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.agents.journal import Record
+from littlehorse.agents.losses import Loss
 from littlehorse.agents.state_changes import StateChanges
 
 Change = Callable[[Any], object]

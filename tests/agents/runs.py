@@ -14,12 +14,12 @@ from typing import Any
 import pytest
 
 from littlehorse import create_task_def
+from littlehorse._cli.main import main
+from littlehorse._definitions.spec_extensions import INPUT_SCHEMAS
 from littlehorse.agents import StepOptions
 from littlehorse.agents.definition import AgentDefinition
-from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient, AsyncRun, AsyncUserTask, Progress
 from littlehorse.config import LHConfig
-from littlehorse.definitions.spec_extensions import INPUT_SCHEMAS
 from littlehorse.model import ExponentialBackoffRetryPolicy
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers

@@ -18,9 +18,9 @@ from xml.etree.ElementTree import Element, SubElement
 import pytest
 from pydantic import SecretStr
 
+from littlehorse._cli.main import main
 from littlehorse.agents import DurableLoop, Loop
-from littlehorse.agents._built_deps import BuiltDeps
-from littlehorse.cli.main import main
+from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.config import LHConfig
 from tests.agents.libraries import Shop
 from tests.agents.provider import Provider
@@ -34,7 +34,7 @@ from tests.agents.runs import (
     started,
     with_both_rules,
 )
-from tests.security.readable_data import caller_on, readable_data, rpcs_with
+from tests.server.security.readable_data import caller_on, readable_data, rpcs_with
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 

@@ -6,12 +6,12 @@ import json
 import pytest
 from pydantic import BaseModel
 
+from littlehorse._values.notes.senders import typed_by_person
 from littlehorse.agents import DurableLoop, Loop
 from littlehorse.client import Client
 from littlehorse.durable import deploy, workflow
 from littlehorse.model import VariableValue
 from littlehorse.testing import Server
-from littlehorse.values.notes._senders import typed_by_person
 
 BINARY = bytes(range(200, 256))
 

@@ -9,8 +9,8 @@ from types import ModuleType
 
 import pytest
 
+from littlehorse._cli.main import main
 from littlehorse.agents import ToolApproval
-from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
@@ -18,7 +18,7 @@ from littlehorse.testing import World, async_until
 from littlehorse.worker import Workers
 from tests.agents.provider import Provider
 from tests.agents.runs import in_event_loop
-from tests.security.readable_data import caller_on, readable_data, rpcs_with
+from tests.server.security.readable_data import caller_on, readable_data, rpcs_with
 
 PARENT = """
 from littlehorse.durable import workflow

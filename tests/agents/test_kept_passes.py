@@ -111,7 +111,7 @@ async def test_a_corrected_prompt_is_noticed() -> None:
 @in_event_loop
 async def test_a_pass_expires(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its loop ends, and the run is replayed."""
-    monkeypatch.setattr("littlehorse.agents._kept_passes.KEPT_SECONDS", 0.01)
+    monkeypatch.setattr("littlehorse.agents.kept_passes.KEPT_SECONDS", 0.01)
     payer = Payer()
 
     async def has_ended() -> bool:

@@ -32,7 +32,7 @@ from sqlalchemy import ForeignKey, create_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, relationship
 
 from littlehorse.agents import DurableLoop, Loop
-from littlehorse.agents._built_deps import BuiltDeps
+from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.agents.state_changes import StateChanges
 from tests.agents.libraries import Shop
 from tests.agents.replays import Change, recorded, replay

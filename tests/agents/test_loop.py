@@ -14,10 +14,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from littlehorse._text.agent_notes import format_call, parse_call, parse_question
 from littlehorse.agents import DurableLoop, Loop, StepOptions, ToolApproval, worker_context
 from littlehorse.agents.approvals import InvalidAnswer, read_decision
 from littlehorse.durable import ask
-from littlehorse.text.agent_notes import format_call, parse_call, parse_question
 from tests.agents.libraries import Shop
 from tests.agents.runs import PATIENT, Crashes, answer, failure, in_event_loop, open_form, started
 

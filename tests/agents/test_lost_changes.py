@@ -23,10 +23,10 @@ from typing import Any
 import httpx
 import pytest
 
+from littlehorse._definitions.spec_schemas import is_present_agent
 from littlehorse.agents import DurableLoop, Loop
 from littlehorse.agents.in_memory import ToolApproval
 from littlehorse.config import LHConfig
-from littlehorse.definitions.spec_schemas import is_present_agent
 from littlehorse.model import GetLatestWfSpecRequest
 from littlehorse.testing import World
 from tests.agents.provider import Provider

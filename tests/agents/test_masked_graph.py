@@ -5,14 +5,14 @@ from typing import TypedDict
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy, workflow
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers
 from tests.agents.runs import in_event_loop
-from tests.security.readable_data import caller_on, readable_data, rpcs_with
+from tests.server.security.readable_data import caller_on, readable_data, rpcs_with
 
 
 class Receipt(TypedDict):

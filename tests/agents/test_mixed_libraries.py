@@ -170,7 +170,7 @@ async def test_an_unsupported_sdk_gives_no_shared_key(provider: Provider, monkey
     """11/E-6612: the run fails before the first payment."""
     import agents
 
-    import littlehorse.agents._libraries as libraries
+    import littlehorse.agents.libraries as libraries
 
     libraries.adapt_libraries()
     for name in ("run", "run_sync", "run_streamed"):

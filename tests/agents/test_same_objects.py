@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from littlehorse.agents._built_deps import BuiltDeps
+from littlehorse.agents.built_deps import BuiltDeps
 from tests.agents.replays import Change, replay
 
 
@@ -79,7 +79,7 @@ def test_a_replay_equals_plain_python(create: Any, is_built: bool) -> None:
 
 def test_a_later_turn_equals_plain_python() -> None:
     """11/E-6607."""
-    from littlehorse.openai_agents._carried_context import CarriedContext
+    from littlehorse.openai_agents.carried_context import CarriedContext
 
     for seed in range(50):
         earlier, later = changes_of(seed)

@@ -7,12 +7,12 @@ from collections import Counter
 
 import pytest
 
+from littlehorse._web.dashboard.conversation import last_page
 from littlehorse.agents import StepOptions, ToolApproval
 from littlehorse.client import Progress
 from littlehorse.durable import ask
 from littlehorse.model import VariableValue
 from littlehorse.testing import async_until
-from littlehorse.web.dashboard.conversation import last_page
 from tests.agents.libraries import LIBRARIES, PROMPT, Library, Shop, Verdict
 from tests.agents.provider import LETTER, Provider, Request
 from tests.agents.runs import PATIENT, Crashes, answer, failure, in_event_loop, open_form, started

@@ -12,7 +12,7 @@ import pytest
 import requests
 from pydantic import BaseModel, PrivateAttr, SecretStr
 
-from littlehorse.agents._built_deps import BuiltDeps
+from littlehorse.agents.built_deps import BuiltDeps
 from tests.agents.provider import Provider
 from tests.agents.replays import recorded, replay
 from tests.agents.runs import PATIENT, Crashes, failure, in_event_loop, log_of, started, with_both_rules
@@ -190,7 +190,7 @@ TURNS: dict[str, tuple[list[Any], str]] = {
 @pytest.mark.parametrize("name", TURNS)
 def test_a_turn_fails_if_it_has_only_a_part_of_a_change(name: str) -> None:
     """11/E-6607."""
-    from littlehorse.openai_agents._carried_context import CarriedContext
+    from littlehorse.openai_agents.carried_context import CarriedContext
 
     changes, missing = TURNS[name]
     first, second = Shop(), Shop()

@@ -11,13 +11,13 @@ from typing import Any
 
 import pytest
 
+from littlehorse._cli.display.run_feed import RunFeed
+from littlehorse._connection.admin.admin_pb2 import TaskProgress
+from littlehorse._web.dashboard.views.progress import _row
 from littlehorse.agents.definition import AgentDefinition
-from littlehorse.cli.display.run_feed import RunFeed
 from littlehorse.client import Client, Progress
-from littlehorse.connection.admin.admin_pb2 import TaskProgress
 from littlehorse.durable import workflow
 from littlehorse.testing import Server
-from littlehorse.web.dashboard.views.progress import _row
 from tests.agents.libraries import PROMPT, Shop
 from tests.agents.provider import Provider, Reply
 from tests.agents.runs import PATIENT, Crashes, in_event_loop, progress_of, started, text_on_page

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from littlehorse.client import Client
-from tests.sdk.worker.operating.test_work_command import lh_work, write
-from tests.sdk.worker.runs import SECONDS
 from tests.support.driver import LH
+from tests.worker.operating.test_work_command import lh_work, write
+from tests.worker.runs import SECONDS
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 

@@ -73,7 +73,7 @@ def test_no_work_is_lost_when_a_worker_is_replaced(tmp_path: Path) -> None:
 def in_new_processes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Lets each activation count as one of another process."""
     numbers = iter(range(1000))
-    monkeypatch.setattr("littlehorse.durable.activation._open_contexts._owner", lambda run_id: str(next(numbers)))
+    monkeypatch.setattr("littlehorse.durable.activation.open_contexts._owner", lambda run_id: str(next(numbers)))
 
 
 @pytest.mark.parametrize("mode", [Mode.CACHED, Mode.RELOADED])
@@ -92,7 +92,7 @@ def test_another_process_continues_after_the_end_of_the_statement(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     owners = iter(["first", "first", "second"])
-    monkeypatch.setattr("littlehorse.durable.activation._open_contexts._owner", lambda run_id: next(owners))
+    monkeypatch.setattr("littlehorse.durable.activation.open_contexts._owner", lambda run_id: next(owners))
     module = module_of(SESSION + main_with("with connection:\n    await step()\nawait step()\nreturn 1"), tmp_path)
     assert simulate(module.main, mode=Mode.RELOADED) == 1
     assert next(owners, None) is None

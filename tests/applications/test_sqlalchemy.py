@@ -413,7 +413,7 @@ def test_in_production_only_the_outermost_commit_counts(
     """09/E-3261."""
     deploy(collect)
     with monkeypatch.context() as patch, database.engine.connect() as connection:
-        patch.setattr("littlehorse.connection.redirection.current", None)
+        patch.setattr("littlehorse._connection.redirection.current", None)
         for key in ("own", "enclosed"):
             with Session(connection) as session, session.begin():
                 database.outbox.of(session).start(collect, 1, key=key)

@@ -13,7 +13,7 @@ import pytest
 from bench.clusters.delays import running_relay
 from bench.driver import ROOT
 from bench.goals.figures import CAPACITY, Figure, gap_figures, ratios, render
-from tests.security.certificates import Authority
+from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 
 BRIEF = ("--seconds=2", "--warmup=0.2", "--worker-age=0.2", "--in-flight=6", "--capacity-rate=1", "--runs=20")

@@ -15,7 +15,7 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.model import LittleHorseServicer, add_LittleHorseServicer_to_server
 from tests.support.driver import ServerProcess
 

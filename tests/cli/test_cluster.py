@@ -14,12 +14,12 @@ from functools import partial
 import grpc
 import pytest
 
-from littlehorse.cli.access.connection import Connection, ConnectionSettings
-from littlehorse.cli.commands.cluster import _result, fetch_cluster, status
-from littlehorse.cli.display.output import to_json
-from littlehorse.cli.errors import CliError, explain
+from littlehorse._cli.access.connection import Connection, ConnectionSettings
+from littlehorse._cli.commands.cluster import _result, fetch_cluster, status
+from littlehorse._cli.display.output import to_json
+from littlehorse._cli.errors import CliError, explain
+from littlehorse._connection.admin.admin_pb2 import ClusterStatusResponse, ReplicaCopy, ServerHealth
 from littlehorse.client_interceptors import unavailable
-from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse, ReplicaCopy, ServerHealth
 from tests.connection.admin.statuses import group, peers, view
 from tests.support.driver import DEADLINE_SECONDS
 
@@ -57,7 +57,7 @@ def test_problems_and_links_are_shown() -> None:
 def test_the_listed_servers_are_asked_side_by_side(monkeypatch: pytest.MonkeyPatch) -> None:
     """03/E-1515, E-1900: none answers before all are asked. The first has no status, and the third is not awaited."""
     for name in ("commands.cluster.COLLECT_TIMEOUT", "access.connection.CONNECT_SECONDS"):
-        monkeypatch.setattr(f"littlehorse.cli.{name}", 10 * DEADLINE_SECONDS)
+        monkeypatch.setattr(f"littlehorse._cli.{name}", 10 * DEADLINE_SECONDS)
     all_asked, is_over = threading.Barrier(3, timeout=DEADLINE_SECONDS), threading.Event()
 
     def check(_request: bytes, _context: grpc.ServicerContext) -> bytes:
@@ -94,7 +94,7 @@ def test_the_listed_servers_are_asked_side_by_side(monkeypatch: pytest.MonkeyPat
 
 def test_all_frozen_servers_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
     """03/E-1858: their ports accept connections, and nothing more happens."""
-    monkeypatch.setattr("littlehorse.cli.commands.cluster.COLLECT_TIMEOUT", 0.05)
+    monkeypatch.setattr("littlehorse._cli.commands.cluster.COLLECT_TIMEOUT", 0.05)
     with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as two:
         listed = tuple(f"127.0.0.1:{each.getsockname()[1]}" for each in (one, two))
         settings = replace(ConnectionSettings.read({}), address=listed[0], listed=listed)

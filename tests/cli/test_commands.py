@@ -11,6 +11,7 @@ import grpc
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse._process.own_version import version_with_commit
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -64,7 +65,6 @@ from littlehorse.model import (
     WfSpecId,
     WfSpecIdList,
 )
-from littlehorse.own_version import version_with_commit
 from tests.cli.conftest import CannedServer, Result
 
 Lh = Callable[[str], Result]

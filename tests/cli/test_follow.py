@@ -8,7 +8,7 @@ import re
 from datetime import UTC, datetime
 from typing import Any
 
-from littlehorse.cli.display.run_feed import RunFeed
+from littlehorse._cli.display.run_feed import RunFeed
 from littlehorse.client import Progress, StepChange
 
 NOW = datetime(2026, 12, 24, tzinfo=UTC)

@@ -49,7 +49,7 @@ def program(tmp_path: Path) -> Path:
 
 def test_workers_of_a_file_execute_single_tasks(real_lh: Lh, program: Path) -> None:
     """One command works on all tasks of a file until SIGTERM, another starts them with typed inputs."""
-    command = [sys.executable, "-m", "littlehorse.cli.main", "work", str(program), "--concurrency", "ship=1"]
+    command = [sys.executable, "-m", "littlehorse._cli.main", "work", str(program), "--concurrency", "ship=1"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=os.environ) as workers:
         assert workers.stdout is not None
         assert "Working on charge-card, ship for the server" in workers.stdout.readline()

@@ -13,9 +13,9 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse._connection.proxies import proxy_of
 from littlehorse.client import AsyncClient, Client, NotFound, Unreachable
 from littlehorse.config import LHConfig
-from littlehorse.connection.proxies import proxy_of
 from littlehorse.testing import Server, until
 from tests.client.workflows import deploy
 from tests.support.driver import ServerProcess

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Client, Conflict, InvalidRequest, NotFound
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy, finish_handlers, on_request, receive, workflow

@@ -11,12 +11,12 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import AwaitWfRunRequest
+from littlehorse._connection.admin.client import rpc_on
 from littlehorse.client import AsyncClient, Client, Run
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.waiting import ServerWaits
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import AwaitWfRunRequest
-from littlehorse.connection.admin.client import rpc_on
 from littlehorse.model import COMPLETED, EXCEPTION, RUNNING, WfRun
 from tests.client.starts.test_many_calls import FakeServer
 from tests.support.patches import patch_in_this_thread

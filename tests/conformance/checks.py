@@ -8,8 +8,8 @@ from datetime import timedelta
 
 from pydantic.alias_generators import to_camel
 
+from littlehorse._text.keys import id_of_key
 from littlehorse.client import RunRow
-from littlehorse.text.keys import id_of_key
 from tests.conformance.oracle import Effect, Facts
 from tests.conformance.program import ledger
 from tests.conformance.runs import Case

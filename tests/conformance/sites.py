@@ -14,9 +14,9 @@ import grpc
 from littlehorse.model import PutTenantRequest
 from littlehorse.testing import clock
 from tests.conformance.ways.interface import Access
-from tests.security.callers import ADMIN, Callers
-from tests.security.certificates import Authority
-from tests.security.provider import Provider
+from tests.server.security.callers import ADMIN, Callers
+from tests.server.security.certificates import Authority
+from tests.server.security.provider import Provider
 from tests.support.driver import ServerProcess
 
 _tenants = itertools.count()

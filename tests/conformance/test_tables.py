@@ -10,10 +10,10 @@ import pytest
 from google.protobuf.descriptor import Descriptor
 
 from littlehorse import durable
-from littlehorse.cli.grammar import commands
-from littlehorse.connection.admin import admin_pb2
+from littlehorse._cli.grammar import commands
+from littlehorse._connection.admin import admin_pb2
+from littlehorse._web.api.application import OPERATIONS as ROUTES
 from littlehorse.model import VariableValue, service_pb2
-from littlehorse.web.api.application import OPERATIONS as ROUTES
 from tests.conformance.disturbances import DISTURBANCES
 from tests.conformance.interfaces import INTERFACES
 from tests.conformance.operations import OPERATIONS

@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.servers import cluster
 from tests.conformance.disturbances import DISTURBANCES, Disturbance, Server
 from tests.conformance.rows import Row
 from tests.conformance.sites import Site
@@ -23,6 +22,7 @@ from tests.conformance.trial import play
 from tests.conformance.ways.interface import Access
 from tests.durable.teams.company import Company, started_forker
 from tests.released.cluster_upgrade import upgrade
+from tests.server.cluster.live.servers import cluster
 
 pytestmark = pytest.mark.slow
 

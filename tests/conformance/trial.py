@@ -15,8 +15,8 @@ from dataclasses import replace
 from pathlib import Path
 from unittest.mock import patch
 
+from littlehorse._text.keys import id_of_key
 from littlehorse.client import ClientError, Conflict
-from littlehorse.text.keys import id_of_key
 from tests.conformance import checks
 from tests.conformance.disturbances import DISTURBANCES, OUTAGE_TASK_SECONDS, Disturbance, Moment, Server
 from tests.conformance.interfaces import INTERFACES

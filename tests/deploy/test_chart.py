@@ -19,7 +19,7 @@ import pytest
 import yaml
 from cryptography import x509
 
-from littlehorse.server.settings.config import resolve_settings
+from littlehorse._server.settings.config import resolve_settings
 from littlehorse.worker.settings import DELIVERY_SECONDS
 
 Helm = Callable[..., str]

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import yaml
 
-from littlehorse.connection.client_settings import CODE_KEY
+from littlehorse._connection.client_settings import CODE_KEY
 
 
 def containers_in(part: object) -> Iterator[dict[str, object]]:

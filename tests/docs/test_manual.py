@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.connection.client_settings import NAMES
+from littlehorse._connection.client_settings import NAMES
 from tests.tidy.rules import citations, defined_rules
 from tests.tidy.source import text
 from tools.manual import dialect, navigation, pages, site_check

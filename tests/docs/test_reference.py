@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import is_typeddict
 
 from littlehorse import model
-from littlehorse.cli import grammar
-from littlehorse.web.api.application import OPERATIONS
+from littlehorse._cli import grammar
+from littlehorse._web.api.application import OPERATIONS
 from tests.tidy.source import relative, text, tracked
 from tools.manual import reference
 from tools.manual.reference import commands, contract, routes, sdk

@@ -19,7 +19,7 @@ from littlehorse.model import LHStatus, PutUserTaskDefRequest, SearchWfRunReques
 from littlehorse.worker import LHTaskWorker
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.docs.pages import all_blocks
-from tests.security.certificates import Authority
+from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
 
 PRINCIPALS = ("ann", "worker", "charger", "shop", "auditor", "other")

@@ -2,9 +2,9 @@
 
 from typing import Any
 
+from littlehorse._runs.story.run_data import fetch_history
 from littlehorse.client import Run
 from littlehorse.client.repairs import dismiss_handlers
-from littlehorse.runs.story.run_data import fetch_history
 from tests.support.driver import eventually
 
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from littlehorse._definitions.spec_extensions import class_name
 from littlehorse.client import RunFailed
-from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable import WorkflowDefinition
 from tests.durable import atomic_programs, except_star_programs, waiting_programs
 from tests.durable.waiting_programs import NOTES

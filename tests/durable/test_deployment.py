@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from littlehorse import create_task_def
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import AsyncClient, Client
 from littlehorse.config import LHConfig
 from littlehorse.durable import (

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.commands import erase
-from littlehorse.cli.main import main
+from littlehorse._cli.commands import erase
+from littlehorse._cli.main import main
 from littlehorse.client import ClientError, InvalidRequest
 from littlehorse.durable import DirectRun, emit, receive, workflow
 from littlehorse.testing import until as eventually

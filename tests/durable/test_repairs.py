@@ -8,13 +8,13 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import CreateRepairRequest, GetRepairRequest
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._runs.story.run_data import fetch_history
 from littlehorse.client import Conflict, Run, RunFailed, TimedOut
-from littlehorse.connection.admin.admin_pb2 import CreateRepairRequest, GetRepairRequest
-from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import WorkflowDefinition
 from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.model import TASK_FAILED, TASK_SUCCESS, ListTaskRunsRequest, RescueThreadRunRequest, SearchWfRunRequest
-from littlehorse.runs.story.run_data import fetch_history
 from littlehorse.testing import clock
 from littlehorse.testing import until as eventually
 from tests.durable import repaired_programs as programs

@@ -7,9 +7,9 @@ from typing import Any, TypeVar
 
 import pytest
 
+from littlehorse._runs.story.model import Task
 from littlehorse.client import AsyncClient, AsyncRun, AsyncUserTask, Client, Run
 from littlehorse.durable import WorkflowDefinition, deploy
-from littlehorse.runs.story.model import Task
 from littlehorse.testing import Server, async_until
 from littlehorse.worker import Workers
 

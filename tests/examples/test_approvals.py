@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from examples.approvals.process import APPROVERS, invoice
+from littlehorse._runs.story.model import Task, UserTask
 from littlehorse.client import Client, Run, RunFailed
-from littlehorse.runs.story.model import Task, UserTask
 from tests.examples.conftest import details_of, ids_when_ended, open_form, tasks_of, working
 
 

@@ -3,9 +3,9 @@
 import asyncio
 
 from examples.fan_out.process import book
+from littlehorse._runs.story.model import ChildRun
+from littlehorse._text.run_ids import run_name
 from littlehorse.client import Client
-from littlehorse.runs.story.model import ChildRun
-from littlehorse.text.run_ids import run_name
 from tests.examples.conftest import details_of, ids_when_ended, working
 
 BOOK = ["Call me Ishmael", "I stuffed a shirt or two", "", "Entering that gable-ended inn"]

@@ -6,8 +6,8 @@ from unittest.mock import DEFAULT, AsyncMock
 import pytest
 
 from examples.llm_review import process
+from littlehorse._runs.story.model import Task, UserTask
 from littlehorse.client import Client
-from littlehorse.runs.story.model import Task, UserTask
 from tests.examples.conftest import details_of, ids_when_ended, open_form, tasks_of, working
 
 

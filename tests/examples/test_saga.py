@@ -3,8 +3,8 @@
 import asyncio
 
 from examples.saga.process import trip
+from littlehorse._runs.story.model import Task
 from littlehorse.client import Client, Run
-from littlehorse.runs.story.model import Task
 from tests.examples.conftest import details_of, ids_when_ended, tasks_of, working
 
 

@@ -61,7 +61,7 @@ def test_examples_import_only_public_names() -> None:
 @pytest.mark.parametrize(
     "statement",
     [
-        "from littlehorse.runs.story.model import Task",
+        "from littlehorse._runs.story.model import Task",
         "from littlehorse import runs",
         "import littlehorse.client.repairs",
         "from examples.saga.model import Trip",

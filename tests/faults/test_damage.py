@@ -12,8 +12,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse.server.storage.doctor import examine, problems
-from tests.cluster.growth.servers import status_at
+from littlehorse._server.storage.doctor import examine, problems
 from tests.faults.backups import lh
 from tests.faults.data_dirs import (
     DataDirs,
@@ -27,6 +26,7 @@ from tests.faults.data_dirs import (
     tables,
 )
 from tests.faults.script import LAST_RUN, SPECS, Script
+from tests.server.cluster.live.growth.servers import status_at
 from tests.support.driver import LH
 
 

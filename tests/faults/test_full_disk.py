@@ -25,10 +25,10 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.shard.store import Store, StoreMemory
-from tests.cluster.servers import cluster
 from tests.faults.data_dirs import doctor
 from tests.faults.disks import MIB, fill, free_bytes, mount, unmount
 from tests.faults.script import Script, success_report
+from tests.server.cluster.live.servers import cluster
 from tests.support.driver import ServerProcess, eventually
 
 DISK_BYTES = 192 * MIB

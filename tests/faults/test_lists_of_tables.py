@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.storage import orphan_tables
-from littlehorse.server.storage.data_dir import DataDir
-from littlehorse.server.storage.doctor import examine, problems
+from littlehorse._server.storage import orphan_tables
+from littlehorse._server.storage.data_dir import DataDir
+from littlehorse._server.storage.doctor import examine, problems
 from tests.faults.data_dirs import DataDirs, flip, lengths, table_list, tables
 
 POSITIONS = 4

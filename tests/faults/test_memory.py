@@ -9,7 +9,7 @@ import pytest
 
 from bench.driver import driver_path
 from bench.process import resident_peak_bytes
-from littlehorse.server.storage.stored_state import read_applied, write_applied
+from littlehorse._server.storage.stored_state import read_applied, write_applied
 from littlehorse.shard.store import Store, StoreMemory
 from tests import programs
 from tests.support.driver import DEADLINE_SECONDS, LH, Client, EventLoopThread, ServerProcess

@@ -7,8 +7,8 @@ from pathlib import Path
 import grpc
 import pytest
 
+from littlehorse._server.app import EXIT_CONFIG
 from littlehorse.model import ExternalEventDefId, PutExternalEventRequest, SearchWfRunRequest, WfRunId
-from littlehorse.server.app import EXIT_CONFIG
 from littlehorse.shard.scrubber import StoreScrubber
 from littlehorse.shard.store import Store, StoreMemory
 from littlehorse.shard.store_errors import StoreUnavailable

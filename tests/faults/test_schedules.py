@@ -16,9 +16,10 @@ import pytest
 from rocksdict import Options, Rdict
 
 from littlehorse import _core
-from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest as Change
-from littlehorse.connection.admin.schedule_options_pb2 import ScheduleOptions
-from littlehorse.connection.admin.scheduled_time import local_text
+from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest as Change
+from littlehorse._connection.admin.schedule_options_pb2 import ScheduleOptions
+from littlehorse._connection.admin.scheduled_time import local_text
+from littlehorse._server.internal.record_pb2 import RunRecord
 from littlehorse.model import (
     DeleteScheduledWfRunRequest,
     ScheduledWfRunId,
@@ -27,9 +28,8 @@ from littlehorse.model import (
     VariableValue,
     WfRunId,
 )
-from littlehorse.server.internal.record_pb2 import RunRecord
 from littlehorse.workflow import WorkflowThread
-from tests.cluster.servers import JOIN_SECONDS, cluster
+from tests.server.cluster.live.servers import JOIN_SECONDS, cluster
 from tests.server.schedules.test_cron_library import Call, admin_calls
 from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 

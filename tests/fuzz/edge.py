@@ -14,13 +14,13 @@ from types import TracebackType
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
+from littlehorse._server.app import Server
+from littlehorse._server.definitions import Definitions, Kind
+from littlehorse._server.engine import keys
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.rpc.table import TABLE
+from littlehorse._server.settings.config import from_arguments
 from littlehorse.model import service_pb2
-from littlehorse.server.app import Server
-from littlehorse.server.definitions import Definitions, Kind
-from littlehorse.server.engine import keys
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.rpc.table import TABLE
-from littlehorse.server.settings.config import from_arguments
 from tests.fuzz.message_source import MessageSource
 
 METHODS = service_pb2.DESCRIPTOR.services_by_name["LittleHorse"].methods_by_name

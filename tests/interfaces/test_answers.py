@@ -15,7 +15,7 @@ from littlehorse.testing import Server
 from littlehorse.workflow import Workflow
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
-from tests.security.certificates import Authority
+from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 from tests.web.api.conftest import serving
 from tests.web.dashboard.forms.conftest import open_task

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from littlehorse._runs.fallback.tracebacks import cause_in_stack_trace
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
 from littlehorse.durable import DeploymentError, deploy
 from littlehorse.model import PutTaskDefRequest
-from littlehorse.runs.fallback.tracebacks import cause_in_stack_trace
 from littlehorse.testing import Server
 from littlehorse.workflow import Workflow
 from tests.durable.values.modules import module_of

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse.client import Client
-from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.durable import deploy
 from littlehorse.testing import Server, until
 from tests.durable.versions.releases import Shop
@@ -158,7 +158,7 @@ def test_a_version_that_stores_such_a_default_is_replaced(
 ) -> None:
     """03/E-1242: the server still executes it alone."""
     with monkeypatch.context() as earlier:
-        earlier.setattr("littlehorse.values.schemas.builder.is_restored", lambda *arguments: True)
+        earlier.setattr("littlehorse._values.schemas.builder.is_restored", lambda *arguments: True)
         deploy(old := release(shop, STANDALONE)["painted"])
         assert '"default": "red"' in json.dumps(schemas_of(old.compile().request))
     deploy(release(shop, STANDALONE)["painted"], check=True)

@@ -16,22 +16,22 @@ import httpx
 import mcp
 import pytest
 
+from littlehorse._mcp.server import WorkflowServer
+from littlehorse._web.dashboard import writes
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.server_client import ServerClient, ServerTarget
+from littlehorse._web.dashboard.views.run import view
 from littlehorse.client import Client, Run
 from littlehorse.config import LHConfig
-from littlehorse.mcp_server.server import WorkflowServer
 from littlehorse.outbox import OutboxWriter
 from littlehorse.outbox.message import Message
 from littlehorse.outbox.sender import Sender
 from littlehorse.testing import Server
-from littlehorse.web.dashboard import writes
-from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.server_client import ServerClient, ServerTarget
-from littlehorse.web.dashboard.views.run import view
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
 from tests.durable.values.modules import module_of
 from tests.interfaces.samples import ANYTHING, SEEDS_PER_PROGRAM, Sample, Value, program_of, sample_of
-from tests.mcp_server.test_tools import call
+from tests.mcp.test_tools import call
 from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.web.api.conftest import serving
 from tests.web.dashboard.forms.conftest import open_task
@@ -103,7 +103,7 @@ class Interfaces:
         messages: list[Message] = []
         outbox = OutboxWriter(messages.append)
         sender = Sender(None, DEADLINE_SECONDS)
-        with closing(sender.connection), patch("littlehorse.client._starts.job_call.known_task", return_value=None):
+        with closing(sender.connection), patch("littlehorse.client.starts.job_call.known_task", return_value=None):
             self.client.run_task("job", key="job-by-name", **self.values)
             outbox.workflow("started", key="outbox-start")(**self.values)
             outbox.run_task("job", key="outbox-job", **self.values)

@@ -11,11 +11,11 @@ import httpx
 import pytest
 from pydantic import BaseModel, Field, SecretStr
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._web.api.responses import problem_of
 from littlehorse.client import Client, ClientError, InvalidRequest, Run
 from littlehorse.durable import on, on_request, receive, workflow
 from littlehorse.testing import Server
-from littlehorse.web.api.responses import problem_of
 from tests.durable.background_workers import served
 from tests.support.driver import DEADLINE_SECONDS
 from tests.web.api.conftest import ok, problem, serving

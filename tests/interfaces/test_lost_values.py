@@ -10,7 +10,7 @@ from types import ModuleType
 import httpx
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Client, Run
 from littlehorse.durable import deploy
 from littlehorse.testing import Server, until

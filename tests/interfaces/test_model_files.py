@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from pydantic import Base64Bytes, BaseModel, ConfigDict, Field, field_validator
 
+from littlehorse._values.schemas import record_schema_of, schema_of
+from littlehorse._values.schemas.comparison import differences
 from littlehorse.client import Run, UserTask
 from littlehorse.durable import DirectRun, ask, ask_signed, task, workflow
 from littlehorse.testing import Server, World
-from littlehorse.values.schemas import record_schema_of, schema_of
-from littlehorse.values.schemas.comparison import differences
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
 from tests.support.driver import DEADLINE_SECONDS, eventually

@@ -283,7 +283,7 @@ def test_a_job_keeps_its_values_without_the_function(
     total, pay = undeployed["total"], undeployed["Pay"](amount=5)
     message = _job_message(total, {}, {}, (pay, {"a": pay}), {}, shares_keywords=False)
     monkeypatch.delitem(written_tasks, total.name)
-    monkeypatch.setattr("littlehorse.client._starts.job_call.known_task", lambda name: None)
+    monkeypatch.setattr("littlehorse.client.starts.job_call.known_task", lambda name: None)
     with Client() as client:
         stored = JobStart(client._connection, client._jobs, _StoredJobCall(message))._start()
         runs = [stored, client.run_task(total.name, pay, parts={"a": pay})]

@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo
 import httpx
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Client, Run, TimedOut
 from littlehorse.durable import deploy, emit, external_task, receive, task, workflow
 from littlehorse.testing import Server, until

@@ -15,10 +15,10 @@ import httpx
 import mcp
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._mcp.server import WorkflowServer
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.mcp_server.server import WorkflowServer
 from littlehorse.model import (
     JSON_OBJ,
     TASK_SUCCESS,

@@ -8,6 +8,7 @@ from types import ModuleType
 
 import pytest
 
+from littlehorse._values.schemas import builder
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
@@ -28,7 +29,6 @@ from littlehorse.outbox.message import Message
 from littlehorse.outbox.sender import Sender
 from littlehorse.outbox.writer import OutboxWriter
 from littlehorse.testing import Server
-from littlehorse.values.schemas import builder
 from tests.durable.values.modules import SECONDS, module_of
 from tests.web.api.conftest import ok, serving
 

@@ -13,15 +13,15 @@ import mcp
 import pytest
 from pydantic import BaseModel, SecretStr
 
+from littlehorse._mcp.server import WorkflowServer
+from littlehorse._values.converter.type_hints import type_definition
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.values import to_request_value
 from littlehorse.config import LHConfig
 from littlehorse.durable import emit, task, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.lh_struct import lh_struct_def
-from littlehorse.mcp_server.server import WorkflowServer
 from littlehorse.testing import Server
-from littlehorse.values.converter.type_hints import type_definition
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
 from tests.web.api.conftest import ok, serving

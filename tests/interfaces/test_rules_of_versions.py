@@ -12,15 +12,15 @@ import httpx
 import pytest
 from google.protobuf.json_format import MessageToDict
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._text.run_ids import run_id_of
+from littlehorse._web.dashboard import writes
+from littlehorse._web.dashboard.server_client import ServerClient, ServerTarget
 from littlehorse.client import Client, InvalidRequest, RunFailed
 from littlehorse.durable import deploy
 from littlehorse.durable.compiler.freezing.settings import provenance
 from littlehorse.durable.deploying import task_schemas
 from littlehorse.testing import Server
-from littlehorse.text.run_ids import run_id_of
-from littlehorse.web.dashboard import writes
-from littlehorse.web.dashboard.server_client import ServerClient, ServerTarget
 from tests.durable.values.modules import SECONDS, module_of
 from tests.support.driver import eventually
 from tests.web.api.conftest import ok, problem, serving

@@ -12,11 +12,11 @@ import httpx
 import pytest
 from pydantic import AwareDatetime
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._text.keys import id_of_key
 from littlehorse.client import Client, InvalidRequest, RunFailed
 from littlehorse.durable import Limit, current_run, deploy, receive, send_event, task, workflow
 from littlehorse.testing import Server
-from littlehorse.text.keys import id_of_key
 from tests.durable.background_workers import served
 from tests.web.api.conftest import ok, problem, serving
 

@@ -8,15 +8,15 @@ from typing import Annotated, Any
 import pytest
 from pydantic import BaseModel, Field, computed_field
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.passing.contents import as_sent, read_data
+from littlehorse._values.passing.losses import Unstorable
 from littlehorse.client import Client
 from littlehorse.durable import receive, workflow
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
 from littlehorse.testing import Server
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.passing.contents import as_sent, read_data
-from littlehorse.values.passing.losses import Unstorable
 from tests.durable.background_workers import served
 from tests.support.driver import DEADLINE_SECONDS
 

@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Client
 from littlehorse.durable import receive, workflow
 from littlehorse.testing import Server

@@ -11,15 +11,15 @@ import pytest
 from pydantic import AwareDatetime
 
 from littlehorse import create_struct_def
+from littlehorse._web.api.interfaces import EventInterface
+from littlehorse._web.dashboard import writes
+from littlehorse._web.dashboard.server_client import ServerClient, ServerTarget
 from littlehorse.client.values import read, timestamp
 from littlehorse.config import LHConfig
 from littlehorse.durable import receive, task, workflow
 from littlehorse.lh_struct import lh_struct_def
 from littlehorse.model import ExternalEventDef, ScheduleWfRequest, VariableValue
 from littlehorse.testing import Server
-from littlehorse.web.api.interfaces import EventInterface
-from littlehorse.web.dashboard import writes
-from littlehorse.web.dashboard.server_client import ServerClient, ServerTarget
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
 from tests.support.driver import DEADLINE_SECONDS, eventually

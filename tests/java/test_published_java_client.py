@@ -19,8 +19,8 @@ from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.client import Client, Limit
 from littlehorse.config import LHConfig
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.security.certificates import Authority
-from tests.security.provider import Provider
+from tests.server.security.certificates import Authority
+from tests.server.security.provider import Provider
 from tests.support.driver import ServerProcess
 
 SHOP = Path(__file__).with_name("Shop.java")

@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.commands import control
+from littlehorse._cli.commands import control
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.in_process import serve_with
+from littlehorse._web.settings.process import WebSettings
 from littlehorse.client import Client, NotFound, Run
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.testing import Server
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.in_process import serve_with
-from littlehorse.web_settings.process import WebSettings
 from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served

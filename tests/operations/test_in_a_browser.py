@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.input.acls import requester_acl
+from littlehorse._cli.input.acls import requester_acl
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.in_process import serve_with
+from littlehorse._web.settings.process import WebSettings
 from littlehorse.model import ServerACLs
 from littlehorse.testing import Server
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.in_process import serve_with
-from littlehorse.web_settings.process import WebSettings
 from littlehorse.workflow import Workflow
 from tests.durable.background_workers import served
 from tests.operations.orders import CALLS, WORKFLOWS
-from tests.security.callers import ALL_PERMISSIONS, Callers
+from tests.server.security.callers import ALL_PERMISSIONS, Callers
 from tests.support.driver import ServerProcess, eventually
 from tests.web.dashboard.chromium import chromium
 

@@ -16,10 +16,15 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse.cli import grammar
+from littlehorse._cli import grammar
+from littlehorse._connection.admin.admin_pb2 import CreateRepairRequest
+from littlehorse._connection.admin.run_start_pb2 import StartWfRunRequest
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import VIEWS
+from littlehorse._web.dashboard.writes import submit
 from littlehorse.client import NotAllowed
-from littlehorse.connection.admin.admin_pb2 import CreateRepairRequest
-from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest
 from littlehorse.durable import application, ask_signed, deploy, emit, task, workflow
 from littlehorse.model import (
     ListTaskRunsRequest,
@@ -32,11 +37,6 @@ from littlehorse.model import (
     TaskDefId,
     WfRunId,
 )
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views import VIEWS
-from littlehorse.web.dashboard.writes import submit
 from tests.cli.conftest import Result
 from tests.durable.signed_forms.forms import open_form
 from tests.durable.signed_forms.staff import Staff, staff_of

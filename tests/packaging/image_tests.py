@@ -118,7 +118,7 @@ def test_it_has_time_zones_and_root_certificates(image: Image) -> None:
 def test_it_can_open_a_bucket(image: Image) -> None:
     """That needs the extra `s3`. No request is sent."""
     settings = " ".join(f"{name}={value}" for name, value in aws_environment(1).items())
-    program = "from littlehorse.server.backup.bucket import Bucket; print(Bucket('s3://acme/lh').address)"
+    program = "from littlehorse._server.backup.bucket import Bucket; print(Bucket('s3://acme/lh').address)"
     assert image.run(f'{settings} python -c "{program}"') == "s3://acme/lh\n"
 
 

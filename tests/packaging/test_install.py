@@ -105,10 +105,10 @@ def test_a_job_without_annotations_has_a_result(installed: Environment) -> None:
 def test_the_sdk_is_the_package_without_the_server(wheel: Path, sdk_wheel: Path) -> None:
     """Its backend writes the same modules and metadata as maturin."""
     whole, sdk = files_of(wheel), files_of(sdk_wheel)
-    of_server = ("littlehorse/server/", "littlehorse/shard/", "littlehorse/_core.abi3.so", ".dist-info/sboms/")
+    of_server = ("littlehorse/_server/", "littlehorse/shard/", "littlehorse/_core.abi3.so", ".dist-info/sboms/")
     assert [name for name in whole.keys() - sdk.keys() if not name.startswith(of_server)] == []
     different = {name.removeprefix(".dist-info/") for name in sdk if sdk[name] != whole.get(name)}
-    assert different == {"littlehorse/server/__init__.py", "METADATA", "RECORD", "WHEEL", "entry_points.txt"}
+    assert different == {"littlehorse/_server/__init__.py", "METADATA", "RECORD", "WHEEL", "entry_points.txt"}
     assert set(sdk[".dist-info/entry_points.txt"].replace(b" ", b"").split()) == set(
         whole[".dist-info/entry_points.txt"].split()
     )

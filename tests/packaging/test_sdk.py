@@ -82,7 +82,7 @@ def test_a_server_for_tests_says_so_too(windows: Environment) -> None:
 def test_every_module_can_be_imported_on_windows(windows: Environment) -> None:
     """None needs a module of Unix, or a dependency of the server."""
     failed = windows.run("python", "-c", IMPORT_ALL).split()
-    assert "littlehorse.server" in failed
+    assert "littlehorse._server" in failed
     assert [name for name in failed if not re.fullmatch(OPTIONAL, name)] == []
 
 

@@ -25,12 +25,12 @@ from pydantic_ai import (
 from pydantic_ai.capabilities import BatchModelRequests, HandleDeferredToolCalls, RequestInput
 from pydantic_ai.models.test import TestModel
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._web.in_process import serve
 from littlehorse.client import AsyncClient, AsyncUserTask, InvalidRequest, Progress
 from littlehorse.model import ExponentialBackoffRetryPolicy
 from littlehorse.pydantic_ai import DurableAgent, StepOptions, worker_context
 from littlehorse.testing import Server, async_until
-from littlehorse.web.in_process import serve
 from littlehorse.worker import Workers
 from tests.pydantic_ai.scripted_model import ScriptedModel
 from tests.web.dashboard.conftest import Browser

@@ -19,7 +19,7 @@ from pydantic_ai import (
 )
 from pydantic_ai.models.function import AgentInfo, FunctionModel
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy, workflow
@@ -27,7 +27,7 @@ from littlehorse.pydantic_ai import DurableAgent
 from littlehorse.worker import Workers
 from tests.pydantic_ai.features import World, calls
 from tests.pydantic_ai.test_durable_agent import Customer, Reply, approval, in_event_loop
-from tests.security.readable_data import caller_on, readable_data, rpcs_with
+from tests.server.security.readable_data import caller_on, readable_data, rpcs_with
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 

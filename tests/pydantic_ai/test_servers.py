@@ -9,17 +9,17 @@ from typing import Any
 import pytest
 from pydantic_ai import Agent, Tool
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
 from littlehorse.pydantic_ai import DurableAgent, worker_context
 from littlehorse.worker import Workers
-from tests.cluster.servers import cluster
 from tests.pydantic_ai.features import World, calls
 from tests.pydantic_ai.scripted_model import ScriptedModel
 from tests.pydantic_ai.test_durable_agent import HI, Refunds, approval, serving
 from tests.pydantic_ai.test_failures import has_failed, tools_in
-from tests.security.certificates import Authority
+from tests.server.cluster.live.servers import cluster
+from tests.server.security.certificates import Authority
 from tests.support.driver import ServerProcess
 
 

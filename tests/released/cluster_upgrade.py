@@ -21,22 +21,22 @@ from pathlib import Path
 
 import grpc
 
+from littlehorse._server.backup.archive_directory import parts_of
+from littlehorse._server.backup.archive_moments import last_moment_ms
+from littlehorse._server.errors import CopyError
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server.backup.archive_directory import parts_of
-from littlehorse.server.backup.archive_moments import last_moment_ms
-from littlehorse.server.errors import CopyError
-from tests.cluster.growth.calls import Caller
-from tests.cluster.growth.checks import check_end, restored
-from tests.cluster.growth.history import Span, now_ms
-from tests.cluster.growth.load import WORKER_SETTINGS, Load
-from tests.cluster.growth.servers import BUG_IN_LOG
-from tests.cluster.probe import Probe
-from tests.cluster.servers import JOIN_SECONDS, Cluster, cluster
-from tests.cluster.test_repair import LONG_TEXT_BYTES, LONG_TEXTS, write
-from tests.cluster.test_upgrade import Notes, lead
-from tests.cluster.worker import Named
 from tests.faults.backups import run_lh
 from tests.faults.soak import specs
+from tests.server.cluster.live.growth.calls import Caller
+from tests.server.cluster.live.growth.checks import check_end, restored
+from tests.server.cluster.live.growth.history import Span, now_ms
+from tests.server.cluster.live.growth.load import WORKER_SETTINGS, Load
+from tests.server.cluster.live.growth.servers import BUG_IN_LOG
+from tests.server.cluster.live.probe import Probe
+from tests.server.cluster.live.servers import JOIN_SECONDS, Cluster, cluster
+from tests.server.cluster.live.test_repair import LONG_TEXT_BYTES, LONG_TEXTS, write
+from tests.server.cluster.live.test_upgrade import Notes, lead
+from tests.server.cluster.live.worker import Named
 from tests.support.driver import DEADLINE_SECONDS, LH, EventLoopThread, ServerProcess, eventually
 
 FETCHED = "shard 0: this server has a replica now"

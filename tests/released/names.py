@@ -16,12 +16,12 @@ from typing import Any
 from unittest import mock
 
 from littlehorse import _core, config
-from littlehorse.cli.data_files import doctor
-from littlehorse.cli.main import build_parser
-from littlehorse.server.monitoring.metrics import METRICS
-from littlehorse.server.settings.config import parser as server_parser
-from littlehorse.web.api.application import OPERATIONS
-from tests.sdk.dump_signatures import MODULES, attributes, parameters
+from littlehorse._cli.data_files import doctor
+from littlehorse._cli.main import build_parser
+from littlehorse._server.monitoring.metrics import METRICS
+from littlehorse._server.settings.config import parser as server_parser
+from littlehorse._web.api.application import OPERATIONS
+from tests.contract.dump_signatures import MODULES, attributes, parameters
 
 RELEASED = Path(__file__).with_name("names.txt")
 ROOT = Path(__file__).resolve().parents[2]

@@ -95,7 +95,7 @@ async def play(folder: Path) -> None:
 
 
 async def _is_archived(archive: Path, moment_ms: int) -> bool:
-    from littlehorse.server.backup.archive_directory import parts_of  # tests of the SDK alone import this module
+    from littlehorse._server.backup.archive_directory import parts_of  # tests of the SDK alone import this module
 
     return any(part.manifest.copies and part.manifest.last_ms >= moment_ms for part in parts_of(archive))
 

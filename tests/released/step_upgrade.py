@@ -16,8 +16,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from littlehorse.client import Client
-from tests.cluster.servers import Cluster, cluster
 from tests.released.cluster_upgrade import upgrade
+from tests.server.cluster.live.servers import Cluster, cluster
 from tests.support.driver import DEADLINE_SECONDS, LH, eventually
 
 SOURCE = """

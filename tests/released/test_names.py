@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.command_table import build_parser
-from littlehorse.cli.parser import LATER_FLAGS
+from littlehorse._cli.command_table import build_parser
+from littlehorse._cli.parser import LATER_FLAGS
+from tests.contract.test_published_names import accepts
 from tests.released.names import RELEASED, make_targets, names, read
-from tests.sdk.test_published_names import accepts
 
 # Values of argparse's `nargs`, with those that accept the same and more.
 ALSO_TAKES = {None: ("?", "+", "*"), "?": ("*",), "+": ("*",)}

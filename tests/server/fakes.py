@@ -12,6 +12,16 @@ from typing import TypeVar
 
 from google.protobuf.message import Message
 
+from littlehorse._server.definitions import Definitions, Kind
+from littlehorse._server.engine_values import MetaKey, MetaRow, NodeRunEntry, RunRow
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.check_pb2 import CheckedWfSpec
+from littlehorse._server.internal.command_pb2 import Command
+from littlehorse._server.internal.record_pb2 import IndexEntry, RunRecord, SpecRecord
+from littlehorse._server.rpc.table import TABLE, ColdRpcs
+from littlehorse._server.search.run_index import Index
+from littlehorse._server.services import Services
+from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     ExternalEventDef,
     ExternalEventDefId,
@@ -36,17 +46,7 @@ from littlehorse.model import (
     WorkflowEventDef,
     WorkflowEventDefId,
 )
-from littlehorse.server._engine_values import MetaKey, MetaRow, NodeRunEntry, RunRow
-from littlehorse.server.definitions import Definitions, Kind
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.check_pb2 import CheckedWfSpec
-from littlehorse.server.internal.command_pb2 import Command
-from littlehorse.server.internal.record_pb2 import IndexEntry, RunRecord, SpecRecord
-from littlehorse.server.rpc.table import TABLE, ColdRpcs
-from littlehorse.server.search.run_index import Index
-from littlehorse.server.services import Services
 from littlehorse.shard.scan import FORMAT, TIME
-from littlehorse.text.run_ids import run_name
 
 Response = TypeVar("Response", bound=Message)
 

@@ -18,6 +18,16 @@ import grpc
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse._server.engine import stored_run_shards
+from littlehorse._server.engine_values import Identity
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.job_thread import JobThread
+from littlehorse._server.monitoring.log_format import LineFormatter
+from littlehorse._server.monitoring.memory_watch import MemoryWatch
+from littlehorse._server.monitoring.metric_samples import MetricSamples
+from littlehorse._server.monitoring.problem_log import ProblemLog
+from littlehorse._server.monitoring.server_status import ServerLifecycle
+from littlehorse._server.settings.config import from_arguments
 from littlehorse.model import (
     LittleHorseStub,
     PutTaskDefRequest,
@@ -27,22 +37,12 @@ from littlehorse.model import (
     TaskDefId,
     TenantId,
 )
-from littlehorse.server._engine_values import Identity
-from littlehorse.server.engine import stored_run_shards
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.job_thread import JobThread
-from littlehorse.server.monitoring.log_format import LineFormatter
-from littlehorse.server.monitoring.memory_watch import MemoryWatch
-from littlehorse.server.monitoring.metric_samples import MetricSamples
-from littlehorse.server.monitoring.problem_log import ProblemLog
-from littlehorse.server.monitoring.server_status import ServerLifecycle
-from littlehorse.server.settings.config import from_arguments
 from tests.server.processes import Start, address_of, ended
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
 pytest.importorskip("littlehorse._core", reason="the extension is not built")
-app = pytest.importorskip("littlehorse.server.app")
-composition = pytest.importorskip("littlehorse.server.server")
+app = pytest.importorskip("littlehorse._server.app")
+composition = pytest.importorskip("littlehorse._server.server")
 
 
 def test_serves_until_a_stop_signal(start: Start) -> None:
@@ -313,7 +313,7 @@ def server_threads() -> set[threading.Thread]:
     """Returns the threads of this process that run code of a server."""
     targets = {thread: getattr(thread, "_target", None) for thread in threading.enumerate()}
     modules = {thread: getattr(it, "__module__", None) or "" for thread, it in targets.items()}
-    return {thread for thread, module in modules.items() if module.startswith("littlehorse.server.")}
+    return {thread for thread, module in modules.items() if module.startswith("littlehorse._server.")}
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from littlehorse.server.definitions import (
+from littlehorse._server.definitions import (
     EVALUATIONS_MAX,
     NAME_BYTES_MAX,
     SCAN_CHUNK,
@@ -12,7 +12,7 @@ from littlehorse.server.definitions import (
     Kind,
     MetadataChange,
 )
-from littlehorse.server.errors import Code, RpcError
+from littlehorse._server.errors import Code, RpcError
 from tests.server.fakes import TENANT, FakeServer
 
 

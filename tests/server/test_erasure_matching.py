@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from littlehorse._server.internal.record_pb2 import RunRecord
+from littlehorse._server.rpc.runs.erasure.matching import Evidence, Subject
 from littlehorse.model import Variable, VarNameAndVal
-from littlehorse.server.internal.record_pb2 import RunRecord
-from littlehorse.server.rpc.runs.erasure.matching import Evidence, Subject
 from littlehorse.utils import to_variable_value
 
 DELETED, NAMED, UNRELATED = "deleted", "named", "unrelated"

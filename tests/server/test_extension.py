@@ -15,6 +15,12 @@ import grpc
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse._server.cluster.membership.groups import GroupStatus
+from littlehorse._server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse._server.engine_port import METADATA_SHARD
+from littlehorse._server.internal.engine_settings_pb2 import EngineSettings
+from littlehorse._server.rpc.principal import all_rights
+from littlehorse._server.settings.listeners import Listener
 from littlehorse.model import (
     LittleHorseStub,
     Principal,
@@ -24,16 +30,10 @@ from littlehorse.model import (
     TaskDefId,
     TaskDefIdList,
 )
-from littlehorse.server.cluster.membership.groups import GroupStatus
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
-from littlehorse.server.engine_port import METADATA_SHARD
-from littlehorse.server.internal.engine_settings_pb2 import EngineSettings
-from littlehorse.server.rpc.principal import all_rights
-from littlehorse.server.settings.listeners import Listener
 from littlehorse.shard.store import Store, StoreMemory
 
 pytest.importorskip("littlehorse._core", reason="the extension is not built")
-engine = pytest.importorskip("littlehorse.server.engine")
+engine = pytest.importorskip("littlehorse._server.engine")
 
 Handler = Callable[[str], bytes]
 DEADLINE_SECONDS = 30
@@ -198,13 +198,13 @@ def test_a_class_with_another_order_of_fields_is_refused() -> None:
     """The extension fills the fields by position, so it would give them each other's values."""
     program = """
 import collections
-from littlehorse.server import _engine_values, engine
-_engine_values.MetaKey = collections.namedtuple("MetaKey", "kind name tenant numbers")
+from littlehorse._server import engine_values, engine
+engine_values.MetaKey = collections.namedtuple("MetaKey", "kind name tenant numbers")
 engine.keys.parse_meta_key(engine.keys.meta_key(%d, "default", "ann", []), 0)
 """
     command = [sys.executable, "-c", program % Kind.PRINCIPAL]
     ended = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert "TypeError: littlehorse.server._engine_values.MetaKey has the fields" in ended.stderr
+    assert "TypeError: littlehorse._server.engine_values.MetaKey has the fields" in ended.stderr
 
 
 def test_a_busy_store_is_retried(tmp_path: Path) -> None:

@@ -6,9 +6,9 @@ import itertools
 
 import pytest
 
-from littlehorse.server import job_thread
-from littlehorse.server.errors import Code, EngineStopped, RpcError
-from littlehorse.server.job_thread import JobRetries, JobThread
+from littlehorse._server import job_thread
+from littlehorse._server.errors import Code, EngineStopped, RpcError
+from littlehorse._server.job_thread import JobRetries, JobThread
 from tests.support.driver import eventually
 from tests.support.patches import patch_in_this_thread
 

@@ -10,7 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from littlehorse.server.jobs.reclaimed_space import reserve_space
+from littlehorse._server.jobs.reclaimed_space import reserve_space
 from littlehorse.shard.store_options import set_compaction_threads
 from tests.support.driver import ServerProcess, eventually
 from tests.support.patches import patch_in_this_thread

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.cluster.transfer.file_chunks import read_chunk
-from littlehorse.server.errors import RpcError
+from littlehorse._server.cluster.transfer.file_chunks import read_chunk
+from littlehorse._server.errors import RpcError
 from littlehorse.shard.store import Store, StoreMemory, TableBatch
 from littlehorse.shard.store_errors import StoreDamaged
 from littlehorse.shard.table_check import verify_table

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.jobs.reclaimed_space import reclaim_space
-from littlehorse.server.monitoring.metric_samples import MetricSamples
+from littlehorse._server.jobs.reclaimed_space import reclaim_space
+from littlehorse._server.monitoring.metric_samples import MetricSamples
 from littlehorse.shard.store import Store, StoreMemory
 from littlehorse.shard.store_options import is_flush_due
 from tests.support.driver import eventually

@@ -96,7 +96,7 @@ def _run(request: Request) -> None:
 
 
 if __name__ == "__main__":
-    from littlehorse.startup import lasting_imports
+    from littlehorse._process.startup import lasting_imports
 
     with lasting_imports():
         for module in sys.argv[1:]:

@@ -20,10 +20,10 @@ from unittest import mock
 
 from tests.support import fork_server
 
-_SERVER_MODULES = ("littlehorse.cli.main", "littlehorse.server.app")
+_SERVER_MODULES = ("littlehorse._cli.main", "littlehorse._server.app")
 _CLIENT_MODULES = (
-    "littlehorse.cli.main",
-    "littlehorse.cli.execution",
+    "littlehorse._cli.main",
+    "littlehorse._cli.execution",
     "littlehorse.client.synchronous.client",
     "littlehorse.durable.compiler",
     "littlehorse.durable.deploying.deployment",
@@ -34,7 +34,7 @@ _SUPERVISING_COMMANDS = {"work", "dev"}
 
 # Variables that the loader, the interpreter, an allocator or an import reads before the fork.
 _EARLY_VARIABLES = ("LD_", "PYTHON", "MALLOC_", "MIMALLOC_", "GLIBC_", "LC_", "LANG", "PROTOCOL_BUFFERS_", "GRPC_")
-# The import of `littlehorse.cli` sets this default, and a fork does not repeat that import.
+# The import of `littlehorse._cli` sets this default, and a fork does not repeat that import.
 _IMPORTED_DEFAULTS = {"GRPC_VERBOSITY": "NONE"}
 # Lines of /proc/PID/status with what a child inherits.
 _INHERITED_STATUS = ("Umask:", "Uid:", "SigBlk:", "SigIgn:", "Cpus_allowed:", "THP_enabled:")
@@ -171,7 +171,7 @@ class Forks:
         match command:
             case [self._python, "-m", "littlehorse.testing.server_process", *_]:
                 return _SERVER_MODULES
-            case [self._lh, *words] | [self._python, "-m", "littlehorse.cli.main", *words]:
+            case [self._lh, *words] | [self._python, "-m", "littlehorse._cli.main", *words]:
                 if _SUPERVISING_COMMANDS.isdisjoint(words):
                     return _CLIENT_MODULES if _SERVER_COMMANDS.isdisjoint(words[:1]) else _SERVER_MODULES
         return ()

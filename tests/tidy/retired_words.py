@@ -42,7 +42,6 @@ RELEASED_NAMES = (
 # These files list the retired words, released names or pinned programs.
 EXEMPT_FILES = (
     "docs/contributing/glossary.md",
-    "python/littlehorse/compat/moved_modules.py",
     "tests/released/configured/program.py",
     "tests/tidy/retired_words.py",
     "tests/tidy/test_retired_words.py",

@@ -8,7 +8,7 @@ import pytest
 
 from tests.tidy.source import relative, text, tracked
 
-FALLBACK = ("python/littlehorse/runs/fallback/", "rust/lh_machine/src/node/error_text.rs")
+FALLBACK = ("python/littlehorse/_runs/fallback/", "rust/lh_machine/src/node/error_text.rs")
 """The machine needs a line of the traceback of other SDKs for the contract's message of a failure."""
 ALLOWED = {
     "connection/trouble.py": "gRPC's library reports the reason of a failed connection only as text",

@@ -9,22 +9,25 @@ from tests.tidy.source import ROOT, python_imports, relative, rust_code, rust_us
 # What the package without the server lacks -> the only modules that may import it. `test_layers.py` has the rest.
 USERS = {
     "littlehorse._core": (
-        "littlehorse.server.engine", "littlehorse.worker.session.extension_pipe", "littlehorse.client.direct",
+        "littlehorse._server.engine", "littlehorse.worker.session.extension_pipe", "littlehorse.client.direct",
         "littlehorse.durable.state.heaps", "littlehorse.durable.machine.recorder",
         "littlehorse.testing.in_memory.schemas",
     ),
-    "littlehorse.server": (
-        "littlehorse.server", "littlehorse.cli.commands.server", "littlehorse.cli.commands.backup",
-        "littlehorse.cli.data_files",
+    "littlehorse._server": (
+        "littlehorse._server", "littlehorse._cli.commands.server", "littlehorse._cli.commands.backup",
+        "littlehorse._cli.data_files",
     ),
-    "littlehorse.shard": ("littlehorse.shard", "littlehorse.server"),
-    "rocksdict": ("littlehorse.shard", "littlehorse.server"),
+    "littlehorse.shard": ("littlehorse.shard", "littlehorse._server"),
+    "rocksdict": ("littlehorse.shard", "littlehorse._server"),
 }  # fmt: skip
 # The layers would allow more. The server starts without the SDK, and a store knows nothing about workflows.
 NEVER_PYTHON = {
-    "littlehorse.server": ("littlehorse.client", "littlehorse.durable", "littlehorse.workflow", "littlehorse.worker"),
+    "littlehorse._server": (
+        "littlehorse.client", "littlehorse.durable", "littlehorse.workflow", "littlehorse.worker",
+        "littlehorse._web.api", "littlehorse._web.dashboard", "littlehorse._web.logins",
+    ),
     "littlehorse.shard": ("littlehorse.model", "littlehorse.workflow", "littlehorse.worker"),
-}
+}  # fmt: skip
 NEVER_IN_PRODUCTION = ("tests", "bench", "loadtest", "examples")
 
 # Folder of rust/lh_core/src -> names that its code never uses. The folders communicate through ports/.
@@ -104,5 +107,5 @@ def test_clients_depend_on_the_protocol_only() -> None:
         if relative(path).startswith(("examples/", "loadtest/")):
             imported = python_imports(text(path))
             assert not {
-                name for name in imported if below(name, "littlehorse.server") or below(name, "littlehorse._core")
+                name for name in imported if below(name, "littlehorse._server") or below(name, "littlehorse._core")
             }

@@ -9,7 +9,6 @@ from graphlib import CycleError, TopologicalSorter
 import pytest
 
 from littlehorse import _MODULE_OF_FUNCTION as ROOT_NAMES
-from littlehorse.compat.moved_modules import present_path
 from tests.tidy.source import python_imports, relative, text, tracked
 
 FOLDER = "python/littlehorse/"
@@ -20,28 +19,28 @@ PACKAGE = "littlehorse."
 LAYERS: dict[str, Sequence[str]] = {
     "": (
         "django",
-        "cli",
-        "web mcp_server testing",
-        "server",
-        "shard web_settings",
+        "_cli",
+        "_mcp testing",
+        "_server",
+        "_web shard",
         "pydantic_ai openai_agents langgraph",
         "agents outbox",
         "client",
         "_operations",
-        "integrations",
+        "_integrations",
         "durable",
         "workflow",
         "worker",
-        "runs",
-        "definitions",
-        "values+utils+lh_struct",
-        "connection+config+client_interceptors",
-        "text",
-        "logs exceptions compat cgroups startup own_version",
+        "_runs",
+        "_definitions",
+        "_values+utils+lh_struct",
+        "_connection+config+client_interceptors",
+        "_text",
+        "logs exceptions _compat _process",
         "model",
     ),
     "durable.": (
-        "_deployer",
+        "deployer",
         "deploying",
         "serving",
         "replay",
@@ -50,8 +49,8 @@ LAYERS: dict[str, Sequence[str]] = {
         "compiler activation",
         "compat library state",
         "machine",
-        "_mocks external_workflows",
-        "discovery _services",
+        "mocks external_workflows",
+        "discovery services",
         "definitions primitives",
         "decorated decorator_arguments",
         "task_defaults",
@@ -59,20 +58,20 @@ LAYERS: dict[str, Sequence[str]] = {
         "options direct policy_settings",
         "limit schedule values format awaited_calls signatures debugging",
         "wrappers",
-        "written_values _declared_keys",
+        "written_values declared_keys",
         "analysis",
         "policies",
     ),
     "durable.compiler.": (
         "variants",
-        "_releases _standalone",
-        "_worker_supplied_settings",
+        "releases standalone",
+        "worker_supplied_settings",
         "pipeline",
         "bundling shortcuts masking",
         "frozen_workflow",
         "spec",
         "freezing lowering",
-        "_failures",
+        "failures",
         "syntax refusal",
     ),
     "worker.": (
@@ -83,10 +82,10 @@ LAYERS: dict[str, Sequence[str]] = {
         "dispatcher",
         "execution reporting batching",
         "task hand_back session+attempt_watch",
-        "task_arguments task_registration _concurrency _problem_log",
-        "_compatibility",
+        "task_arguments task_registration concurrency problem_log",
+        "compatibility",
         "calling+context+task_definition",
-        "_checkpoints",
+        "checkpoints",
         "reports",
         "attempt",
         "progress",
@@ -100,15 +99,15 @@ LAYERS: dict[str, Sequence[str]] = {
         "cancel correct delete events forms queues repairs schedules stop",
         "refusal",
     ),
-    "runs.": (
-        "_ignored_fields",
+    "_runs.": (
+        "ignored_fields",
         "display failed_handlers replays versions titles search signatures form_json field_names",
-        "calls _declared",
+        "calls declared",
         "story",
-        "_step_order",
+        "step_order",
         "arguments fallback",
     ),
-    "values.": (
+    "_values.": (
         "compat raised",
         "compiled",
         "readers",
@@ -119,8 +118,9 @@ LAYERS: dict[str, Sequence[str]] = {
         "registry",
         "converter",
         "classes errors",
+        "libraries",
     ),
-    "web.": (
+    "_web.": (
         "__main__ in_process arguments",
         "application",
         "dashboard_routes",
@@ -129,8 +129,9 @@ LAYERS: dict[str, Sequence[str]] = {
         "server_access request_checks http_listener",
         "api",
         "dashboard",
+        "settings",
     ),
-    "server.": (
+    "_server.": (
         "__main__",
         "app",
         "server",
@@ -148,10 +149,10 @@ LAYERS: dict[str, Sequence[str]] = {
         "data_services",
         "definitions engine",
         "engine_port",
-        "_engine_values",
+        "engine_values",
         "ports errors",
     ),
-    "server.cluster.": (
+    "_server.cluster.": (
         "stopped_shards replacement",
         "resharding bootstrap resync cluster_status unsafe_recovery failure_report",
         "local_member",
@@ -161,11 +162,9 @@ LAYERS: dict[str, Sequence[str]] = {
     ),
 }
 # Programs that nothing imports, and that assemble layers above their folder.
-PROGRAMS = ("web.dashboard.__main__",)
+PROGRAMS = ("_web.dashboard.__main__",)
 # Packages whose `__init__.py` exports names of their parts.
 FACADES = ("durable.__init__", "durable.compiler.__init__", "worker.__init__")
-# The table of libraries, which imports nothing. Any layer may read it, and loads the modules beside it by name.
-TABLE = "integrations.__init__"
 # Imports that may point up. `WorkflowDefinition.compile` names its result only for type checkers, and direct calls
 # share some modules with frozen code. Neither closes a cycle at run time.
 UPWARD = {
@@ -207,7 +206,7 @@ def package_imports(*, with_types: bool = True) -> Imports:
 
 def ordered_imports() -> Imports:
     """Returns the imports that must point down."""
-    imports = {module: others - UPWARD.get(module, set()) - {TABLE} for module, others in package_imports().items()}
+    imports = {module: others - UPWARD.get(module, set()) for module, others in package_imports().items()}
     for facade in FACADES:
         folder = facade.removesuffix("__init__")
         imports[facade] = {other for other in imports[facade] if not other.startswith(folder)}
@@ -242,8 +241,8 @@ def cycle(imports: Imports) -> list[str]:
 
 def test_python_imports_point_down() -> None:
     imports = package_imports()
-    assert "server.rpc.table" in imports["server.server"]
-    assert "connection.admin.__init__" in imports["runs.story.run_data"]
+    assert "_server.rpc.table" in imports["_server.server"]
+    assert "_connection.admin.__init__" in imports["_runs.story.run_data"]
     assert list(violations(ordered_imports(), LAYERS)) == []
     assert all(others <= imports[module] for module, others in UPWARD.items()), "an exception is needless"
 
@@ -251,7 +250,7 @@ def test_python_imports_point_down() -> None:
 @pytest.mark.parametrize(
     "folder",
     [
-        "server.",
+        "_server.",
         "worker.",
         *(f"durable.{name}." for name in ("analysis", "compiler", "format", "activation", "migration")),
     ],
@@ -279,17 +278,11 @@ def test_a_cycle_is_found() -> None:
     assert cycle({"a": {"b"}, "b": {"a"}, "c": {"a"}}) == ["a", "b"]
 
 
-def test_the_package_uses_no_released_path() -> None:
-    """Such an import works, but the layers would not see it."""
-    paths = [path for path in tracked(".py") if relative(path).startswith(FOLDER)]
-    assert [(relative(it), name) for it in paths for name in python_imports(text(it)) if present_path(name)] == []
-
-
 def test_names_in_text_exist() -> None:
     """No type checker sees a module that is named in a string, as for `python -m`, or in a comment."""
     missing = {}
     for path in tracked(".py", ".pyi", ".rs", ".md", ".toml"):
-        for name in set(re.findall(r"[`\"](littlehorse\.server(?:\.\w+)+)[`\"]", text(path))):
+        for name in set(re.findall(r"[`\"](littlehorse\._server(?:\.\w+)+)[`\"]", text(path))):
             try:
                 pkgutil.resolve_name(name)
             except (ImportError, AttributeError):

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from littlehorse.integrations import LIBRARIES
+from littlehorse._values.libraries import LIBRARIES
 from tests.tidy.source import relative, text, tracked
 
 FOLDER = "python/littlehorse/"
@@ -22,7 +22,7 @@ FROZEN = (
     "durable/policies.py",
     # These choose that code, and their answers are in digests.
     "durable/analysis/origins.py",
-    "durable/compiler/_releases.py",
+    "durable/compiler/releases.py",
     "durable/compiler/freezing/decorator_uses.py",
     "durable/compiler/freezing/decorators.py",
 )

@@ -4,7 +4,7 @@ import ast
 
 import pytest
 
-from littlehorse.web.dashboard.writes import FORWARDED_RPCS
+from littlehorse._web.dashboard.writes import FORWARDED_RPCS
 from tests.tidy.source import relative, text, tracked
 
 INTERFACES = tuple(f"python/littlehorse/{name}/" for name in ("cli", "client", "django", "mcp_server", "web"))

@@ -25,9 +25,9 @@ FORBIDDEN_IN_NAMES = FORBIDDEN_IN_COMMENTS | {
     "who", "whom", "whoever", "somebody", "someone", "nobody", "anybody", "everybody", "everyone", "newcomer",
     "newcomers", "told", "heard", "elsewhere",
 }  # fmt: skip
-# Attributes of `littlehorse.runs.story.Story`, which programs use.
+# Attributes of `littlehorse._runs.story.Story`, which programs use.
 PUBLISHED_NAMES = {"told", "heard_of"}
-PUBLISHED_IN = "python/littlehorse/runs/story/model.py"
+PUBLISHED_IN = "python/littlehorse/_runs/story/model.py"
 # Participles that name a type say what happened to a value, not what the value is.
 _PARTICIPLE = re.compile(r"[A-Z][a-z]+(?:ed|ing)")
 NOUNS = {"Thing", "String", "Setting", "Meeting", "Listing", "Greeting", "Finding", "Encoding", "Building", "Ring"}

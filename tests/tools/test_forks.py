@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.locked, pytest.mark.skipif(sys.platform != "linux", re
 
 PROGRAM = """
 import json, os, signal, sys, time
-import littlehorse.cli
+import littlehorse._cli
 if sys.argv[1] == "wait":
     print("waiting", flush=True)
     signal.pause()
@@ -26,7 +26,7 @@ descriptors = sorted(os.listdir("/proc/self/fd"))
 streams = [descriptors, sys.stdin.read()]
 process = [sys.argv, sys.path, dict(os.environ), os.getcwd(), time.tzname, os.getppid(), os.getpgrp(), os.umask(0)]
 print("to the log", file=sys.stderr)
-print(json.dumps({"is_forked": "littlehorse.cli.main" in sys.modules, "streams": streams, "process": process}))
+print(json.dumps({"is_forked": "littlehorse._cli.main" in sys.modules, "streams": streams, "process": process}))
 sys.exit(3)
 """
 

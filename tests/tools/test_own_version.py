@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse import own_version
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._process import own_version
 from littlehorse.testing import Server
 from tests.cli.conftest import restored_logging
 
@@ -31,8 +31,8 @@ def test_the_repository_of_an_application_is_ignored(repository: Path, tmp_path:
     """`pip install --target vendor` puts the package as deep into it as the source is in a checkout."""
     (tmp_path / ".git").symlink_to(repository / ".git")
     package = tmp_path / "vendor" / "littlehorse"
-    package.mkdir(parents=True)
+    (package / "_process").mkdir(parents=True)
     if built_from:
         (package / "commit.txt").write_text(built_from)
-    installed = runpy.run_path(shutil.copy(own_version.__file__, package))
+    installed = runpy.run_path(shutil.copy(own_version.__file__, package / "_process"))
     assert installed["own_commit"]() == built_from

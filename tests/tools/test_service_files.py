@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.commands._work.probes import FUNCTION_METRICS, PROCESS_METRICS
-from littlehorse.server import app
-from littlehorse.server.monitoring import health_port
-from littlehorse.server.monitoring.metrics import METRICS
-from littlehorse.server.settings.config import SETTINGS, resolve_settings
-from littlehorse.server.settings.identity_settings import LISTENER_FILE
+from littlehorse._cli.commands.work.probes import FUNCTION_METRICS, PROCESS_METRICS
+from littlehorse._server import app
+from littlehorse._server.monitoring import health_port
+from littlehorse._server.monitoring.metrics import METRICS
+from littlehorse._server.settings.config import SETTINGS, resolve_settings
+from littlehorse._server.settings.identity_settings import LISTENER_FILE
 
 yaml = pytest.importorskip("yaml", reason="manifests are YAML")
 

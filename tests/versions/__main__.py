@@ -11,7 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from littlehorse.own_version import COMMIT_FILE, own_commit
+from littlehorse._process.own_version import COMMIT_FILE, own_commit
 from tests.versions.combinations import Combination, combinations
 
 ROOT = Path(__file__).resolve().parents[2]

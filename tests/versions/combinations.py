@@ -9,7 +9,7 @@ from typing import Any
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 
-from littlehorse.integrations import LIBRARIES
+from littlehorse._values.libraries import LIBRARIES
 
 # The newest Python that is released. The package without the server claims it, and `.ci/install` installs it.
 NEWEST_MINOR = 15
@@ -21,30 +21,30 @@ LIBRARY_TESTS = (
     "tests/client/starts/test_many_calls.py",
     "tests/client/test_runs.py",
     "tests/durable/values/test_records.py",
-    "tests/sdk/test_channel_cache.py",
-    "tests/sdk/test_config.py",
-    "tests/sdk/test_interceptors.py",
-    "tests/sdk/test_model.py",
-    "tests/sdk/test_on_a_server.py",
-    "tests/sdk/values/test_converter.py",
-    "tests/sdk/values/test_values.py",
-    "tests/sdk/worker/session/test_protocol.py",
-    "tests/sdk/worker/test_worker.py",
-    "tests/security/test_login.py",
+    "tests/connection/test_channel_cache.py",
+    "tests/connection/test_config.py",
+    "tests/connection/test_interceptors.py",
+    "tests/contract/test_model.py",
+    "tests/workflow/test_on_a_server.py",
+    "tests/values/test_converter.py",
+    "tests/values/test_values.py",
+    "tests/worker/session/test_protocol.py",
+    "tests/worker/test_worker.py",
+    "tests/server/security/test_login.py",
 )
 # The parts that change with Python itself: syntax, annotations, frames, imports, cancellation and processes. Only the
 # newest Python repeats them, because `make test` has the oldest.
 PYTHON_TESTS = (
-    "tests/sdk/worker/calling/test_cancellation.py",
+    "tests/worker/calling/test_cancellation.py",
     "tests/client/starts/test_jobs.py",
     "tests/durable",
-    "tests/sdk/mistakes/test_building.py",
+    "tests/workflow/mistakes/test_building.py",
     "tests/released/test_modules.py",
-    "tests/sdk/values",
-    "tests/sdk/worker/calling/test_processes.py",
-    "tests/sdk/worker/operating/test_work_command.py",
-    "tests/sdk/worker/test_worker_stop.py",
-    "tests/sdk/workflow",
+    "tests/values",
+    "tests/worker/calling/test_processes.py",
+    "tests/worker/operating/test_work_command.py",
+    "tests/worker/test_worker_stop.py",
+    "tests/workflow",
 )
 # The libraries that the workflows of these tests use.
 WORKFLOW_PACKAGES = (
@@ -65,14 +65,14 @@ WORKFLOW_PACKAGES = (
 )
 # The parts of the server that use a dependency.
 SERVER_TESTS = (
-    "tests/security/test_tokens.py",
+    "tests/server/security/test_tokens.py",
     "tests/server/monitoring/test_health.py",
     "tests/shard",
     "tests/testing",
     "tests/web/test_limits.py",
 )
 # `make test` runs them with the lock file, which has the lowest versions of the extras.
-EXTRAS_TESTS = ("tests/mcp_server", "tests/pydantic_ai")
+EXTRAS_TESTS = ("tests/mcp", "tests/pydantic_ai")
 # The lock file has neither the oldest SQLAlchemy nor Django 6, which needs a newer Python.
 APPLICATION_TESTS = ("tests/applications", "tests/examples/test_django_billing.py")
 # What the modules in `integrations/` do.

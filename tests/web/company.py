@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from littlehorse.cli.access.stored_login import LoginStore
-from tests.security.certificates import Authority
+from littlehorse._cli.access.stored_login import LoginStore
+from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
 from tests.support.openid_provider import RealProvider
 from tests.web.published import account

@@ -9,7 +9,7 @@ from typing import Any
 import requests
 
 from littlehorse.model import ServerACLs
-from tests.security.callers import ALL_PERMISSIONS, Callers
+from tests.server.security.callers import ALL_PERMISSIONS, Callers
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 from tests.support.openid_provider import RealProvider
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.deploy.test_chart import Helm, helm, objects, workload
-from tests.security.certificates import Authority
+from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
 from tests.support.openid_provider import RealProvider
 from tests.web.dashboard.conftest import Browser

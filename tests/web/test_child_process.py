@@ -15,10 +15,10 @@ from pathlib import Path
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.server import web_supervisor as supervisor
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web_settings.process import WebSettings
-from tests.security.callers import Callers
+from littlehorse._server import web_supervisor as supervisor
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.settings.process import WebSettings
+from tests.server.security.callers import Callers
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 from tests.web.dashboard.conftest import Browser
 
@@ -75,10 +75,10 @@ def test_the_child_starts_on_demand_and_is_replaced(server: ServerProcess, tmp_p
 
 def test_the_server_does_not_load_what_its_child_needs() -> None:
     """That would cost every server time and memory."""
-    program = "import sys, littlehorse.server.app; print(*sys.modules)"
+    program = "import sys, littlehorse._server.app; print(*sys.modules)"
     loaded = set(subprocess.check_output([sys.executable, "-c", program], text=True).split())
-    assert "littlehorse.server.web_supervisor" in loaded
-    assert not loaded & {"starlette", "uvicorn", "littlehorse.web.api", "littlehorse.web.dashboard.pages"}
+    assert "littlehorse._server.web_supervisor" in loaded
+    assert not loaded & {"starlette", "uvicorn", "littlehorse._web.api", "littlehorse._web.dashboard.pages"}
 
 
 @pytest.mark.parametrize("state", ["serving", "suspended"] if sys.platform == "linux" else ["serving"])
@@ -126,8 +126,8 @@ def test_a_waiting_request_outlasts_a_child_that_has_served(
     """Also if the child dies before its first periodic heartbeat: that is no failure to start."""
     caplog.set_level("INFO")
     program = (
-        "import runpy, littlehorse.web_settings.process as it; it.HEARTBEAT_SECONDS = 3600; "
-        "runpy.run_module('littlehorse.web', run_name='__main__')"
+        "import runpy, littlehorse._web.settings.process as it; it.HEARTBEAT_SECONDS = 3600; "
+        "runpy.run_module('littlehorse._web', run_name='__main__')"
     )
     output = supervisor._Output()
     monkeypatch.setattr(supervisor, "COMMAND", (sys.executable, "-c", program))

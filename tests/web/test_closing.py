@@ -9,7 +9,7 @@ import warnings
 import pytest
 from starlette.responses import Response
 
-from littlehorse.web.http_listener import HttpListener
+from littlehorse._web.http_listener import HttpListener
 
 
 @pytest.mark.parametrize("turns", range(6))

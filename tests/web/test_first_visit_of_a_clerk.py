@@ -27,8 +27,8 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.security.callers import Callers, acls
-from tests.security.certificates import Authority
+from tests.server.security.callers import Callers, acls
+from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS
 from tests.support.openid_provider import RealProvider
 from tests.web.dashboard.chromium import chromium_with_host

@@ -13,11 +13,11 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from littlehorse.web import guard, http_listener
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.in_process import Dashboard, serve_with
-from littlehorse.web_settings.process import WebSettings
-from tests.security.certificates import Authority
+from littlehorse._web import guard, http_listener
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.in_process import Dashboard, serve_with
+from littlehorse._web.settings.process import WebSettings
+from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.web.dashboard.conftest import Browser
 

@@ -14,13 +14,13 @@ from urllib.parse import parse_qs, quote, urlsplit
 import pytest
 import requests
 
-from littlehorse.connection.openid.client import IdentityProvider, ProviderError, Refused
+from littlehorse._connection.openid.client import IdentityProvider, ProviderError, Refused
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.in_process import serve_with
+from littlehorse._web.logins import code_flow, sessions, user_token
+from littlehorse._web.settings.process import ProviderSettings, WebSettings
 from littlehorse.model import PutTenantRequest, ServerACLs
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.in_process import serve_with
-from littlehorse.web.logins import code_flow, sessions, user_token
-from littlehorse.web_settings.process import ProviderSettings, WebSettings
-from tests.security.callers import Callers, acls
+from tests.server.security.callers import Callers, acls
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 from tests.support.openid_provider import RealProvider
 from tests.web.published import Visitor, account, start_server

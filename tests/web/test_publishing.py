@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.web import server_access
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.in_process import serve_with
-from littlehorse.web_settings.process import WebSettings
-from tests.security.openid import OpenIdProvider
+from littlehorse._web import server_access
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.in_process import serve_with
+from littlehorse._web.settings.process import WebSettings
+from tests.server.security.openid import OpenIdProvider
 from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
 from tests.web.dashboard.conftest import Browser
 

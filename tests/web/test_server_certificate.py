@@ -6,10 +6,10 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse.web.server_access import ServerAccess
-from littlehorse.web_settings.address import ServerTarget
-from littlehorse.web_settings.process import WebSettings
-from tests.security.certificates import Authority
+from littlehorse._web.server_access import ServerAccess
+from littlehorse._web.settings.address import ServerTarget
+from littlehorse._web.settings.process import WebSettings
+from tests.server.security.certificates import Authority
 from tests.server.traces.collector import grpc_collector
 from tests.support.driver import DEADLINE_SECONDS
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.settings.config import resolve_settings
-from littlehorse.server.settings.listeners import listeners_of
-from littlehorse.server.settings.web_process import check_web_settings, link_url, web_settings_of
-from littlehorse.web_settings.process import parse_public_url
+from littlehorse._server.settings.config import resolve_settings
+from littlehorse._server.settings.listeners import listeners_of
+from littlehorse._server.settings.web_process import check_web_settings, link_url, web_settings_of
+from littlehorse._web.settings.process import parse_public_url
 from tests.support.driver import DEADLINE_SECONDS, LH
 
 TOKENS = "--oauth-introspect-url https://login.example/introspect --oauth-client-id a --oauth-client-secret b"

@@ -25,7 +25,7 @@ from littlehorse.durable import deploy
 from littlehorse.model import CompleteUserTaskRunRequest, UserTaskRunId, VariableValue, WfRunId
 from littlehorse.worker import Workers
 from tests.durable.signed_forms.forms import open_form
-from tests.security.callers import Callers, acls
+from tests.server.security.callers import Callers, acls
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 from tests.support.openid_provider import RealProvider
 from tests.web.dashboard.chromium import chromium

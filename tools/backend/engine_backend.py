@@ -58,7 +58,7 @@ def _explaining_missing_rust() -> Iterator[None]:
 @contextmanager
 def _with_commit_file() -> Iterator[None]:
     """Puts the commit into the package for the time of a build. An unpacked sdist keeps its own file."""
-    module = runpy.run_path(str(ROOT / "python" / "littlehorse" / "own_version.py"))
+    module = runpy.run_path(str(ROOT / "python" / "littlehorse" / "_process" / "own_version.py"))
     file: Path = module["COMMIT_FILE"]
     was_present = file.exists()
     file.write_text(module["own_commit"](), "ascii")

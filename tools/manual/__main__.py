@@ -12,7 +12,7 @@ from tools.manual import navigation, pages, site_check
 from tools.manual.reference import generate
 
 HERE = Path(__file__).parent
-MARK = pages.ROOT / "python/littlehorse/web/dashboard/web/src/icon.svg"
+MARK = pages.ROOT / "python/littlehorse/_web/dashboard/web/src/icon.svg"
 
 
 def write_project(folder: Path) -> Path:

@@ -20,9 +20,9 @@ from typing import Any
 
 from bench.cost.probes.process import override, stop_clock
 from bench.cost.probes.workloads import Delivery, Workload
-from littlehorse.cli.commands.tasks.work import _relieve_garbage_collector  # a path that the last release has too
+from littlehorse._cli.commands.work.work import _relieve_garbage_collector
+from littlehorse._connection.admin.admin_pb2 import WorkerSessionRequest
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import WorkerSessionRequest
 from littlehorse.durable.activation import run_state
 from littlehorse.model import PollTaskRequest
 from littlehorse.worker import Workers, settings

@@ -6,7 +6,7 @@ A live server would not do for Python workflows: when it is this slow, clients a
 from pathlib import Path
 
 from bench.cost.probes.process import counting, run_and_exit
-from littlehorse.server.storage.doctor import examine, problems
+from littlehorse._server.storage.doctor import examine, problems
 
 
 def main(directory: str) -> None:

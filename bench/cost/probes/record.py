@@ -10,9 +10,9 @@ from time import monotonic, sleep, time  # these names keep the real clocks
 from bench.cost.probes.lockstep import LockstepWorker, ReplayPipe
 from bench.cost.probes.process import run_and_exit
 from bench.cost.probes.workloads import WORKLOADS, Delivery, Recording, Workload
+from littlehorse._connection.admin.admin_pb2 import PollStreamResponse, WorkerSessionRequest, WorkerSessionResponse
 from littlehorse.client import Client, Run
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import PollStreamResponse, WorkerSessionRequest, WorkerSessionResponse
 from littlehorse.durable import deploy
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.model import WfRun

@@ -14,8 +14,8 @@ from pathlib import Path
 from rocksdict import Cache
 
 from bench.cost.probes.process import override, run_and_exit
+from littlehorse._server.monitoring.memory import split
 from littlehorse.client import keys
-from littlehorse.server.monitoring.memory import split
 from littlehorse.shard import store_options
 from littlehorse.shard.store import Store, StoreMemory
 

@@ -36,7 +36,7 @@ def work(only: list[str]) -> NoReturn:
     """Becomes `lh work` for `own_worker.py`, which is how the README starts a worker."""
     # `make wheel` profiles this program before the command `lh` is installed. Unlike a call of `main`, the module
     # behaves like that command: it supervises the worker, and tunes the garbage collector.
-    lh = [sys.executable, "-m", "littlehorse.cli.main"]
+    lh = [sys.executable, "-m", "littlehorse._cli.main"]
     options = [f"--concurrency={WAITING_CONCURRENCY}"] if HAS_WAITING_TASKS else []
     options += [f"--only={name}" for name in only]
     os.execv(sys.executable, [*lh, "work", *options, "bench.peers.programs.own_worker"])

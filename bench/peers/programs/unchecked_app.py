@@ -3,7 +3,7 @@
 from typing import Any
 
 from bench.peers.programs import own_app
-from littlehorse.definitions.spec_schemas import set_schemas
+from littlehorse._definitions.spec_schemas import set_schemas
 from littlehorse.durable import compiler
 
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from littlehorse.connection.admin.admin_pb2 import (
+from littlehorse._connection.admin.admin_pb2 import (
     CancelWfRunRequest,
 )
-from littlehorse.connection.reads import ABSENT_CODES, Call, ignoring
+from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
+from littlehorse._runs.story.run_data import fetch_history
 from littlehorse.model import (
     ERROR,
     SearchWfRunRequest,
     WfRun,
     WfRunId,
 )
-from littlehorse.runs.story.run_data import fetch_history
 
 _FAILED_CHILDREN_MAX = 50
 """Maximum number of failed child runs that are examined for pending `finally` blocks. Each takes a call."""

@@ -7,9 +7,9 @@ import time
 import grpc
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse._connection.admin.signed_forms_pb2 import DeleteSignaturesRequest
+from littlehorse._connection.reads import Call
 from littlehorse._operations.refusal import OperationRefused
-from littlehorse.connection.admin.signed_forms_pb2 import DeleteSignaturesRequest
-from littlehorse.connection.reads import Call
 from littlehorse.model import (
     CorrelatedEventId,
     DeleteCorrelatedEventRequest,

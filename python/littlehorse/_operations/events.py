@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from littlehorse.connection.event_ids import BY_KEY, event_metadata, with_correlation_key
+from littlehorse._connection.event_ids import BY_KEY, event_metadata, with_correlation_key
 from littlehorse.model import PutCorrelatedEventRequest, PutExternalEventRequest
 
 

@@ -6,10 +6,11 @@ from collections.abc import Collection, Mapping
 
 from google.protobuf.message import Message
 
+from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
+from littlehorse._connection.inbox_calls import complete_in_inbox, save_in_inbox, with_inbox
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
 from littlehorse._operations.refusal import OperationRefused
-from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
-from littlehorse.connection.inbox_calls import complete_in_inbox, save_in_inbox, with_inbox
-from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
+from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     ASSIGNED,
     CANCELLED,
@@ -25,7 +26,6 @@ from littlehorse.model import (
     VariableType,
     VariableValue,
 )
-from littlehorse.text.run_ids import run_name
 
 Results = Mapping[str, VariableValue]
 """Values by the names of fields. In a form without a schema, NULL empties its field."""

@@ -2,7 +2,7 @@
 
 from google.protobuf.message import Message
 
-from littlehorse.connection.admin.task_queue_pb2 import (
+from littlehorse._connection.admin.task_queue_pb2 import (
     PauseTaskRequest,
     PurgeTaskRequest,
     PurgeTaskResponse,
@@ -11,7 +11,7 @@ from littlehorse.connection.admin.task_queue_pb2 import (
     RetryTaskNowRequest,
     RetryWfRunNowRequest,
 )
-from littlehorse.connection.reads import Call
+from littlehorse._connection.reads import Call
 from littlehorse.model import WfRunId
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from littlehorse.connection.admin.admin_pb2 import ChangeRepairRequest, CreateRepairRequest, Repair
-from littlehorse.connection.reads import Call
+from littlehorse._connection.admin.admin_pb2 import ChangeRepairRequest, CreateRepairRequest, Repair
+from littlehorse._connection.reads import Call
 
 
 def create(call: Call, request: CreateRepairRequest) -> Repair:

@@ -8,16 +8,16 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
+from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
+from littlehorse._connection.polling import delay_after
+from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
+from littlehorse._definitions.spec_extensions import MIGRATION_SECONDS
 from littlehorse._operations.refusal import OperationRefused
-from littlehorse.connection._polling import delay_after
-from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
-from littlehorse.connection.reads import ABSENT_CODES, Call, ignoring
-from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS
+from littlehorse._runs.replays import lines_of, refusal_of
+from littlehorse._runs.story.run_data import fetch_history
 from littlehorse.model import (
     WfRunId,
 )
-from littlehorse.runs.replays import lines_of, refusal_of
-from littlehorse.runs.story.run_data import fetch_history
 
 Listener = Callable[[ReplayStatus], None]
 """Gets the status of a replay that has been applied, or still waits for a worker."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse.connection.reads import Call
+from littlehorse._connection.reads import Call
 from littlehorse.model import (
     ResumeWfRunRequest,
     StopWfRunRequest,

@@ -8,19 +8,19 @@ loop runs again, and recorded steps return their results without being executed.
 | `durable_loop`, `loop` | the public classes, on which `openai_agents` and `langgraph` are built |
 | `definition`, `agent_workflow` | what is deployed for an agent of any library, and its workflow |
 | `agent_tasks`, `failures` | the task functions, and what follows an exception of the loop |
-| `_paths`, `_recorder` | find a step by its path; decide whether it is replayed, executed or retried |
+| `paths`, `recorder` | find a step by its path; decide whether it is replayed, executed or retried |
 | `steps`, `journal` | execute or replay a step; store its record |
-| `_followed_text` | shows the model's text to followers, and withdraws what the agent rejects |
-| `_kept_passes` | keeps a pass that waits for people in memory, so that it needs no replay |
+| `followed_text` | shows the model's text to followers, and withdraws what the agent rejects |
+| `kept_passes` | keeps a pass that waits for people in memory, so that it needs no replay |
 | `supervisor` | ends a pass that waits for people, has left its recorded path, or hangs |
 | `approvals` | describes calls to approvers, and reads their decisions |
 | `recorded_values`, `state_changes` | convert results, exceptions and changes of the dependencies to JSON |
-| `step_context`, `dependencies`, `_built_deps` | the WorkerContext of a tool; the input `deps`, and its state |
-| `_library_data`, `_database_rows` | the state in the objects of other libraries, and in the rows of an ORM |
-| `_memory_state` | the state in iterators, and in what looks like a resource but ends with the process |
-| `_client_settings` | the headers, cookies and credentials of a run's own HTTP clients |
-| `_same_objects` | keeps an object that is in two fields one object |
-| `_losses` | fail or warn if a change cannot be restored |
+| `step_context`, `dependencies`, `built_deps` | the WorkerContext of a tool; the input `deps`, and its state |
+| `library_data`, `database_rows` | the state in the objects of other libraries, and in the rows of an ORM |
+| `memory_state` | the state in iterators, and in what looks like a resource but ends with the process |
+| `client_settings` | the headers, cookies and credentials of a run's own HTTP clients |
+| `same_objects` | keeps an object that is in two fields one object |
+| `losses` | fail or warn if a change cannot be restored |
 | `in_memory` | the same workflow for a test world |
 
 Only programs with durable agents import this package, since it needs Pydantic.

@@ -19,22 +19,22 @@ from typing import Any
 
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._files import deps_in, noted_output
-from littlehorse.agents._kept_passes import KeptPasses
-from littlehorse.agents._libraries import adapt_libraries
-from littlehorse.agents._schemas import ExpectedOutput, json_of
+from littlehorse._definitions.spec_schemas import REFUSES_LOSSES
+from littlehorse._text.run_ids import run_name
+from littlehorse._values.notes.files import contains_bytes
+from littlehorse._values.passing.sending import send_for_display
 from littlehorse.agents.agent_workflow import AgentOptions, LoopState
 from littlehorse.agents.approvals import Review
 from littlehorse.agents.dependencies import Dependencies
 from littlehorse.agents.failures import PromptChanged, after_crash, failure_of
+from littlehorse.agents.files import deps_in, noted_output
 from littlehorse.agents.journal import ConversationTooLarge, Journal, StepsMissing, TaskCheckpoints, replaced_tasks
+from littlehorse.agents.kept_passes import KeptPasses
+from littlehorse.agents.libraries import adapt_libraries
+from littlehorse.agents.schemas import ExpectedOutput, json_of
 from littlehorse.agents.steps import JournalUnavailable, Steps, Suspended
-from littlehorse.definitions.spec_schemas import REFUSES_LOSSES
 from littlehorse.exceptions import LHTaskException
-from littlehorse.text.run_ids import run_name
 from littlehorse.utils import sendable
-from littlehorse.values.notes._files import contains_bytes
-from littlehorse.values.passing.sending import send_for_display
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.calling.masked_texts import MaskedTexts
 from littlehorse.worker.calling.processes import RemoteTraceback

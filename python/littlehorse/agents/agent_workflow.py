@@ -6,9 +6,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NotRequired, TypedDict
 
+from littlehorse._definitions.spec_extensions import EXPECTED_RESULT, INPUT_SCHEMAS, add_empty_thread
+from littlehorse._definitions.spec_schemas import AGENT_SETTINGS, REFUSES_LOSSES, set_schemas
+from littlehorse._values.converter.json_schema import Schema
 from littlehorse.agents.approvals import Review
-from littlehorse.definitions.spec_extensions import EXPECTED_RESULT, INPUT_SCHEMAS, add_empty_thread
-from littlehorse.definitions.spec_schemas import AGENT_SETTINGS, REFUSES_LOSSES, set_schemas
 from littlehorse.model import (
     ExponentialBackoffRetryPolicy,
     PutUserTaskDefRequest,
@@ -16,7 +17,6 @@ from littlehorse.model import (
     UserTaskField,
     VariableType,
 )
-from littlehorse.values.converter.json_schema import Schema
 from littlehorse.workflow import WfRunVariable, Workflow, WorkflowThread
 
 CRASH_RETRIES = 30
@@ -73,7 +73,7 @@ class LoopState(TypedDict):
     is_done: bool
     output: Any
     noted_output: NotRequired[str]
-    """Replaces an output that has a binary file (`_files.py`)."""
+    """Replaces an output that has a binary file (`files.py`)."""
     approvals: list[Review]
     delay_seconds: int
     failure: dict[str, str]
@@ -191,7 +191,7 @@ class AgentWorkflow:
 
 
 def _pass_expected_result(thread: WorkflowThread, wrapped_deps: WfRunVariable) -> None:
-    """Moves the schema that the server gives a child run to an input of the agent's task (`_schemas.py`)."""
+    """Moves the schema that the server gives a child run to an input of the agent's task (`schemas.py`)."""
     expected = thread.declare_str(EXPECTED_RESULT, "")
     wrapped_deps.with_json_path("$.expected").assign(expected)
     expected.assign("")

@@ -9,7 +9,7 @@ from typing import Any, NoReturn, NotRequired, TypedDict
 
 from pydantic import ValidationError
 
-from littlehorse.text.agent_notes import format_call
+from littlehorse._text.agent_notes import format_call
 from littlehorse.utils import sendable
 
 _JSON_TYPES = {

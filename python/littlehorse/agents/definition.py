@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 from pydantic import PydanticUserError, TypeAdapter
 
 from littlehorse import create_task_def, create_workflow_spec
-from littlehorse.agents._files import has_files, input_task, return_output
-from littlehorse.agents._schemas import has_records, input_schema
 from littlehorse.agents.agent_tasks import AgentTasks, LoopSettings, StoredConversation
 from littlehorse.agents.agent_workflow import AgentWorkflow, _WorkflowWithInputs, approval_form, question_form
+from littlehorse.agents.files import has_files, input_task, return_output
 from littlehorse.agents.in_memory import python_workflow
+from littlehorse.agents.schemas import has_records, input_schema
 from littlehorse.config import LHConfig
 from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
 from littlehorse.workflow import Workflow

@@ -15,9 +15,9 @@ from typing import Any
 from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._built_deps import BuiltDeps
-from littlehorse.agents._renamed_fields import with_present_names
+from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.agents.recorded_values import SECRETS, attributes_of
+from littlehorse.agents.renamed_fields import with_present_names
 from littlehorse.client.values import read
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableType, VariableValue
@@ -87,7 +87,7 @@ def _validate(deps_type: object, adapter: TypeAdapter[Any], value: Any) -> Any:
     The data is validated as JSON text, because strict models accept text as dates only in JSON. Names count as well as
     aliases, because clients and workflows write fields by their names.
     """
-    if isinstance(value, VariableValue):  # it has files (`_files.py`)
+    if isinstance(value, VariableValue):  # it has files (`files.py`)
         text, deps = value.json_obj, _read(value, deps_type)
     else:
         text = json.dumps(with_present_names(value, deps_type))

@@ -7,12 +7,12 @@ import traceback
 from collections.abc import Iterable, Iterator, Mapping
 
 import littlehorse.worker.settings as settings
-from littlehorse.agents._paths import is_inner, is_inside
-from littlehorse.agents._renamed_fields import Renamed
-from littlehorse.agents._schemas import UnfitOutput
 from littlehorse.agents.agent_workflow import AgentOptions, StepOptions
 from littlehorse.agents.dependencies import InvalidDeps
 from littlehorse.agents.journal import ConversationTooLarge, Entry, Journal
+from littlehorse.agents.paths import is_inner, is_inside
+from littlehorse.agents.renamed_fields import Renamed
+from littlehorse.agents.schemas import UnfitOutput
 from littlehorse.agents.steps import Step
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.exception_details import describe

@@ -4,9 +4,9 @@ import asyncio
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from littlehorse._definitions.spec_schemas import REFUSES_LOSSES
 from littlehorse.agents.agent_tasks import AgentTasks, LoopSettings
 from littlehorse.agents.agent_workflow import CRASH_RETRIES
-from littlehorse.definitions.spec_schemas import REFUSES_LOSSES
 from littlehorse.durable import CONTEXT, ask, task, workflow
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.worker import WorkerContext

@@ -1,7 +1,7 @@
 """Gives the loop of any library its steps: model requests, tool calls, approvals and questions (11/E-5600).
 
 The loop starts over after each crash, approval or retry. Each such execution is a *pass*, in which recorded steps
-return their recorded outcomes. `_paths.py` says how a step is found, and `_recorder.py` executes or replays it. An
+return their recorded outcomes. `paths.py` says how a step is found, and `recorder.py` executes or replays it. An
 approval or a question returns its recorded answer. Without a valid answer, it waits until the pass is suspended.
 """
 
@@ -13,9 +13,7 @@ from typing import Any, TypeVar, overload
 
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._paths import Call, digest_of, enclosing_step, recorder_of_node
-from littlehorse.agents._recorder import WHOLE_LOOP, StepRecorder
-from littlehorse.agents._renamed_fields import Renamed, require_no_rename
+from littlehorse._text.agent_notes import format_question
 from littlehorse.agents.agent_workflow import AgentOptions
 from littlehorse.agents.approvals import (
     Decision,
@@ -30,9 +28,11 @@ from littlehorse.agents.approvals import (
     require_same_types,
 )
 from littlehorse.agents.failures import Unsupported
+from littlehorse.agents.paths import Call, digest_of, enclosing_step, recorder_of_node
+from littlehorse.agents.recorder import WHOLE_LOOP, StepRecorder
+from littlehorse.agents.renamed_fields import Renamed, require_no_rename
 from littlehorse.agents.step_context import context_of_node
 from littlehorse.agents.steps import Steps
-from littlehorse.text.agent_notes import format_question
 from littlehorse.utils import sendable
 
 Result = TypeVar("Result")

@@ -22,8 +22,8 @@ from typing import Any
 from pydantic import BaseModel, PydanticUserError, Secret, SecretBytes, SecretStr, TypeAdapter, ValidationError
 from pydantic_core import PydanticCustomError, PydanticSerializationError, to_json, to_jsonable_python
 
-from littlehorse.agents._renamed_fields import require_same_fields
-from littlehorse.values.classes import declared_fields, former_names
+from littlehorse._values.classes import declared_fields, former_names
+from littlehorse.agents.renamed_fields import require_same_fields
 
 _COLLECTIONS: dict[str, Any] = {"tuple": tuple, "set": set, "frozenset": frozenset}
 

@@ -12,7 +12,7 @@ from typing import Any
 from pydantic import BaseModel
 from pydantic_core import PydanticSerializationError
 
-from littlehorse.agents._built_deps import (
+from littlehorse.agents.built_deps import (
     DEPTH_MAX,
     NEW_CLIENT,
     UNRECORDABLE,
@@ -24,7 +24,7 @@ from littlehorse.agents._built_deps import (
     stand_in_for,
     with_settings,
 )
-from littlehorse.agents._client_settings import (
+from littlehorse.agents.client_settings import (
     SETTINGS,
     has_only_cookies,
     has_settings,
@@ -32,7 +32,8 @@ from littlehorse.agents._client_settings import (
     restore_settings,
     settings_of,
 )
-from littlehorse.agents._library_data import (
+from littlehorse.agents.journal import IS_HARMLESS, IS_SECRET, Record
+from littlehorse.agents.library_data import (
     Surroundings,
     Unrestorable,
     encode_data,
@@ -41,12 +42,11 @@ from littlehorse.agents._library_data import (
     is_data_record,
     restore_data,
 )
-from littlehorse.agents._losses import CREATE_EARLIER, Loss, dropped_as_before
-from littlehorse.agents._memory_state import encode_position, is_position, restore_position
-from littlehorse.agents._renamed_fields import Renamed, layout_of, present_path
-from littlehorse.agents._same_objects import Link, Names, join, links_in
-from littlehorse.agents.journal import IS_HARMLESS, IS_SECRET, Record
+from littlehorse.agents.losses import CREATE_EARLIER, Loss, dropped_as_before
+from littlehorse.agents.memory_state import encode_position, is_position, restore_position
 from littlehorse.agents.recorded_values import attributes_of, decode, encode, encode_state, require_whole_instances
+from littlehorse.agents.renamed_fields import Renamed, layout_of, present_path
+from littlehorse.agents.same_objects import Link, Names, join, links_in
 
 CHANGE_BYTES_MAX = 1024 * 1024
 """Size up to which a change of built dependencies is recorded. It shares a checkpoint with the result of its step."""

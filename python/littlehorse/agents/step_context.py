@@ -8,11 +8,11 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
+from littlehorse._text.keys import Key
 from littlehorse.agents.steps import Step, Steps
 from littlehorse.model import VariableValue
-from littlehorse.text.keys import Key
 from littlehorse.worker import CheckpointContext, WorkerContext
-from littlehorse.worker._checkpoints.values import encode_checkpoint, restore, return_annotation
+from littlehorse.worker.checkpoints.values import encode_checkpoint, restore, return_annotation
 
 current_context: ContextVar[WorkerContext] = ContextVar("context")
 
@@ -20,7 +20,7 @@ context_of_node: ContextVar[Callable[[], WorkerContext | None]] = ContextVar("co
 """Finds the context of a graph's node, which is not a step, unless a tool is running within that node."""
 
 refuse_shared_key: ContextVar[Callable[[], None]] = ContextVar("refuse_shared_key", default=lambda: None)
-"""Fails the run if the caller is the tool of an inner agent that has no adapter (`_libraries.py`)."""
+"""Fails the run if the caller is the tool of an inner agent that has no adapter (`libraries.py`)."""
 
 
 def worker_context() -> WorkerContext:

@@ -23,11 +23,11 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, NoReturn, TypeVar
 
-from littlehorse.agents._followed_text import FollowedText
-from littlehorse.agents._paths import enclosing_step
 from littlehorse.agents.agent_workflow import StepOptions
 from littlehorse.agents.approvals import Review
+from littlehorse.agents.followed_text import FollowedText
 from littlehorse.agents.journal import ConversationTooLarge, Entry, Journal, Record
+from littlehorse.agents.paths import enclosing_step
 from littlehorse.agents.recorded_values import decode, encode
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.attempt import Cancellation

@@ -12,9 +12,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 
-from littlehorse.agents._paths import enclosing_step, is_inner, scope_of
 from littlehorse.agents.approvals import Review
 from littlehorse.agents.failures import Diverged
+from littlehorse.agents.paths import enclosing_step, is_inner, scope_of
 from littlehorse.agents.steps import Steps
 
 REPLAY_SECONDS = 10.0

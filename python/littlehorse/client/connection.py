@@ -16,6 +16,10 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import grpc
 
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._connection.server_choice import can_try_another
+from littlehorse._connection.trace_context import call_options
+from littlehorse._runs.story.run_data import Call
 from littlehorse.client.errors import (
     ClientError,
     NotAllowed,
@@ -30,11 +34,7 @@ from littlehorse.client.rpcs import AsyncRpcs, Rpcs, direct_channel
 from littlehorse.client.waiting import ServerWaits, Wait
 from littlehorse.client_interceptors import retry_delay_seconds, without_retries
 from littlehorse.config import LHConfig, has_own_channels
-from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.server_choice import can_try_another
-from littlehorse.connection.trace_context import call_options
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.runs.story.run_data import Call
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub

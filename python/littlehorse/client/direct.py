@@ -24,9 +24,9 @@ from typing import TYPE_CHECKING, Any
 import grpc
 import grpc.aio
 
+from littlehorse._connection.server_choice import had_no_effect
+from littlehorse._connection.trouble import NOT_SENT
 from littlehorse.client_interceptors import STATUS_DETAILS_HEADER, OAuthCredentialsProvider
-from littlehorse.connection.server_choice import had_no_effect
-from littlehorse.connection.trouble import NOT_SENT
 from littlehorse.logs import Log
 from littlehorse.model import WfRun
 

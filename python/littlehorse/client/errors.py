@@ -21,10 +21,10 @@ from typing import Any
 
 import grpc
 
+from littlehorse._connection.reads import ignoring
+from littlehorse._connection.trouble import explained, is_connection_failure
+from littlehorse._definitions.spec_extensions import class_name
 from littlehorse._operations.refusal import OperationRefused
-from littlehorse.connection.reads import ignoring
-from littlehorse.connection.trouble import explained, is_connection_failure
-from littlehorse.definitions.spec_extensions import class_name
 
 
 class ClientError(Exception):

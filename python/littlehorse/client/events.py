@@ -6,14 +6,14 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self
 
+from littlehorse._connection.reads import find
+from littlehorse._runs.fallback.refusals import refusal_reason
+from littlehorse._runs.story.run_data import Call
+from littlehorse._text.run_ids import run_name
+from littlehorse._values.passing.contents import content_of, read_data
+from littlehorse._values.passing.sending import CLIENT_RULES
 from littlehorse.client.errors import Conflict, RequestFailed
-from littlehorse.connection.reads import find
 from littlehorse.model import CorrelatedEvent, ExternalEvent, ExternalEventId, PutExternalEventRequest, WfRunId
-from littlehorse.runs.fallback.refusals import refusal_reason
-from littlehorse.runs.story.run_data import Call
-from littlehorse.text.run_ids import run_name
-from littlehorse.values.passing.contents import content_of, read_data
-from littlehorse.values.passing.sending import CLIENT_RULES
 
 if TYPE_CHECKING:
     # Callers may declare the result as bool, which Python does not allow as a base class.

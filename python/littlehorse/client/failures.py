@@ -7,13 +7,13 @@ from datetime import UTC
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._connection.admin.admin_pb2 import ExceptionDetails
+from littlehorse._runs.story import Story, wait_reasons
+from littlehorse._runs.story.outcome import final_failure
+from littlehorse._text.run_ids import run_name
 from littlehorse.client.errors import RunFailed
 from littlehorse.client.values import read
-from littlehorse.connection.admin.admin_pb2 import ExceptionDetails
 from littlehorse.model import LHStatus, WfRun
-from littlehorse.runs.story import Story, wait_reasons
-from littlehorse.runs.story.outcome import final_failure
-from littlehorse.text.run_ids import run_name
 
 _REASONS_MAX = 5
 """Maximum number of reasons in a message. A run may wait in thousands of threads."""

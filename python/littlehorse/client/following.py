@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, Any, cast
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._connection.progress_numbers import followed_attempt, followed_number
+from littlehorse._runs.fallback.names import is_internal, is_renewal, node_title, visible_kind, without_edges
 from littlehorse.client.values import moment, read
 from littlehorse.client.waiting import Status
-from littlehorse.connection._progress_numbers import followed_attempt, followed_number
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, LHStatus, NodeRun, NodeRunId, WfRun, WfRunId
-from littlehorse.runs.fallback.names import is_internal, is_renewal, node_title, visible_kind, without_edges
 
 if TYPE_CHECKING:
-    from littlehorse.connection.admin.admin_pb2 import RemovedStep, TaskProgress
+    from littlehorse._connection.admin.admin_pb2 import RemovedStep, TaskProgress
 
 FOLLOW_SECONDS = 50.0
 """Time that a call waits for news: as long as servers permit, because a thousand followers renew their calls. The next

@@ -6,9 +6,9 @@ import os
 import time
 import uuid
 
+from littlehorse._text.keys import LONGEST_KEPT, Key, id_of_key, key_text
+from littlehorse._text.run_ids import run_id_of
 from littlehorse.model.object_id_pb2 import UserTaskRunId
-from littlehorse.text.keys import LONGEST_KEPT, Key, id_of_key, key_text
-from littlehorse.text.run_ids import run_id_of
 
 __all__ = ["LONGEST_KEPT", "Key", "id_of_event", "id_of_key", "key_text", "new_id", "new_run_id", "user_task_id_of"]
 

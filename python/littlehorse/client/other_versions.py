@@ -18,12 +18,32 @@ from inspect import Parameter
 from types import GenericAlias
 from typing import Any, Self
 
+from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._definitions.calls import BINDING_INPUT, has_arguments, is_omitted, rules_by_name
+from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse._definitions.spec_schemas import inputs_schema_of, schemas_of, task_of_jobs
+from littlehorse._runs.declared.schemas import fetch_input_schema, fetch_result_schema, fetch_version, variable_schema
+from littlehorse._runs.fallback.names import is_job_workflow
+from littlehorse._runs.field_names import (
+    DEPLOY_FIRST,
+    MIGRATE_FIRST,
+    FieldAdapter,
+    VersionSchema,
+    adapt_to_run,
+    as_property,
+    have_common_class,
+    may_have_fields,
+)
+from littlehorse._values.converter.json_schema import WRAPPED, Schema
+from littlehorse._values.converter.json_values import is_pydantic_model
+from littlehorse._values.notes.senders import without_sender
+from littlehorse._values.schemas import any_schema, parameters_schema, schema_of
+from littlehorse._values.schemas.builder import SchemaBuilder
+from littlehorse._values.schemas.comparison import Kind, differences
+from littlehorse._values.schemas.own_classes import annotation_of_records
+from littlehorse._values.schemas.renaming import Renaming
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import by_annotation, read, to_request_value
-from littlehorse.connection.reads import ABSENT_CODES, Call, find
-from littlehorse.definitions.calls import BINDING_INPUT, has_arguments, is_omitted, rules_by_name
-from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
-from littlehorse.definitions.spec_schemas import inputs_schema_of, schemas_of, task_of_jobs
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import (
     GetLatestWfSpecRequest,
@@ -36,27 +56,7 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.runs._declared.schemas import fetch_input_schema, fetch_result_schema, fetch_version, variable_schema
-from littlehorse.runs.fallback.names import is_job_workflow
-from littlehorse.runs.field_names import (
-    DEPLOY_FIRST,
-    MIGRATE_FIRST,
-    FieldAdapter,
-    VersionSchema,
-    adapt_to_run,
-    as_property,
-    have_common_class,
-    may_have_fields,
-)
-from littlehorse.values.converter.json_schema import WRAPPED, Schema
-from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.notes._senders import without_sender
-from littlehorse.values.schemas import any_schema, parameters_schema, schema_of
-from littlehorse.values.schemas._own_classes import annotation_of_records
-from littlehorse.values.schemas.builder import SchemaBuilder
-from littlehorse.values.schemas.comparison import Kind, differences
-from littlehorse.values.schemas.renaming import Renaming
-from littlehorse.worker._compatibility.written_calls import read_binding
+from littlehorse.worker.compatibility.written_calls import read_binding
 from littlehorse.worker.task_definition import input_name
 
 _OF_VALUES = "x-of-values"

@@ -9,6 +9,13 @@ import copy
 import logging
 from collections.abc import Callable
 
+from littlehorse._connection.admin.admin_pb2 import (
+    CancelWfRunRequest,
+    RerunWfRunRequest,
+    RescuePlan,
+)
+from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
+from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
 from littlehorse._operations import cancel, replays, rerun
 from littlehorse._operations.cancel import pending_cleanup as pending_cleanup
 from littlehorse._operations.cancel import skipped_cleanup as skipped_cleanup
@@ -21,16 +28,13 @@ from littlehorse._operations.rescue.execution import has_unretried_handlers as h
 from littlehorse._operations.rescue.execution import is_being_rescued as is_being_rescued
 from littlehorse._operations.rescue.execution import staying_runs as staying_runs
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
+from littlehorse._runs.replays import AWAITS_WORKER
+from littlehorse._runs.story.run_data import fetch_history
+from littlehorse._runs.versions import version_of_rerun
+from littlehorse._text.run_ids import run_name
 from littlehorse.client.errors import InvalidRequest, as_conflict
 from littlehorse.client.other_versions import adapt_result
 from littlehorse.client.values import to_sent_value
-from littlehorse.connection.admin.admin_pb2 import (
-    CancelWfRunRequest,
-    RerunWfRunRequest,
-    RescuePlan,
-)
-from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
-from littlehorse.connection.reads import ABSENT_CODES, Call, ignoring
 from littlehorse.model import (
     EXCEPTION,
     RescueThreadRunRequest,
@@ -39,10 +43,6 @@ from littlehorse.model import (
     WfRun,
     WfRunId,
 )
-from littlehorse.runs.replays import AWAITS_WORKER
-from littlehorse.runs.story.run_data import fetch_history
-from littlehorse.runs.versions import version_of_rerun
-from littlehorse.text.run_ids import run_name
 
 _log = logging.getLogger("littlehorse.client")
 

@@ -11,12 +11,12 @@ from typing import Any, ClassVar
 
 import grpc
 
+from littlehorse._connection.admin.client import is_admin_rpc, rpc_on
+from littlehorse._connection.proxies import proxy_of
+from littlehorse._connection.server_choice import can_try_another
+from littlehorse._connection.trace_context import call_options
 from littlehorse.client.direct import PATHS, AsyncDirectChannel, DirectChannel
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
-from littlehorse.connection.proxies import proxy_of
-from littlehorse.connection.server_choice import can_try_another
-from littlehorse.connection.trace_context import call_options
 from littlehorse.worker.transport import extension_settings, is_extension_allowed, leave_to_grpc
 
 

@@ -8,11 +8,11 @@ from dataclasses import asdict
 from datetime import datetime
 from typing import Any
 
+from littlehorse._values.converter import dump_json
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.errors import ClientError, InvalidRequest, NotAllowed, NotFound
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.logs import Log
-from littlehorse.values.converter import dump_json
 
 Scope = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]

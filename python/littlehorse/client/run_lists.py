@@ -9,15 +9,15 @@ from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from typing import Any, TypedDict, cast
 
+from littlehorse._connection.admin.run_query_pb2 import RunQuery, RunSummary
+from littlehorse._runs.search.kinds import KINDS_BY_NAME, Kind, comparable
+from littlehorse._runs.search.query import BOUNDS_BY_WORD, bound_filter, with_query, with_statuses
+from littlehorse._text.run_ids import run_name
+from littlehorse._values.registry.standard import local_offset
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import moment, read, timestamp, to_request_value
 from littlehorse.client.waiting import Status
-from littlehorse.connection.admin.run_query_pb2 import RunQuery, RunSummary
 from littlehorse.model import LHStatus, SearchWfRunRequest, VariableMatch, VariableValue
-from littlehorse.runs.search.kinds import KINDS_BY_NAME, Kind, comparable
-from littlehorse.runs.search.query import BOUNDS_BY_WORD, bound_filter, with_query, with_statuses
-from littlehorse.text.run_ids import run_name
-from littlehorse.values.registry.standard import local_offset
 
 Bound = int | float | Decimal | datetime | date | time | timedelta
 

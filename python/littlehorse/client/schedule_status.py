@@ -7,12 +7,12 @@ from datetime import date, datetime, timedelta
 from typing import Self
 from zoneinfo import ZoneInfo
 
+from littlehorse._connection.admin import schedule_options_pb2, schedules
+from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest, Schedule
+from littlehorse._connection.admin.scheduled_time import local_time
+from littlehorse._connection.admin.schedules import CatchUp, Outcome, Overlap
+from littlehorse._text.run_ids import run_name
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.connection.admin import schedule_options_pb2, schedules
-from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, Schedule
-from littlehorse.connection.admin.scheduled_time import local_time
-from littlehorse.connection.admin.schedules import CatchUp, Outcome, Overlap
-from littlehorse.text.run_ids import run_name
 
 
 @dataclass(frozen=True)

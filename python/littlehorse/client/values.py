@@ -10,19 +10,19 @@ from typing import Any, TypeVar
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._definitions.calls import BINDING_INPUT, checked_binding, keywords_as_inputs
+from littlehorse._values.compiled import Reader, converter_for
+from littlehorse._values.converter.json_values import is_pydantic_model
+from littlehorse._values.converter.type_hints import to_typed_value
+from littlehorse._values.notes.format import notes_of, with_notes
+from littlehorse._values.passing.booleans import written_with_numbers
+from littlehorse._values.passing.sending import has_timestamps, send_content
+from littlehorse._values.passing.unions import has_validators
+from littlehorse._values.schemas.own_classes import sent_by_python
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.definitions.calls import BINDING_INPUT, checked_binding, keywords_as_inputs
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
 from littlehorse.utils import with_escaped_json
-from littlehorse.values.compiled import Reader, converter_for
-from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.converter.type_hints import to_typed_value
-from littlehorse.values.notes.format import notes_of, with_notes
-from littlehorse.values.passing.booleans import written_with_numbers
-from littlehorse.values.passing.sending import has_timestamps, send_content
-from littlehorse.values.passing.unions import has_validators
-from littlehorse.values.schemas._own_classes import sent_by_python
 
 T = TypeVar("T")
 

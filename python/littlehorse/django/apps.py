@@ -7,7 +7,7 @@ from typing import Any
 from django.apps import AppConfig
 from django.conf import settings
 
-from littlehorse.connection.client_settings import set_program_defaults
+from littlehorse._connection.client_settings import set_program_defaults
 from littlehorse.django.conf import project_settings
 from littlehorse.durable import schedule
 from littlehorse.durable.applications import application_of, extend_application

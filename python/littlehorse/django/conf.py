@@ -10,7 +10,7 @@ from typing import Any
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 
-from littlehorse.connection.client_settings import NAMES
+from littlehorse._connection.client_settings import NAMES
 
 _OPTIONS = ("MODULES", "HOOKS", "LIFESPAN", "OUTBOX_DATABASES")
 

@@ -16,7 +16,7 @@ from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import module_has_submodule
 
-from littlehorse.cli.commands._deployed.deploy import listed_tasks
+from littlehorse._cli.commands.deployed.deploy import listed_tasks
 from littlehorse.django.conf import project_settings
 from littlehorse.durable import Limit, TaskDefinition, WorkflowDefinition, discovery
 from littlehorse.durable.applications import application_of, extend_application

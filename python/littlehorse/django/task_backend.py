@@ -24,12 +24,12 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 
 from littlehorse import durable
+from littlehorse._text.keys import id_of_key
 from littlehorse.client import ClientError
 from littlehorse.client.keys import new_run_id
 from littlehorse.django.task_results import AttemptError, Request, find_result, is_retried, new_result
 from littlehorse.django.transactions import outbox
 from littlehorse.durable import CONTEXT, Limit, TaskDefinition
-from littlehorse.text.keys import id_of_key
 from littlehorse.worker import WorkerContext
 
 _DEFAULT_OPTIONS = {"retries": 0, "timeout": 86_400, "heartbeat_timeout": 60}

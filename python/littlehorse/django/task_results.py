@@ -24,15 +24,15 @@ from django.utils.module_loading import import_string
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse import model
+from littlehorse._connection.admin.retry_extensions_pb2 import RetryAdvice
+from littlehorse._definitions.retry_policy import extension_of
+from littlehorse._runs.fallback.tracebacks import exception_class_path
+from littlehorse._text.keys import id_of_key
 from littlehorse.client import NotFound
 from littlehorse.client.connection import Connection
-from littlehorse.connection.admin.retry_extensions_pb2 import RetryAdvice
-from littlehorse.definitions.retry_policy import extension_of
 from littlehorse.django.transactions import outbox_databases, rows_in
 from littlehorse.exceptions import LHTaskException
 from littlehorse.outbox.message import Message, stream_of
-from littlehorse.runs.fallback.tracebacks import exception_class_path
-from littlehorse.text.keys import id_of_key
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.calling.retry_advice import advice_for
 

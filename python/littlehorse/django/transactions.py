@@ -12,7 +12,7 @@ from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, router
 
-from littlehorse.connection import redirection
+from littlehorse._connection import redirection
 from littlehorse.django.conf import project_settings
 from littlehorse.outbox import OutboxWriter
 from littlehorse.outbox.delivery import LEASE_MS, Delivery, Row

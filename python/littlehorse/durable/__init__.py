@@ -11,18 +11,18 @@
 | File | Contents |
 |---|---|
 | `definitions.py`, `external_workflows.py`, `decorated.py` | the decorators, and the objects that they return |
-| `_deployer.py` | connects these objects with the compiler and deployments |
+| `deployer.py` | connects these objects with the compiler and deployments |
 | `applications.py` | names the application that owns them |
 | `decorator_arguments.py`, `options.py`, `task_defaults.py` | their options |
 | `limit.py`, `schedule.py` | the limits and schedules that decorators declare |
 | `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |
 | `discovery.py`, `declarations.py` | find the tasks and workflows of a program |
-| `_mocks/` | executes a mock as the task that it replaces |
+| `mocks/` | executes a mock as the task that it replaces |
 | `signatures.py`, `wrappers.py`, `written_values.py` | read the parameters and defaults of decorated functions |
 | `policies.py`, `policy_settings.py` | read the options of libraries' decorators, such as `@retry` |
 | `awaited_calls.py` | reports a direct call of a task that lacks its `await` |
 | `debugging.py` | shows every line to debuggers |
-| `_services/` | gives an object of the worker the frozen code in which a run waits |
+| `services/` | gives an object of the worker the frozen code in which a run waits |
 | `direct.py` | runs a workflow as plain Python, for unit tests |
 | `deploying/` | registers a workflow with everything that it uses, and checks what that does to open runs |
 | `compiler/` | freezes a function with the code that it reaches, and builds its WfSpec |
@@ -42,7 +42,8 @@
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from littlehorse.durable import _deployer
+from littlehorse._values.registry import register_context_variable, register_type
+from littlehorse.durable import deployer
 from littlehorse.durable.applications import application
 from littlehorse.durable.definitions import (
     TaskDefinition,
@@ -79,13 +80,12 @@ from littlehorse.durable.task_defaults import set_task_defaults
 from littlehorse.durable.values._form_file import File
 from littlehorse.durable.values.signed import Signed
 from littlehorse.exceptions import RetryAfter
-from littlehorse.values.registry import register_context_variable, register_type
 
 if TYPE_CHECKING:
     from littlehorse.durable.compiler import CompileError
     from littlehorse.durable.deploying.deployment import DeploymentError, deploy
 
-_set_deployer(_deployer)
+_set_deployer(deployer)
 
 __all__ = [
     "CONTEXT",

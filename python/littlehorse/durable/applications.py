@@ -6,7 +6,7 @@ import re
 import sys
 from collections.abc import Iterable
 
-from littlehorse.text.definition_names import event_name
+from littlehorse._text.definition_names import event_name
 
 _VARIABLE = "__littlehorse_application__"
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")

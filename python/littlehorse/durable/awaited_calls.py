@@ -16,8 +16,8 @@ from itertools import islice
 from types import CodeType, FrameType
 from typing import Any
 
-from littlehorse.text.forgotten_awaits import explanation, unawaited_calls
-from littlehorse.text.python_syntax import parse_module
+from littlehorse._text.forgotten_awaits import explanation, unawaited_calls
+from littlehorse._text.python_syntax import parse_module
 
 _Position = tuple[int | None, int | None]
 """The line and the column at which a call ends. The start is not used, as it varies between versions of Python."""

@@ -12,8 +12,8 @@ from types import FrameType, FunctionType
 from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
+from littlehorse._values.classes import claim_package_of
 from littlehorse.durable.awaited_calls import require_await
-from littlehorse.values.classes import claim_package_of
 
 _declared: WeakValueDictionary[int, Any] = WeakValueDictionary()
 _numbers = itertools.count()

@@ -15,7 +15,9 @@ from typing import (
     cast,
 )
 
-from littlehorse.definitions.calls import CallRules
+from littlehorse._definitions.calls import CallRules
+from littlehorse._text.definition_names import definition_name
+from littlehorse._values.passing.masked_fields import masked_paths
 from littlehorse.durable.analysis.objects import DecoratedFunction
 from littlehorse.durable.applications import application_of
 from littlehorse.durable.declarations import InstanceSignature, NeedsCall, declare, running_module
@@ -31,8 +33,6 @@ from littlehorse.durable.signatures import (
     with_mask,
 )
 from littlehorse.durable.written_values import workflow_defaults
-from littlehorse.text.definition_names import definition_name
-from littlehorse.values.passing.masked_fields import masked_paths
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import (
     default_name,

@@ -26,11 +26,20 @@ from typing import (
     overload,
 )
 
-from littlehorse.definitions.calls import CallRules
-from littlehorse.definitions.workflow_release import checked_release
-from littlehorse.durable._declared_keys import declare_key
+from littlehorse._definitions.calls import CallRules
+from littlehorse._definitions.workflow_release import checked_release
+from littlehorse._text.keys import Key, key_text
+from littlehorse._values.compiled.direct_calls import (
+    as_one_run,
+    as_task,
+    passed_task_result,
+    passed_workflow_result,
+    with_passed_arguments,
+)
+from littlehorse._values.schemas import definitions_with_defaults, function_schemas, parameters_schema
 from littlehorse.durable.awaited_calls import require_await
 from littlehorse.durable.declarations import CallOfTask, call_in_world
+from littlehorse.durable.declared_keys import declare_key
 from littlehorse.durable.decorated import _Definition
 from littlehorse.durable.decorator_arguments import TaskArguments, WorkflowArguments, require_known
 from littlehorse.durable.direct import (
@@ -72,15 +81,6 @@ from littlehorse.durable.task_defaults import defaults_for
 from littlehorse.durable.written_values import setting_defaults, unwritten_defaults
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
-from littlehorse.text.keys import Key, key_text
-from littlehorse.values.compiled.direct_calls import (
-    as_one_run,
-    as_task,
-    passed_task_result,
-    passed_workflow_result,
-    with_passed_arguments,
-)
-from littlehorse.values.schemas import definitions_with_defaults, function_schemas, parameters_schema
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
 from littlehorse.worker.calling.traits import TaskTraits, is_coroutine_function, set_traits
 from littlehorse.worker.task_definition import (

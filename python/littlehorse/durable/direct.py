@@ -25,19 +25,19 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, cast, overload
 from weakref import WeakValueDictionary
 
-from littlehorse.connection.admin.scheduled_time import local_time
-from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse._connection.admin.scheduled_time import local_time
+from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse._text.keys import Key, id_of_key, optional_key_text
+from littlehorse._values.passing.contents import as_sent, read_data
 from littlehorse.durable.machine.scope import UNFINISHED_HANDLER as UNFINISHED_HANDLER
 from littlehorse.durable.machine.scope import scope
 from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import TaskDefId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
-from littlehorse.text.keys import Key, id_of_key, optional_key_text
-from littlehorse.values.passing.contents import as_sent, read_data
 from littlehorse.worker.context import CheckpointContext, WorkerContext
 
 if TYPE_CHECKING:
-    from littlehorse.definitions.signers import SignedForm
+    from littlehorse._definitions.signers import SignedForm
     from littlehorse.durable.limit import Limit
 
 R = TypeVar("R")

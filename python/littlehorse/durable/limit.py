@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Any, Protocol, get_args
 
-from littlehorse.connection.admin import admin_pb2 as admin
-from littlehorse.definitions.limit_numbers import WhenFull, has_numbers, parse_starts, starts_text, when_full
-from littlehorse.text.definition_names import definition_name
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._definitions.limit_numbers import WhenFull, has_numbers, parse_starts, starts_text, when_full
+from littlehorse._text.definition_names import definition_name
 from littlehorse.worker.task_definition import task_def_name
 
 __all__ = ["Limit", "WhenFull", "has_numbers", "parse_starts", "starts_text", "when_full"]

@@ -9,13 +9,13 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any, Literal, get_args
 
-from littlehorse.connection.admin.retry_extensions_pb2 import BackoffExtension
-from littlehorse.definitions.calls import PLAIN_CALLS, CallRules
-from littlehorse.definitions.retry_policy import extension_of
+from littlehorse._connection.admin.retry_extensions_pb2 import BackoffExtension
+from littlehorse._definitions.calls import PLAIN_CALLS, CallRules
+from littlehorse._definitions.retry_policy import extension_of
+from littlehorse._text.keys import Key, id_of_key
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.schedule import Schedule
 from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy
-from littlehorse.text.keys import Key, id_of_key
 
 Duration = float | timedelta
 """A number of seconds, or a timedelta."""

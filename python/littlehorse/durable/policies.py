@@ -3,7 +3,7 @@
     @retry(stop=stop_after_attempt(3))      {"stop": stop_after_attempt(3), "reraise": False, ...}
 
 A run cannot store the library's own wrapper, so `library/decorators` replaces it, and executes the policy. Stored
-versions import this module by its path. What depends on a library's release is left to `integrations/`, which is not
+versions import this module by its path. What depends on a library's release is left to `_integrations/`, which is not
 frozen and can therefore change without changing a digest. The keys of a policy are stored and keep their meaning.
 """
 
@@ -18,10 +18,10 @@ from dataclasses import dataclass
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, TypeGuard
 
-from littlehorse.definitions.spec_extensions import FROZEN_MODULE
-from littlehorse.integrations import LIBRARIES, RETRY_ENGINE
-from littlehorse.text.class_names import cached_by_class
-from littlehorse.values.registry.hooks import UnsupportedLibrary, blaming_version, load_library, version_problem
+from littlehorse._definitions.spec_extensions import FROZEN_MODULE
+from littlehorse._text.class_names import cached_by_class
+from littlehorse._values.libraries import LIBRARIES, RETRY_ENGINE
+from littlehorse._values.registry.hooks import UnsupportedLibrary, blaming_version, load_library, version_problem
 
 if TYPE_CHECKING:
     from loguru import Logger

@@ -24,9 +24,9 @@ from numbers import Number
 from types import FunctionType
 from typing import Any
 
-from littlehorse.definitions.spec_extensions import stable_module_name
+from littlehorse._definitions.spec_extensions import stable_module_name
+from littlehorse._values.libraries import RETRY_ENGINE
 from littlehorse.durable.policies import LibraryFunction, options_in, package_of
-from littlehorse.integrations import RETRY_ENGINE
 
 _log = logging.getLogger("littlehorse.workflow")
 

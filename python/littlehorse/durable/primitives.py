@@ -16,7 +16,9 @@ from contextvars import Context, ContextVar, copy_context
 from datetime import timedelta
 from typing import Any, TypeVar, cast, overload
 
-from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse._text.keys import Key, optional_key_text
+from littlehorse._values.passing.contents import NotedContent, as_sent, read_data, recipient
 from littlehorse.durable.declarations import stray_handlers
 from littlehorse.durable.direct import (
     POLL_SECONDS,
@@ -32,8 +34,6 @@ from littlehorse.durable.direct import (
     mailboxes,
 )
 from littlehorse.durable.values.signed import Signed, checked_rules, checked_shows, signed_answer
-from littlehorse.text.keys import Key, optional_key_text
-from littlehorse.values.passing.contents import NotedContent, as_sent, read_data, recipient
 from littlehorse.worker.task_definition import resolved_signature
 
 T = TypeVar("T")
@@ -345,7 +345,7 @@ async def ask_signed(
     """
     if user is None and group is None:
         raise ValueError("ask_signed() needs a user or a group")
-    from littlehorse.definitions.signers import SignedForm  # these are slow to import
+    from littlehorse._definitions.signers import SignedForm  # these are slow to import
     from littlehorse.durable.values.user_tasks import signing_rules
 
     checked_shows(shows)
@@ -366,12 +366,12 @@ async def ask_signed(
 
 
 async def _take_answer(form: type, prefill: object, remind: object, remind_after: object) -> DirectAnswer:
+    from littlehorse._values.converter.json_values import to_json_value
+    from littlehorse._values.passing.answers import omitted_keys, writable_answer
+    from littlehorse._values.readers.form_files import with_files
     from littlehorse.durable.library.primitives import _remind, reminder_delays  # these are slow to import
     from littlehorse.durable.values.prefill import kept_values, prefilled_results
     from littlehorse.durable.values.user_tasks import accepting_timedeltas
-    from littlehorse.values.converter.json_values import to_json_value
-    from littlehorse.values.passing.answers import omitted_keys, writable_answer
-    from littlehorse.values.readers.form_files import with_files
 
     results = prefilled_results(form, prefill)
     mailbox = _mailbox(f"the form {form.__name__}")

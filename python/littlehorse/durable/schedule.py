@@ -7,9 +7,9 @@ from dataclasses import KW_ONLY, dataclass, field
 from datetime import date, timedelta
 from zoneinfo import ZoneInfo
 
-from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
-from littlehorse.connection.admin.schedules import CatchUp, Overlap, set_dates, set_policies, set_times
-from littlehorse.text.keys import id_of_key
+from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest
+from littlehorse._connection.admin.schedules import CatchUp, Overlap, set_dates, set_policies, set_times
+from littlehorse._text.keys import id_of_key
 
 default_time_zone = ""
 """The zone of a schedule that names none; empty for the zone of the server. A Django project sets its TIME_ZONE."""

@@ -17,13 +17,13 @@ from itertools import takewhile
 from types import CodeType, NoneType, SimpleNamespace
 from typing import Annotated, Any, ForwardRef, NamedTuple, get_args, get_type_hints
 
-from littlehorse.definitions.calls import CallRules
+from littlehorse._definitions.calls import CallRules
+from littlehorse._text.python_syntax import parse_expression
+from littlehorse._values.notes.annotations import AnyArgument, accepts_anything, is_passable
+from littlehorse._values.notes.secrets import Path
+from littlehorse._values.passing.masked_fields import masked_paths
 from littlehorse.durable.wrappers import changes_positions
-from littlehorse.text.python_syntax import parse_expression
-from littlehorse.values.notes.annotations import AnyArgument, accepts_anything, is_passable
-from littlehorse.values.notes.secrets import Path
-from littlehorse.values.passing.masked_fields import masked_paths
-from littlehorse.worker._compatibility.written_calls import VARIADIC, is_wrapped, outermost_signature
+from littlehorse.worker.compatibility.written_calls import VARIADIC, is_wrapped, outermost_signature
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import (
     LHType,

@@ -22,11 +22,11 @@ from inspect import Parameter
 from types import FunctionType
 from typing import NamedTuple
 
+from littlehorse._text.python_syntax import parse_module
+from littlehorse._values.classes import is_installed
+from littlehorse._values.notes.annotations import AnyArgument
+from littlehorse._values.schemas.settings import setting_finders
 from littlehorse.durable.analysis.origins import follows_from_source
-from littlehorse.text.python_syntax import parse_module
-from littlehorse.values.classes import is_installed
-from littlehorse.values.notes.annotations import AnyArgument
-from littlehorse.values.schemas.settings import setting_finders
 
 _VALUE_MODULES = ("builtins", "datetime", "decimal", "enum", "fractions", "uuid", "zoneinfo")
 """The modules whose classes always make the same value from the same arguments."""

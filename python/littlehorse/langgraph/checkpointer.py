@@ -14,10 +14,10 @@ from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.base import WRITES_IDX_MAP, BaseCheckpointSaver, ChannelVersions, Checkpoint, CheckpointTuple
 from langgraph.checkpoint.serde.types import ERROR, INTERRUPT, RESUME
 
-from littlehorse.agents._paths import digest_of
 from littlehorse.agents.journal import Record
-from littlehorse.langgraph._tool_paths import shared_namespace
+from littlehorse.agents.paths import digest_of
 from littlehorse.langgraph.recorded_calls import HOOKS, GraphLoop
+from littlehorse.langgraph.tool_paths import shared_namespace
 
 _PREFIX = "graph/"
 _RESUMING = "__pregel_resuming"

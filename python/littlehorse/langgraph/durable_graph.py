@@ -13,15 +13,15 @@ from langgraph.errors import is_invalid_resume
 from langgraph.pregel import Pregel
 from langgraph.types import Command
 
-from littlehorse.agents._paths import recorder_of_node
 from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Diverged, Unsupported
+from littlehorse.agents.paths import recorder_of_node
 from littlehorse.agents.step_context import context_of_node
-from littlehorse.langgraph._carried_state import CarriedState, is_carried
-from littlehorse.langgraph._followed_text import GraphText, Middleware
-from littlehorse.langgraph._plain_middleware import wrap_nodes
+from littlehorse.langgraph.carried_state import CarriedState, is_carried
 from littlehorse.langgraph.checkpointer import JournalCheckpointer
+from littlehorse.langgraph.followed_text import GraphText, Middleware
 from littlehorse.langgraph.interrupts import answer
+from littlehorse.langgraph.plain_middleware import wrap_nodes
 from littlehorse.langgraph.recorded_calls import GraphLoop, current_loop, wrap_langchain
 
 Graph = Pregel[Any, Any, Any, Any]

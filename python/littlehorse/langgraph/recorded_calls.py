@@ -26,18 +26,18 @@ from langgraph.errors import GraphBubbleUp, GraphRecursionError, is_invalid_resu
 from pydantic import ValidationError
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._built_deps import BuiltDeps
-from littlehorse.agents._client_settings import has_only_cookies
-from littlehorse.agents._inner_langchain import arguments_of, variant_of
-from littlehorse.agents._paths import digest_of, enclosing_step
+from littlehorse.agents.built_deps import BuiltDeps
+from littlehorse.agents.client_settings import has_only_cookies
 from littlehorse.agents.failures import Diverged, Unsupported
+from littlehorse.agents.inner_langchain import arguments_of, variant_of
 from littlehorse.agents.journal import Record
 from littlehorse.agents.loop import Loop, Result
+from littlehorse.agents.paths import digest_of, enclosing_step
 from littlehorse.agents.state_changes import change_since, snapshot
 from littlehorse.agents.step_context import StepContext
 from littlehorse.agents.steps import Step
-from littlehorse.langgraph._tool_paths import ToolPaths, has_answers
 from littlehorse.langgraph.stored_values import StoredValues
+from littlehorse.langgraph.tool_paths import ToolPaths, has_answers
 
 current_loop: ContextVar[GraphLoop | None] = ContextVar("graph_loop", default=None)
 current_interrupt = ContextVar("interrupt", default="")

@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 import ormsgpack
 from langgraph.checkpoint.serde.base import SerializerProtocol
 
-from littlehorse.agents._paths import digest_of
 from littlehorse.agents.journal import Journal
-from littlehorse.langgraph._stored_classes import note_class
+from littlehorse.agents.paths import digest_of
 from littlehorse.langgraph.masked_inputs import MaskedInputs
+from littlehorse.langgraph.stored_classes import note_class
 from littlehorse.worker.calling.masked_texts import MASK
 
 _CHUNK_ITEMS = 8

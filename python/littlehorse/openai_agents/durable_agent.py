@@ -12,18 +12,18 @@ from agents import Agent, AgentOutputSchemaBase, RunConfig, Runner, RunState, To
 from agents.result import RunResult, RunResultStreaming
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents._built_deps import BuiltDeps
-from littlehorse.agents._losses import dropped_as_before, report_losses
-from littlehorse.agents._renamed_fields import layout_of, present_path
+from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.journal import Record
 from littlehorse.agents.loop import Loop
+from littlehorse.agents.losses import dropped_as_before, report_losses
+from littlehorse.agents.renamed_fields import layout_of, present_path
 from littlehorse.model import VariableValue
-from littlehorse.openai_agents._carried_context import CarriedContext, texts_in
-from littlehorse.openai_agents._guardrails import is_agent_verdict
-from littlehorse.openai_agents._inner_runs import wrap_runner
-from littlehorse.openai_agents._originals import original_of
+from littlehorse.openai_agents.carried_context import CarriedContext, texts_in
+from littlehorse.openai_agents.guardrails import is_agent_verdict
+from littlehorse.openai_agents.inner_runs import wrap_runner
+from littlehorse.openai_agents.originals import original_of
 from littlehorse.openai_agents.recorded_agents import (
     RecordedAgents,
     current_agent_tool,

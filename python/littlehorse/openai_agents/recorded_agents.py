@@ -4,7 +4,7 @@ A *step* is an operation whose outcome is recorded, so that it is replayed in ea
 loop. A *turn* is one request to the model with the tool calls of its response.
 
 An agent from `as_tool` that has function tools is not a step itself. Its steps are those of its caller's loop, so that
-they can wait for approvals. Any other agent that a tool runs has inner steps (`_inner_runs.py`).
+they can wait for approvals. Any other agent that a tool runs has inner steps (`inner_runs.py`).
 """
 
 from __future__ import annotations
@@ -25,15 +25,15 @@ from agents.tool_context import ToolContext
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 from openai.types.responses import Response, ResponseTextDeltaEvent
 
-from littlehorse.agents._followed_text import Passage
-from littlehorse.agents._paths import Call, EnclosingStep, InnerRunPath, enclosing_step
-from littlehorse.agents._recorder import StepRecorder
 from littlehorse.agents.approvals import Decision, InvalidAnswer, changed_names
 from littlehorse.agents.failures import Unsupported
+from littlehorse.agents.followed_text import Passage
 from littlehorse.agents.loop import Loop
+from littlehorse.agents.paths import Call, EnclosingStep, InnerRunPath, enclosing_step
 from littlehorse.agents.recorded_values import decode, encode_exactly
-from littlehorse.openai_agents._guardrails import RecordedGuardrails
-from littlehorse.openai_agents._originals import copy_of, original_of
+from littlehorse.agents.recorder import StepRecorder
+from littlehorse.openai_agents.guardrails import RecordedGuardrails
+from littlehorse.openai_agents.originals import copy_of, original_of
 
 _HOSTED_TOOLS = (agents.WebSearchTool, agents.FileSearchTool, agents.CodeInterpreterTool, agents.ImageGenerationTool)
 """Tools that the provider executes during a request, so that the response has their results."""

@@ -14,13 +14,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
-from littlehorse.client._starts.job_call import JobCall
-from littlehorse.client._starts.job_registry import JobRegistry
-from littlehorse.client._starts.start_options import StartOptions
+from littlehorse._connection.start_fields import with_key
+from littlehorse._definitions.calls import BINDING_INPUT
+from littlehorse._values.readers.schema_values import unambiguous_input
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, Conflict, NotFound, TimedOut, Unreachable
 from littlehorse.client.keys import id_of_key
 from littlehorse.client.other_versions import Receiver, StoredSchema
+from littlehorse.client.starts.job_call import JobCall
+from littlehorse.client.starts.job_registry import JobRegistry
+from littlehorse.client.starts.start_options import StartOptions
 from littlehorse.client.synchronous.bulk_start import CONCURRENCY_DEFAULT, BulkStart
 from littlehorse.client.synchronous.named_inputs import wrapped_inputs
 from littlehorse.client.synchronous.prepared import JobStart, NamedStart, PreparedStart
@@ -28,8 +31,6 @@ from littlehorse.client.synchronous.run_of_key import latest_of_key
 from littlehorse.client.synchronous.sending import follow_event, post_to_run, send_to_key, warn_if_lost
 from littlehorse.client.values import read, to_request_value
 from littlehorse.config import LHConfig
-from littlehorse.connection._start_fields import with_key
-from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.deploying.job_workflow import Job
 from littlehorse.durable.options import Backoff
 from littlehorse.model import (
@@ -43,7 +44,6 @@ from littlehorse.model import (
 )
 from littlehorse.outbox.message import Message, now_ms
 from littlehorse.outbox.writer import written_tasks
-from littlehorse.values.readers.schema_values import unambiguous_input
 
 Holds = dict[str, int]
 """For each key whose run is missing: the id of the refused row behind which the events to that run wait."""

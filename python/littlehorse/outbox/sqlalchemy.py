@@ -19,8 +19,8 @@ except ModuleNotFoundError as error:
         f"{__name__} needs the package sqlalchemy: pip install sqlalchemy", name=error.name
     ) from error
 
+from littlehorse._connection import redirection
 from littlehorse.config import LHConfig
-from littlehorse.connection import redirection
 from littlehorse.logs import Log
 from littlehorse.outbox.delivery import LEASE_MS, Delivery, Offload, Row, relaying
 from littlehorse.outbox.message import TITLE_LENGTH_MAX, Message

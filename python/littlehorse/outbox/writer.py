@@ -13,23 +13,23 @@ from typing import Any, Literal, ParamSpec, TypedDict, Unpack, overload
 
 from google.protobuf.json_format import MessageToDict
 
-from littlehorse.client._outgoing_events import event_id_in
-from littlehorse.client._starts.job_call import JobCall, PlainFunction, Task
-from littlehorse.client._starts.start_options import IfEnded, check_options
-from littlehorse.client._starts.workflow_call import AnyWorkflow, inputs_of_call, require_clear_options, workflow_name
+from littlehorse._text.definition_names import event_name
+from littlehorse._values.notes.files import contains_bytes
+from littlehorse._values.notes.rows import written_rows
+from littlehorse._values.registry.hooks import orm
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_run_id
 from littlehorse.client.other_versions import event_schema, has_records, own_inputs, record_type
+from littlehorse.client.outgoing_events import event_id_in
+from littlehorse.client.starts.job_call import JobCall, PlainFunction, Task
+from littlehorse.client.starts.start_options import IfEnded, check_options
+from littlehorse.client.starts.workflow_call import AnyWorkflow, inputs_of_call, require_clear_options, workflow_name
 from littlehorse.client.values import to_request_values
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.deploying.job_workflow import Job
 from littlehorse.durable.options import Duration, seconds_of
 from littlehorse.model import TaskDef, TaskDefId, VariableDef, VariableValue
 from littlehorse.outbox.message import Kind, Message
-from littlehorse.text.definition_names import event_name
-from littlehorse.values.notes._files import contains_bytes
-from littlehorse.values.notes.rows import written_rows
-from littlehorse.values.registry.hooks import orm
 from littlehorse.worker.task_definition import task_inputs
 
 P = ParamSpec("P")

@@ -8,7 +8,7 @@ of open runs do.
 | `durable_agent`, `agent_function` | the public class, and its inputs and output |
 | `agent_tasks`, `steps`, `failures` | a pass through the loop, its turns, and what follows an exception |
 | `durability`, `recorded_calls`, `approvals` | connect the model, tools, outputs and approvals to steps |
-| `_inner_agents` | records the agents that tools run |
+| `inner_agents` | records the agents that tools run |
 | `recorded_requests` | keeps past requests as the model has read them |
 | `run_changes`, `compaction_requests` | convert what a tool changes in its run to JSON |
 

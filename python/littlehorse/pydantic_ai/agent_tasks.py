@@ -22,12 +22,12 @@ from pydantic_ai.providers import infer_provider_class
 from littlehorse.agents.agent_tasks import LoopPass, LoopSettings, StoredConversation
 from littlehorse.agents.approvals import Review
 from littlehorse.agents.journal import Journal
-from littlehorse.pydantic_ai._turn_streaming import TurnStreaming
 from littlehorse.pydantic_ai.approvals import Decisions
 from littlehorse.pydantic_ai.durability import Durability
 from littlehorse.pydantic_ai.failures import after_error
 from littlehorse.pydantic_ai.run_changes import RunChanges
 from littlehorse.pydantic_ai.steps import TurnSteps
+from littlehorse.pydantic_ai.turn_streaming import TurnStreaming
 from littlehorse.worker import WorkerContext
 
 

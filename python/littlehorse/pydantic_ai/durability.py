@@ -42,8 +42,8 @@ from pydantic_ai.output import OutputContext
 from littlehorse.agents.agent_workflow import AgentOptions
 from littlehorse.agents.approvals import InvalidAnswer, Review, refusal_text
 from littlehorse.agents.recorded_values import decode
-from littlehorse.pydantic_ai._inner_agents import InnerSteps
 from littlehorse.pydantic_ai.approvals import Decisions, approval_request, check_edit
+from littlehorse.pydantic_ai.inner_agents import InnerSteps
 from littlehorse.pydantic_ai.recorded_calls import RecordedModel, RecordedToolset, encode_result
 from littlehorse.pydantic_ai.recorded_requests import RecordedRequests
 from littlehorse.pydantic_ai.run_changes import RunChanges

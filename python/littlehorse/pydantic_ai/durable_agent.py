@@ -21,10 +21,10 @@ from littlehorse.agents.agent_workflow import (
 )
 from littlehorse.agents.definition import AgentDefinition, require_name
 from littlehorse.agents.dependencies import Dependencies
-from littlehorse.pydantic_ai._inner_agents import wrap_agents
 from littlehorse.pydantic_ai.agent_function import agent_function
 from littlehorse.pydantic_ai.agent_tasks import AgentPass, AgentSettings
 from littlehorse.pydantic_ai.compat.agent_steps import AgentSteps
+from littlehorse.pydantic_ai.inner_agents import wrap_agents
 
 wrap_agents()
 

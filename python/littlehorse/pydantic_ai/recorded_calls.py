@@ -40,8 +40,8 @@ from pydantic_core import PydanticSerializationError, SchemaValidator, core_sche
 from littlehorse.agents.agent_workflow import AgentOptions, StepOptions
 from littlehorse.agents.recorded_values import decode, encode
 from littlehorse.agents.steps import Step, deadline_of, time_limit
-from littlehorse.pydantic_ai._inner_agents import InnerSteps, runs_in_thread
 from littlehorse.pydantic_ai.approvals import Decisions
+from littlehorse.pydantic_ai.inner_agents import InnerSteps, runs_in_thread
 from littlehorse.pydantic_ai.recorded_requests import RecordedRequests
 from littlehorse.pydantic_ai.run_changes import RunChanges
 from littlehorse.pydantic_ai.steps import TurnSteps

@@ -16,12 +16,12 @@ from typing import Any, NoReturn
 from pydantic_ai import RunContext, RunUsage, UserError
 from pydantic_ai.run import PendingMessage, PendingMessageQueue  # type: ignore[attr-defined]
 
-from littlehorse.agents._built_deps import BuiltDeps
-from littlehorse.agents._losses import report_losses
-from littlehorse.agents._renamed_fields import Renamed
+from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.journal import Record
+from littlehorse.agents.losses import report_losses
 from littlehorse.agents.recorded_values import decode, encode
+from littlehorse.agents.renamed_fields import Renamed
 from littlehorse.agents.state_changes import StateChanges
 from littlehorse.agents.steps import Steps
 from littlehorse.pydantic_ai.compaction_requests import encode_compaction, pending_compaction, restore_compaction

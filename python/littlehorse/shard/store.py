@@ -34,9 +34,9 @@ from rocksdict import (
     WriteOptions,
 )
 
-from littlehorse.shard._scratch import scratch_directory
 from littlehorse.shard.close_guard import CloseGuard
 from littlehorse.shard.durable import empty_drive_cache, sync_file
+from littlehorse.shard.scratch import scratch_directory
 from littlehorse.shard.store_errors import StoreDamaged, raise_store_error, write_stalled
 from littlehorse.shard.store_options import COMPACTION_BYTES_MAX, TABLES_PER_MERGE, is_flush_due, store_options
 from littlehorse.shard.table_check import verify_table
@@ -195,7 +195,7 @@ class TableBatch:
 
 
 class Store:
-    """Implements `littlehorse.server.ports.Store` in the directory `path`.
+    """Implements `littlehorse._server.ports.Store` in the directory `path`.
 
     The directory is created unless `read_only`. Then no file in it is written, except RocksDB's text log if `in_place`.
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from rocksdict import IngestExternalFileOptions, Options, Rdict
 
-from littlehorse.shard._scratch import scratch_directory
+from littlehorse.shard.scratch import scratch_directory
 from littlehorse.shard.store_errors import raise_store_error
 
 # What precedes the reason in RocksDB's text log.

@@ -10,9 +10,9 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.connection.debugger import is_debugged
-from littlehorse.connection.proxies import channel_options
-from littlehorse.connection.real_time import protect_deadlines
+from littlehorse._connection.debugger import is_debugged
+from littlehorse._connection.proxies import channel_options
+from littlehorse._connection.real_time import protect_deadlines
 
 _SERVICE = "/littlehorse.testing.Clock/"
 _DEBUGGER_PATIENCE_SECONDS = 3600

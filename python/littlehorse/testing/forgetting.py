@@ -7,16 +7,16 @@ from typing import Any
 import grpc
 
 from littlehorse import model
+from littlehorse._connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest, ListSchedulesRequest
+from littlehorse._connection.admin.client import AdminClient, calls_on, request_class, rpc_on
+from littlehorse._connection.admin.definition_owners_pb2 import Ownership
+from littlehorse._connection.admin.owners import Owners
+from littlehorse._connection.admin.signed_forms_pb2 import ExportSignaturesRequest
+from littlehorse._connection.proxies import channel_options
+from littlehorse._connection.reads import UNIMPLEMENTED, Call, all_results, ignoring
+from littlehorse._connection.real_time import protect_deadlines
 from littlehorse._operations.delete import delete_with_signatures
-from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest, ListSchedulesRequest
-from littlehorse.connection.admin.client import AdminClient, calls_on, request_class, rpc_on
-from littlehorse.connection.admin.definition_owners_pb2 import Ownership
-from littlehorse.connection.admin.owners import Owners
-from littlehorse.connection.admin.signed_forms_pb2 import ExportSignaturesRequest
-from littlehorse.connection.proxies import channel_options
-from littlehorse.connection.reads import UNIMPLEMENTED, Call, all_results, ignoring
-from littlehorse.connection.real_time import protect_deadlines
-from littlehorse.text.run_ids import run_id_of, run_name
+from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse.workflow import Workflow
 
 _CONCURRENT_CALLS = 100

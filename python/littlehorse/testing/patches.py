@@ -19,9 +19,9 @@ from types import FunctionType, ModuleType, NoneType
 from typing import Any, NamedTuple
 
 from littlehorse.durable import TaskDefinition
-from littlehorse.durable._mocks.replacements import task_behind, with_replacement
 from littlehorse.durable.declarations import declared
 from littlehorse.durable.discovery import location, task_below
+from littlehorse.durable.mocks.replacements import task_behind, with_replacement
 
 
 class _Name(NamedTuple):

@@ -42,7 +42,7 @@ def lh_server_of_session() -> Iterator[Server]:
 
 def set_environment(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """Makes all clients and workers use this server, until the monkeypatch is undone."""
-    from littlehorse.connection import redirection
+    from littlehorse._connection import redirection
 
     for name in client_variables():
         monkeypatch.delenv(name)

@@ -16,7 +16,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
-from littlehorse.connection.debugger import is_debugged
+from littlehorse._connection.debugger import is_debugged
 
 if TYPE_CHECKING:
     from littlehorse.durable.definitions import AnyDefinition
@@ -43,7 +43,7 @@ def _server_python() -> str:
     other = os.environ.get("LH_TESTING_PYTHON")
     if not other:
         try:
-            importlib.import_module("littlehorse.server")  # the package without the server says how to get it
+            importlib.import_module("littlehorse._server")  # the package without the server says how to get it
         except ImportError as error:
             way_out = "If another environment has the server, set LH_TESTING_PYTHON to the path of its `python`."
             raise ImportError(f"{error} {way_out}", name=error.name) from error
@@ -126,8 +126,8 @@ class Server:
     @contextmanager
     def redirect_clients(self) -> Iterator[None]:
         """Makes all clients and workers use this server during a `with` block, as the fixture `lh_server` does."""
-        from littlehorse.connection import redirection
-        from littlehorse.integrations import FAKE_DATES_MODULE
+        from littlehorse._connection import redirection
+        from littlehorse._values.libraries import FAKE_DATES_MODULE
 
         if FAKE_DATES_MODULE in sys.modules:  # an import under a frozen time would keep the fake classes in tables
             importlib.import_module("littlehorse.durable.deploying.deployment")
@@ -175,10 +175,10 @@ class Server:
 
     def _deploy(self, definitions: Iterable[object]) -> Deployment:
         from littlehorse.config import LHConfig
-        from littlehorse.durable._mocks.replacements import record_fakes, task_behind
         from littlehorse.durable.debugging import is_measured, without_shortcuts_if
         from littlehorse.durable.deploying.deployment import Deployment
         from littlehorse.durable.discovery import with_decorators
+        from littlehorse.durable.mocks.replacements import record_fakes, task_behind
         from littlehorse.testing.patches import variables_of_program
 
         record_fakes(variables_of_program())

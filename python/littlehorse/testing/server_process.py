@@ -24,4 +24,4 @@ def _end_with_parent(folder: str) -> None:
 if __name__ == "__main__":
     parent_thread = threading.Thread(target=_end_with_parent, args=(sys.argv.pop(1),), name="parent", daemon=True)
     parent_thread.start()
-    runpy.run_module("littlehorse.server", run_name="__main__", alter_sys=True)
+    runpy.run_module("littlehorse._server", run_name="__main__", alter_sys=True)

@@ -11,7 +11,7 @@ from datetime import datetime
 from types import TracebackType
 from typing import Any, Self
 
-from littlehorse.connection import real_time
+from littlehorse._connection import real_time
 from littlehorse.testing import clock, django_clock
 from littlehorse.worker import Workers
 from littlehorse.worker.step_workers import TaskFunctions

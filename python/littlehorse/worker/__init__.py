@@ -9,7 +9,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING
 
 import littlehorse.worker.settings as settings
-from littlehorse.compat.reexport import imported_name
+from littlehorse._compat.reexport import imported_name
 from littlehorse.worker.calling.hooks import TaskInfo
 from littlehorse.worker.connection import LHConnection
 from littlehorse.worker.context import CheckpointContext, WorkerContext

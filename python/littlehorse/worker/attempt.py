@@ -18,7 +18,7 @@ from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.worker.progress import ProgressSender, TaskProgressStream
 
 if TYPE_CHECKING:
-    from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
+    from littlehorse._connection.admin.worker_views_pb2 import DeliveredTask
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
 
 _log = Log("worker.connection", former="LHConnection")

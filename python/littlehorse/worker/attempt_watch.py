@@ -37,7 +37,7 @@ from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 
 if TYPE_CHECKING:
-    from littlehorse.connection.admin.admin_pb2 import WatchTaskAttemptRequest, WatchTaskAttemptResponse
+    from littlehorse._connection.admin.admin_pb2 import WatchTaskAttemptRequest, WatchTaskAttemptResponse
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
     from littlehorse.worker.session.worker_session import WorkerSession
 
@@ -236,7 +236,7 @@ class AttemptWatch:
 
     def _apply(self, attempt: RunningAttempt, sent: float, response: WatchTaskAttemptResponse) -> bool:
         """Applies the response to a request that was sent at this time. Returns whether the attempt is needed."""
-        from littlehorse.connection.admin.admin_pb2 import WatchTaskAttemptResponse
+        from littlehorse._connection.admin.admin_pb2 import WatchTaskAttemptResponse
 
         self._is_reachable, remaining = True, response.remaining_ms / 1000
         if response.state == WatchTaskAttemptResponse.STOPPED:
@@ -286,8 +286,8 @@ class AttemptWatch:
         return [self._server, *(server for server in self._others() if server != self._server)]
 
     async def _send(self, server: str, request: WatchTaskAttemptRequest, channel: str) -> WatchTaskAttemptResponse:
-        from littlehorse.connection.admin.admin_pb2 import WatchTaskAttemptResponse
-        from littlehorse.connection.admin.client import rpc_on
+        from littlehorse._connection.admin.admin_pb2 import WatchTaskAttemptResponse
+        from littlehorse._connection.admin.client import rpc_on
 
         timeout = request.wait_ms / 1000 + settings.WATCH_RESPONSE_SECONDS
         if server == self._server and self.session is not None and self.session.is_open:
@@ -299,7 +299,7 @@ class AttemptWatch:
 
 
 def _request(attempt: RunningAttempt, wait_ms: int) -> WatchTaskAttemptRequest:
-    from littlehorse.connection.admin.admin_pb2 import WatchTaskAttemptRequest
+    from littlehorse._connection.admin.admin_pb2 import WatchTaskAttemptRequest
 
     return WatchTaskAttemptRequest(
         task_run_id=attempt.task.task_run_id,

@@ -13,16 +13,16 @@ from functools import partial
 import grpc
 
 import littlehorse.worker.settings as settings
+from littlehorse._connection.admin.key_proofs import call_options
 from littlehorse.config import LHConfig, has_own_channels
-from littlehorse.connection.admin.key_proofs import call_options
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest, ScheduledTask
-from littlehorse.worker._compatibility.incompatible_tasks import IncompatibleTasks
-from littlehorse.worker._concurrency.slots import Slots
-from littlehorse.worker._problem_log import ProblemLog
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
+from littlehorse.worker.compatibility.incompatible_tasks import IncompatibleTasks
+from littlehorse.worker.concurrency.slots import Slots
 from littlehorse.worker.dispatcher import Dispatcher
+from littlehorse.worker.problem_log import ProblemLog
 from littlehorse.worker.session.transport import Transport
 from littlehorse.worker.session.worker_session import WorkerSession
 from littlehorse.worker.step_workers import for_workflow

@@ -19,19 +19,19 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 from google.protobuf.wrappers_pb2 import UInt64Value
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.admin.scheduled_time import local_time, scheduled_time_of
+from littlehorse._connection.admin.scheduled_time import local_time, scheduled_time_of
+from littlehorse._text.keys import Key
 from littlehorse.model.object_id_pb2 import CheckpointId, NodeRunId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import PutCheckpointRequest, PutCheckpointResponse, ScheduledTask
 from littlehorse.model.task_run_pb2 import Checkpoint, VarNameAndVal
 from littlehorse.model.type_definition_pb2 import VariableValue
-from littlehorse.text.keys import Key
-from littlehorse.worker._checkpoints import matching as checkpoints
-from littlehorse.worker._checkpoints import values as checkpoint_values
-from littlehorse.worker._checkpoints.matching import Call
-from littlehorse.worker._checkpoints.values import Label
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.calling.task_log import TaskLog
+from littlehorse.worker.checkpoints import matching as checkpoints
+from littlehorse.worker.checkpoints import values as checkpoint_values
+from littlehorse.worker.checkpoints.matching import Call
+from littlehorse.worker.checkpoints.values import Label
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 from littlehorse.worker.reports import ReportTooLarge, is_refused_for_its_size
 

@@ -33,12 +33,10 @@ from typing import TYPE_CHECKING
 import grpc
 
 import littlehorse.worker.settings as settings
+from littlehorse._connection.admin.worker_views_pb2 import TaskDelivery
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.worker_views_pb2 import TaskDelivery
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
-from littlehorse.worker._compatibility.incompatible_tasks import IncompatibleTasks
-from littlehorse.worker._concurrency.slots import PollStream, Slots
 from littlehorse.worker.attempt import Cancellation, RunningAttempt, undelivered_counts
 from littlehorse.worker.attempt_watch import AttemptWatch
 from littlehorse.worker.batching.batch import ReportBatch
@@ -50,6 +48,8 @@ from littlehorse.worker.calling.activations import (
     call_admin,
 )
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
+from littlehorse.worker.compatibility.incompatible_tasks import IncompatibleTasks
+from littlehorse.worker.concurrency.slots import PollStream, Slots
 from littlehorse.worker.execution import await_activation, await_preview, run_task
 from littlehorse.worker.hand_back import has_retries, report_of_cancelled
 from littlehorse.worker.progress import ProgressSender

@@ -23,7 +23,9 @@ from typing import TYPE_CHECKING, Any
 import grpc
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.trace_context import continue_trace, task_headers
+from littlehorse._connection.trace_context import continue_trace, task_headers
+from littlehorse._values.passing.saved_rows import ReceivedRows, current_rows
+from littlehorse._values.passing.sending import send_for_display
 from littlehorse.exceptions import LHTaskException as BusinessException
 from littlehorse.logs import Log, current_task
 from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
@@ -31,16 +33,14 @@ from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.model.task_run_pb2 import LHTaskException, VarNameAndVal
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.utils import sendable
-from littlehorse.values.passing.saved_rows import ReceivedRows, current_rows
-from littlehorse.values.passing.sending import send_for_display
-from littlehorse.worker._compatibility.expected_schemas import add_caught_names
-from littlehorse.worker._compatibility.unknown_members import lacks_member, require_deployed_function
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationCall, ActivationPreview, CallFailed, CannotExecute
 from littlehorse.worker.calling.exception_details import describe, masked_details
 from littlehorse.worker.calling.masked_texts import MaskedTexts, has_secret
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.calling.task_log import TaskLog, current_log
+from littlehorse.worker.compatibility.expected_schemas import add_caught_names
+from littlehorse.worker.compatibility.unknown_members import lacks_member, require_deployed_function
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.reports import ReportTooLarge, new_report, set_error, text_limit, truncate_text
 from littlehorse.worker.task import LHTask
@@ -208,7 +208,7 @@ async def _store_defaults(task: LHTask, scheduled: ScheduledTask, arguments: lis
         return
     if not values:
         return
-    from littlehorse.connection.admin.task_schema_pb2 import CompleteTaskInputsRequest  # most workers never need it
+    from littlehorse._connection.admin.task_schema_pb2 import CompleteTaskInputsRequest  # most workers never need it
 
     request = CompleteTaskInputsRequest(
         task_run_id=scheduled.task_run_id, attempt_number=scheduled.attempt_number, values=values

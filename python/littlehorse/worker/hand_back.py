@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 import grpc
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.admin.task_claims_pb2 import HandBackExtension
+from littlehorse._connection.admin.task_claims_pb2 import HandBackExtension
 from littlehorse.logs import Log
 from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
 from littlehorse.model.service_pb2 import ReportTaskRun

@@ -16,15 +16,15 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol
 import grpc
 
 import littlehorse.worker.settings as settings
+from littlehorse._connection.progress_numbers import after_restart
+from littlehorse._values.passing.sending import send_for_display
 from littlehorse.config import LHConfig
-from littlehorse.connection._progress_numbers import after_restart
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
-from littlehorse.values.passing.sending import send_for_display
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 
 if TYPE_CHECKING:
-    from littlehorse.connection.admin.admin_pb2 import TaskProgress
+    from littlehorse._connection.admin.admin_pb2 import TaskProgress
 
 _log = Log("worker", former="LHTaskWorker")
 
@@ -120,7 +120,7 @@ class ProgressSender:
 
     async def _send_batch(self) -> bool:
         """Sends the queued messages. Returns False if no server is available; the messages are then queued again."""
-        from littlehorse.connection.admin.admin_pb2 import ReportProgressRequest  # few tasks report progress
+        from littlehorse._connection.admin.admin_pb2 import ReportProgressRequest  # few tasks report progress
 
         request, until = ReportProgressRequest(), self._pushed
         batch, self._queue = self._queue, deque()
@@ -140,7 +140,7 @@ class ProgressSender:
         return True
 
     async def _report(self, server: str, request: Any) -> None:
-        from littlehorse.connection.admin.client import rpc_on
+        from littlehorse._connection.admin.client import rpc_on
 
         if server == self._server and self.session is not None and self.session.is_open:
             await self.session.call("progress", request.SerializeToString(), settings.PROGRESS_TIMEOUT_SECONDS)
@@ -182,7 +182,7 @@ class TaskProgressStream:
 
     def send(self, value: Any, fraction: float | None, *, is_for_ancestors: bool = False) -> None:
         """Queues a message. Raises ValueError for one without content, of more than 64 KiB or with a wrong fraction."""
-        from littlehorse.connection.admin.admin_pb2 import TaskProgress
+        from littlehorse._connection.admin.admin_pb2 import TaskProgress
 
         if value is None and fraction is None:
             raise ValueError("give a value or a fraction")

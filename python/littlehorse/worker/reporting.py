@@ -18,10 +18,10 @@ import littlehorse.worker.settings as settings
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ReportTaskRun
 from littlehorse.model.task_run_pb2 import TaskRun
-from littlehorse.worker._problem_log import describe
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 from littlehorse.worker.hand_back import limit_hand_backs
+from littlehorse.worker.problem_log import describe
 from littlehorse.worker.reports import ReportTooLarge, is_refused_for_its_size, without_result
 from littlehorse.worker.session.worker_session import SessionEnded, WorkerSession
 

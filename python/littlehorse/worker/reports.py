@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 import grpc
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.admin.worker_views_pb2 import EncodedReport
+from littlehorse._connection.admin.worker_views_pb2 import EncodedReport
+from littlehorse._text.truncation import truncate_text as truncate_text
+from littlehorse._values.compiled.wire import BYTES, VARINTS, tag
 from littlehorse.model.common_enums_pb2 import TASK_SUCCESS, LHErrorType, TaskStatus
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.model.task_run_pb2 import LHTaskError
-from littlehorse.text.truncation import truncate_text as truncate_text
-from littlehorse.values.compiled.wire import BYTES, VARINTS, tag
 
 if TYPE_CHECKING:
     from littlehorse.worker.attempt import RunningAttempt

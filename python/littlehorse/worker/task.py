@@ -9,7 +9,11 @@ from inspect import Parameter, Signature
 from types import NoneType
 from typing import Any
 
-from littlehorse.definitions.calls import BINDING_ANNOTATION, ArgumentBinding, Arguments
+from littlehorse._definitions.calls import BINDING_ANNOTATION, ArgumentBinding, Arguments
+from littlehorse._values.compiled import Writer, converter_for
+from littlehorse._values.notes.annotations import accepts_anything
+from littlehorse._values.notes.lazy_imports import allow_lazy_imports
+from littlehorse._values.passing.saved_rows import may_have_rows
 from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.logs import FAILURES
@@ -19,18 +23,14 @@ from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.utils import to_type, unwrap_annotation
-from littlehorse.values.compiled import Writer, converter_for
-from littlehorse.values.notes.annotations import accepts_anything
-from littlehorse.values.notes.lazy_imports import allow_lazy_imports
-from littlehorse.values.passing.saved_rows import may_have_rows
-from littlehorse.worker._compatibility.expected_schemas import OwnSchemas
-from littlehorse.worker._compatibility.written_calls import written_call
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.task_function import TaskFunction
 from littlehorse.worker.calling.task_log import collect_records
 from littlehorse.worker.calling.traits import traits_of
+from littlehorse.worker.compatibility.expected_schemas import OwnSchemas
+from littlehorse.worker.compatibility.written_calls import written_call
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_arguments import BoundValues, TaskArguments, in_order_of
 from littlehorse.worker.task_definition import (

@@ -18,7 +18,14 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import grpc
 
 import littlehorse.worker.settings as settings
-from littlehorse.definitions.calls import BINDING_INPUT, OMITTED, ArgumentBinding, is_omitted
+from littlehorse._definitions.calls import BINDING_INPUT, OMITTED, ArgumentBinding, is_omitted
+from littlehorse._text.definition_names import folded_name
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.converter import ValueMismatch
+from littlehorse._values.notes.annotations import full_codec_for
+from littlehorse._values.passing.conditions import has_conditions, require_conditions
+from littlehorse._values.passing.factories import with_varying_defaults
+from littlehorse._values.schemas.builder import is_completed_by_reader
 from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.logs import Log
 from littlehorse.model.common_wfspec_pb2 import VariableDef
@@ -26,17 +33,10 @@ from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.task_run_pb2 import VarNameAndVal
 from littlehorse.model.type_definition_pb2 import VariableValue
-from littlehorse.text.definition_names import folded_name
 from littlehorse.utils import extract_value
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.notes.annotations import full_codec_for
-from littlehorse.values.passing.conditions import has_conditions, require_conditions
-from littlehorse.values.passing.factories import with_varying_defaults
-from littlehorse.values.schemas.builder import is_completed_by_reader
-from littlehorse.worker._compatibility.written_calls import read_binding
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
+from littlehorse.worker.compatibility.written_calls import read_binding
 from littlehorse.worker.task_definition import input_name
 
 if TYPE_CHECKING:

@@ -13,16 +13,16 @@ from inspect import Parameter, Signature
 from types import NoneType, SimpleNamespace
 from typing import Annotated, Any, NamedTuple, get_args, get_origin, get_type_hints
 
-from littlehorse.definitions.calls import CallRules, as_omitted
+from littlehorse._definitions.calls import CallRules, as_omitted
+from littlehorse._values.converter.type_hints import has_type, type_definition
+from littlehorse._values.notes.annotations import accepts_anything, declared_type
+from littlehorse._values.passing.sending import default_value
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.common_wfspec_pb2 import VariableDef
 from littlehorse.model.service_pb2 import PutTaskDefRequest
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import ReturnType, TypeDefinition, VariableValue
 from littlehorse.utils import unwrap_annotation
-from littlehorse.values.converter.type_hints import has_type, type_definition
-from littlehorse.values.notes.annotations import accepts_anything, declared_type
-from littlehorse.values.passing.sending import default_value
 from littlehorse.worker.calling.traits import traits_of
 from littlehorse.worker.context import WorkerContext
 

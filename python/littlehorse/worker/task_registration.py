@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 import grpc
 
-from littlehorse.definitions.numbers import take_numbers, widened
+from littlehorse._definitions.numbers import take_numbers, widened
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableDef
 from littlehorse.model.object_id_pb2 import TaskDefId

@@ -19,14 +19,12 @@ from typing import Any
 import grpc
 
 import littlehorse.worker.settings as settings
+from littlehorse._connection.admin.key_proofs import call_options
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.key_proofs import call_options
 from littlehorse.logs import Log
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import RegisterTaskWorkerRequest, RegisterTaskWorkerResponse, ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
-from littlehorse.worker._concurrency.slots import Slots
-from littlehorse.worker._problem_log import ProblemLog, describe
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.blocked_loop import detect_blocking
 from littlehorse.worker.calling.event_loop import contain_exits, require_real_threads
@@ -34,9 +32,11 @@ from littlehorse.worker.calling.forks import isolate_forks
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
 from littlehorse.worker.calling.overruns import stuck_activations
 from littlehorse.worker.calling.task_threads import stuck_calls
+from littlehorse.worker.concurrency.slots import Slots
 from littlehorse.worker.connection import LHConnection
 from littlehorse.worker.failover import first_response
 from littlehorse.worker.health import LHLivenessController, LHTaskWorkerHealth, TaskWorkerHealthReason
+from littlehorse.worker.problem_log import ProblemLog, describe
 from littlehorse.worker.step_workers import for_workflow
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.task_registration import register_task_def

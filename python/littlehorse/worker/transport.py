@@ -8,9 +8,9 @@ from typing import Any, Self
 import grpc
 
 import littlehorse.worker.settings as settings
+from littlehorse._connection.proxies import proxy_of
+from littlehorse._connection.trust_roots import trusted_roots
 from littlehorse.config import LHConfig, has_own_channels, has_own_credentials
-from littlehorse.connection.proxies import proxy_of
-from littlehorse.connection.trust_roots import trusted_roots
 from littlehorse.logs import Log
 
 _log = Log("worker.connection", former="LHConnection")

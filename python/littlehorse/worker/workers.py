@@ -15,10 +15,9 @@ from types import TracebackType
 from typing import Any, Protocol, Self
 
 import littlehorse.worker.settings as settings
+from littlehorse._definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.config import NUM_WORKER_THREADS, LHConfig
-from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.logs import Log
-from littlehorse.worker._concurrency.total_limit import TOTAL_CONCURRENCY_DEFAULT, TotalLimit
 from littlehorse.worker.attempt import failure_counts
 from littlehorse.worker.calling.event_loop import require_real_threads
 from littlehorse.worker.calling.heartbeat_timeout import (
@@ -29,6 +28,7 @@ from littlehorse.worker.calling.heartbeat_timeout import (
 from littlehorse.worker.calling.hooks import Hook, check_hooks, check_manager_function
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.traits import traits_of
+from littlehorse.worker.concurrency.total_limit import TOTAL_CONCURRENCY_DEFAULT, TotalLimit
 from littlehorse.worker.health import LHTaskWorkerHealth, TaskWorkerHealthReason
 from littlehorse.worker.serving.former_children import FormerChildren
 from littlehorse.worker.serving.load import ConcurrencyWatch, FunctionLoad

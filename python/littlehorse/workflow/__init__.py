@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from littlehorse.compat.reexport import imported_name
+from littlehorse._compat.reexport import imported_name
 from littlehorse.workflow.child_threads import SpawnedThread, SpawnedThreads, WaitForThreadsNodeOutput
 from littlehorse.workflow.control_flow import WorkflowIfStatement
 from littlehorse.workflow.events import (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, cast
 
-from littlehorse.definitions.spec_extensions import FAILURE_VARIABLE, RAISE
+from littlehorse._definitions.spec_extensions import FAILURE_VARIABLE, RAISE
 from littlehorse.model.common_enums_pb2 import LHErrorType, VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableMutationType
 from littlehorse.model.wf_spec_pb2 import (

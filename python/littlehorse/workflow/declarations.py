@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from littlehorse._values.converter.type_hints import type_definition
 from littlehorse.exceptions import SerdeException
 from littlehorse.lh_struct import get_struct_def_name
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableMutationType
 from littlehorse.model.type_definition_pb2 import Comparator, InlineArrayDef, InlineMapDef, TypeDefinition
-from littlehorse.values.converter.type_hints import type_definition
 from littlehorse.workflow.expressions import ComparatorExpression, LHExpression, LHFormatString
 from littlehorse.workflow.thread_graph import ThreadGraph
 from littlehorse.workflow.variables import WfRunVariable

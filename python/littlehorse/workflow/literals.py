@@ -14,11 +14,11 @@ from contextvars import ContextVar
 from enum import Enum
 from typing import Any
 
+from littlehorse._values.converter.type_hints import to_typed_value
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.utils import to_variable_value, with_escaped_json
-from littlehorse.values.converter.type_hints import to_typed_value
 
 _descriptions: ContextVar[list[str] | None] = ContextVar("described", default=None)
 """Descriptions of runtime values that `str` has returned while the present workflow is built; None at other times."""

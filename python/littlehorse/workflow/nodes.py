@@ -7,8 +7,8 @@ from enum import Enum
 from types import FrameType
 from typing import Any, cast
 
-from littlehorse.connection.admin.admin_pb2 import SourceNode
-from littlehorse.definitions.workflow_source import shown_path
+from littlehorse._connection.admin.admin_pb2 import SourceNode
+from littlehorse._definitions.workflow_source import shown_path
 from littlehorse.model.common_wfspec_pb2 import TaskNode
 from littlehorse.model.object_id_pb2 import ExternalEventDefId
 from littlehorse.model.wf_spec_pb2 import (

@@ -11,11 +11,11 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from littlehorse._values.converter.type_hints import to_typed_value
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableMutationType
 from littlehorse.model.type_definition_pb2 import Comparator, TypeDefinition
 from littlehorse.utils import VARIABLE_TYPE_TO_TYPE_MAP, with_escaped_json
-from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.workflow.literals import RuntimeValue, literal, value_case
 from littlehorse.workflow.truth import decides_nothing
 

@@ -16,13 +16,13 @@ import grpc
 from google.protobuf.message import Message
 
 from littlehorse import lh_struct
+from littlehorse._definitions.retention import require_failed_retention
+from littlehorse._definitions.retry_policy import NEEDS_UPGRADE, has_extended_policy
+from littlehorse._definitions.spec_extensions import PYTHON_RULES
+from littlehorse._definitions.spec_schemas import choose_rules_of_agent, is_present_agent
+from littlehorse._definitions.workflow_release import RELEASE_SETTING, is_outdated, release_of, set_release
+from littlehorse._definitions.workflow_source import put_source
 from littlehorse.config import LHConfig
-from littlehorse.definitions.retention import require_failed_retention
-from littlehorse.definitions.retry_policy import NEEDS_UPGRADE, has_extended_policy
-from littlehorse.definitions.spec_extensions import PYTHON_RULES
-from littlehorse.definitions.spec_schemas import choose_rules_of_agent, is_present_agent
-from littlehorse.definitions.workflow_release import RELEASE_SETTING, is_outdated, release_of, set_release
-from littlehorse.definitions.workflow_source import put_source
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.external_event_pb2 import CorrelatedEventConfig
 from littlehorse.model.object_id_pb2 import WfSpecId

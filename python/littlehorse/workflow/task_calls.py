@@ -7,10 +7,10 @@ from inspect import Parameter
 from types import NoneType
 from typing import Annotated, Any, NamedTuple, get_args, get_origin
 
+from littlehorse._values.converter.type_hints import has_type, value_writer
 from littlehorse.model.common_wfspec_pb2 import VariableAssignment, VariableDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.utils import with_escaped_json
-from littlehorse.values.converter.type_hints import has_type, value_writer
 from littlehorse.worker.task_definition import (
     DeclaredTask,
     function_name,

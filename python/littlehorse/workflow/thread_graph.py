@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, cast
 
-from littlehorse.connection.admin.admin_pb2 import SourceThread
+from littlehorse._connection.admin.admin_pb2 import SourceThread
 from littlehorse.model.common_wfspec_pb2 import VariableAssignment, VariableMutation, VariableMutationType
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.model.wf_spec_pb2 import (

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from littlehorse._values.converter.type_hints import to_typed_value
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import LHPath, VariableAssignment, VariableDef, VariableMutationType
 from littlehorse.model.object_id_pb2 import StructDefId
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.model.wf_spec_pb2 import JsonIndex, ThreadVarDef, WfRunVariableAccessLevel
 from littlehorse.utils import with_escaped_json
-from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.workflow.expressions import LHExpression, Operand, primitive, to_json
 from littlehorse.workflow.literals import literal, require_fixed, require_text, track_description, value_case
 from littlehorse.workflow.operators import unsupported

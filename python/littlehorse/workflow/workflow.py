@@ -7,8 +7,8 @@ import logging
 from pathlib import Path
 from typing import Any
 
-from littlehorse.connection.admin.admin_pb2 import WfSpecSource
-from littlehorse.definitions.workflow_release import checked_release, release_of_environment, set_release
+from littlehorse._connection.admin.admin_pb2 import WfSpecSource
+from littlehorse._definitions.workflow_release import checked_release, release_of_environment, set_release
 from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy
 from littlehorse.model.service_pb2 import AllowedUpdateType, PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import ThreadSpec, WfSpec, WorkflowRetentionPolicy

@@ -124,7 +124,7 @@ fn format(now: SystemTime, level: &str, message: &str, as_json: bool) -> String 
 mod tests {
     use super::*;
 
-    /// Both forms are those of `littlehorse.server.monitoring.log` in Python.
+    /// Both forms are those of `littlehorse._server.monitoring.log` in Python.
     #[test]
     fn a_line_has_time_level_and_logger() {
         let now = UNIX_EPOCH + Duration::from_millis(1_800_000_000_042);

@@ -1,6 +1,6 @@
 //! Defines the names by which a WfSpec requests behaviour that the contract lacks (03 section 13).
 //!
-//! `python/littlehorse/definitions/spec_extensions.py` has the same names.
+//! `python/littlehorse/_definitions/spec_extensions.py` has the same names.
 //!
 //! A *mark* is a failure handler whose failure name is a constant such as [`AWAITED`]. It handles nothing, and only
 //! attaches a flag to its node, for which the contract has no field.

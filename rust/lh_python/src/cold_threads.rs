@@ -56,7 +56,7 @@ struct ColdQueues {
 const SERVER_CALL_THREADS: usize = 4;
 
 impl ColdThreads {
-    /// Starts the threads for this handler (`littlehorse.server.ports.ColdHandler`): half of `count` for each queue.
+    /// Starts the threads for this handler (`littlehorse._server.ports.ColdHandler`): half of `count` for each queue.
     pub fn start(count: usize, handler: Py<PyAny>) -> io::Result<Self> {
         let handler = Arc::new(handler);
         let mut threads = Vec::with_capacity(count);

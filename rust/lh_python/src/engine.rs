@@ -195,7 +195,7 @@ fn python_store(store: Py<PyAny>) -> Arc<dyn Store> {
     Arc::new(PythonStore::new(store))
 }
 
-/// Converts a record to a `littlehorse.server.ports.AuditRecord`.
+/// Converts a record to a `littlehorse._server.ports.AuditRecord`.
 fn audit_record<'py>(py: Python<'py>, record: &AuditRecord) -> PyResult<Bound<'py, PyDict>> {
     let (event, caller) = (&record.event, &record.event.caller);
     let row = PyDict::new(py);

@@ -12,7 +12,7 @@ use lh_core::{
 };
 
 /// Module of the exception that carries a status from a cold handler to the frontend.
-const ERRORS_MODULE: &str = "littlehorse.server.errors";
+const ERRORS_MODULE: &str = "littlehorse._server.errors";
 
 pyo3::import_exception!(littlehorse.shard.store_errors, DataDamaged);
 

@@ -11,7 +11,7 @@ use lh_core::ports::{GroupStatus, MemberChange, supported_machine_version};
 use crate::named_tuples::{NamedTuple, named_tuple};
 
 /// Module of Python's `GroupStatus` and `PeerProgress`.
-const GROUPS: &str = "littlehorse.server.cluster.membership.groups";
+const GROUPS: &str = "littlehorse._server.cluster.membership.groups";
 
 /// Returns the latest machine version that this program supports; see `lh_machine::MachineVersion`.
 #[pyfunction]

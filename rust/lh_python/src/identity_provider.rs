@@ -19,7 +19,7 @@ use crate::errors;
 /// Maximum number of concurrent requests: each uses a thread, and the provider has other clients, too.
 const CONCURRENT_REQUESTS_MAX: usize = 16;
 
-/// A function of Python that returns the owner of a token (`littlehorse.server.ports.IdentityProvider`).
+/// A function of Python that returns the owner of a token (`littlehorse._server.ports.IdentityProvider`).
 pub struct PythonIdentityProvider {
     introspect: Arc<Py<PyAny>>,
     permits: Arc<Semaphore>,
@@ -47,7 +47,7 @@ impl IdentityProvider for PythonIdentityProvider {
     }
 }
 
-/// The fields of `littlehorse.server.ports.TokenOwner`.
+/// The fields of `littlehorse._server.ports.TokenOwner`.
 #[derive(FromPyObject)]
 struct OwnerFields {
     name: String,

@@ -135,7 +135,7 @@ pub fn copy_log(
     result.map_err(errors::start_error)
 }
 
-/// The fields of `littlehorse.server._engine_values.ArchivedLog`.
+/// The fields of `littlehorse._server.engine_values.ArchivedLog`.
 #[derive(FromPyObject)]
 pub struct ArchivedLog {
     directory: PathBuf,

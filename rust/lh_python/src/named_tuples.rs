@@ -11,7 +11,7 @@ use pyo3::{
 };
 
 /// Module of the classes that have no other home.
-pub const ENGINE_VALUES: &str = "littlehorse.server._engine_values";
+pub const ENGINE_VALUES: &str = "littlehorse._server.engine_values";
 
 /// An instance of a `NamedTuple`.
 pub type NamedTuple<'py> = Bound<'py, PyTuple>;

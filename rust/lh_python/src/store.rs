@@ -27,7 +27,7 @@ const BYTES_PER_GIL_RELEASE: usize = 1 << 20;
 /// An entry of a store: key and value.
 type Entry = (Vec<u8>, Vec<u8>);
 
-/// A store behind the interface `littlehorse.server.ports.Store`.
+/// A store behind the interface `littlehorse._server.ports.Store`.
 pub struct PythonStore {
     store: Py<PyAny>,
 }

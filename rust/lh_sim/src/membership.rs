@@ -1,5 +1,5 @@
 //! Adds servers to a cluster and removes others while it works. It chooses the next step of a group as real leaders do
-//! (`python/littlehorse/server/cluster/membership/group_plan.py`): each leader handles its own group.
+//! (`python/littlehorse/_server/cluster/membership/group_plan.py`): each leader handles its own group.
 //!
 //! [`MembershipDriver`] lists the servers that the cluster should have in `servers`. `join` and `remove` edit that
 //! list, and call `wait_until`, which sends each leader the `next_step` of its group until all groups match the list. A

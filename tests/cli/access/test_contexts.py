@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.cli.access.sources import Contexts
+from littlehorse._cli.access.sources import Contexts
 from littlehorse.model import Principal, PrincipalId, TaskDef, WfSpec
 from tests.cli.conftest import CannedServer, Result
 

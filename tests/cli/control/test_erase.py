@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     CorrelatedEventConfig,
     LHStatus,
@@ -17,7 +18,6 @@ from littlehorse.model import (
     PutExternalEventDefRequest,
     ScheduleWfRequest,
 )
-from littlehorse.text.run_ids import run_name
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
 from tests.cli.conftest import Result

@@ -14,17 +14,17 @@ import grpc
 import pytest
 
 from littlehorse import create_struct_def, model
-from littlehorse.cli.main import main
-from littlehorse.connection.admin import admin_pb2 as admin
+from littlehorse._cli.main import main
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._text.run_ids import run_name
 from littlehorse.lh_struct import lh_struct_def
 from littlehorse.model import ERROR, VariableValue, WfRun, WfRunId
-from littlehorse.text.run_ids import run_name
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import WorkflowThread
 from tests.faults.data_dirs import files_with
-from tests.security.readable_data import Call, caller_on, readable_data, rpcs_with
 from tests.server.notifications.receiver import receiver
+from tests.server.security.readable_data import Call, caller_on, readable_data, rpcs_with
 from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 # Random letters: LZ4 cannot shorten their first occurrence in a block of a table. Causes of failures omit digits.

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from littlehorse._text.run_ids import run_name
 from littlehorse.model import LHStatus, WfRun
-from littlehorse.text.run_ids import run_name
 from littlehorse.workflow import SpawnedThreads, WorkflowThread
 from tests.cli.test_life_of_a_run import Lh, check_refused, done
 from tests.support.driver import Client, EventLoopThread

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.conftest import Result
-from tests.sdk.worker.operating.test_work_command import lh_work
+from tests.worker.operating.test_work_command import lh_work
 
 Lh = Callable[[str], Result]
 

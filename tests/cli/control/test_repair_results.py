@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.cli.conftest import Result
-from tests.sdk.worker.operating.test_work_command import lh_work
 from tests.support.driver import eventually
+from tests.worker.operating.test_work_command import lh_work
 
 Lh = Callable[[str], Result]
 
@@ -95,7 +95,7 @@ def test_the_result_is_that_of_the_step(
     bank: Lh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, workflow: str, notes: int
 ) -> None:
     """07/E-1457. A run is not rescued while its step is open, but it is before it has ended."""
-    monkeypatch.setattr("littlehorse.cli.commands.many_runs.repair.TRIAL_SECONDS", 0)
+    monkeypatch.setattr("littlehorse._cli.commands.many_runs.repair.TRIAL_SECONDS", 0)
     run = f"{workflow}-{notes}"
     assert bank(f"runs start {workflow} --id {run} --var notes={notes} --wait").exit_code == 1
     hold = tmp_path / "hold-charge"

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Client
 from littlehorse.durable import task, workflow
 from littlehorse.testing import Server

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from littlehorse.cli.display.output import FieldList, Table
-from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.values import parse_time, parse_value, parse_wf_run_id, value_text
+from littlehorse._cli.display.output import FieldList, Table
+from littlehorse._cli.errors import CliError
+from littlehorse._cli.input.values import parse_time, parse_value, parse_wf_run_id, value_text
+from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     Array,
     InlineStruct,
@@ -19,7 +20,6 @@ from littlehorse.model import (
     VariableValue,
     WfRunId,
 )
-from littlehorse.text.run_ids import run_name
 
 
 def test_columns_are_aligned_and_cells_are_one_line() -> None:

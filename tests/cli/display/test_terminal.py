@@ -9,11 +9,11 @@ import re
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.cli.display.output import CommandResult, FieldList, Table, print_result, to_json
+from littlehorse._cli.display.output import CommandResult, FieldList, Table, print_result, to_json
+from littlehorse._runs.display.terminal import Screen, columns, one_line, problem, status, visible, wrap
+from littlehorse._runs.display.tree import Branch
+from littlehorse._values.readers.durations import after, duration_text
 from littlehorse.model import TenantId
-from littlehorse.runs.display.terminal import Screen, columns, one_line, problem, status, visible, wrap
-from littlehorse.runs.display.tree import Branch
-from littlehorse.values.readers.durations import after, duration_text
 
 EVIL = "\x1b[2J\x1b]0;owned\x07 \x9b31m \u202egnp.exe \r\x00\ud800"
 OBEYED = re.compile(r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 # Each call is a process of its own, as each command of `lh` is.
-PRINT_FEE = "import sys; from littlehorse.cli.user_code import import_source; print(import_source(sys.argv[1]).FEE)"
+PRINT_FEE = "import sys; from littlehorse._cli.user_code import import_source; print(import_source(sys.argv[1]).FEE)"
 
 
 def imported_fee(folder: Path, source: str) -> str:

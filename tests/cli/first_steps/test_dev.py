@@ -18,14 +18,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from littlehorse.cli.commands._work import dev
+from littlehorse._cli.commands.work import dev
 from tests.cli.conftest import Result
-from tests.sdk.worker.operating.test_work_command import lh_work
-from tests.sdk.worker.runs import children_of, has_ended
 from tests.support.driver import DEADLINE_SECONDS, eventually
+from tests.worker.operating.test_work_command import lh_work
+from tests.worker.runs import children_of, has_ended
 
 Lh = Callable[[str], Result]
-COMMAND = [sys.executable, "-m", "littlehorse.cli.main", "dev", "shop.py", "--dashboard=127.0.0.1:0"]
+COMMAND = [sys.executable, "-m", "littlehorse._cli.main", "dev", "shop.py", "--dashboard=127.0.0.1:0"]
 SOURCE = """
 from littlehorse.durable import task, workflow
 

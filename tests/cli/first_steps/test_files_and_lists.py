@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.cli.commands.runs import newest
-from littlehorse.cli.input import json_file
+from littlehorse._cli.commands.runs import newest
+from littlehorse._cli.input import json_file
 from tests.cli.conftest import Result
-from tests.sdk.worker.operating.test_work_command import lh_work
 from tests.support.driver import eventually
+from tests.worker.operating.test_work_command import lh_work
 
 Lh = Callable[[str], Result]
 

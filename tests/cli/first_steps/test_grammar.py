@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from littlehorse.cli import grammar
-from littlehorse.cli.command_table import build_parser
-from littlehorse.cli.parser import Parser
+from littlehorse._cli import grammar
+from littlehorse._cli.command_table import build_parser
+from littlehorse._cli.parser import Parser
 from littlehorse.model import ERROR, HALTED, WfRunIdList
 from tests.cli.conftest import CannedServer, Result
 
@@ -102,6 +102,6 @@ def test_a_closed_pipe_is_no_error() -> None:
     reader, writer = os.pipe()
     os.close(reader)
     with os.fdopen(writer) as pipe:
-        command = [sys.executable, "-m", "littlehorse.cli.main", "completion", "zsh"]
+        command = [sys.executable, "-m", "littlehorse._cli.main", "completion", "zsh"]
         done = subprocess.run(command, stdout=pipe, stderr=subprocess.PIPE, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")

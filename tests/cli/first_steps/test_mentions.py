@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.cli import grammar
-from littlehorse.cli.command_table import build_parser
-from littlehorse.cli.parser import Parser
+from littlehorse._cli import grammar
+from littlehorse._cli.command_table import build_parser
+from littlehorse._cli.parser import Parser
 
 ROOT = Path(__file__).resolve().parents[3]
 # The rest of a command ends at a quotation mark of Markdown, a comment, a pipe, or the end of a clause.

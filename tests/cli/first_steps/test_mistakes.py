@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.cli.display.value_pairs import value_pair
+from littlehorse._cli.display.value_pairs import value_pair
+from littlehorse._web.dashboard.json_view import to_json_value
 from littlehorse.model import Array, VariableValue
-from littlehorse.web.dashboard.json_view import to_json_value
 from tests.cli.conftest import Result
-from tests.sdk.worker.operating.test_work_command import lh_work
 from tests.support.driver import LH
+from tests.worker.operating.test_work_command import lh_work
 
 Lh = Callable[[str], Result]
 

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from littlehorse.cli.commands.runs import reverse_search
-from littlehorse.cli.errors import CliError
+from littlehorse._cli.commands.runs import reverse_search
+from littlehorse._cli.errors import CliError
 from littlehorse.model import SearchWfRunRequest, WfRunId, WfRunIdList
 
 

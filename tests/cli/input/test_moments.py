@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.values.readers.timestamps import earliest, latest, parse_time, time_text
+from littlehorse._values.readers.timestamps import earliest, latest, parse_time, time_text
 
 SetZone = Callable[[str], None]
 

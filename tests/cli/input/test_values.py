@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.values import parse_value
+from littlehorse._cli.errors import CliError
+from littlehorse._cli.input.values import parse_value
 from littlehorse.model import (
     Array,
     InlineArrayDef,

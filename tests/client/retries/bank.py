@@ -3,8 +3,8 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
+from littlehorse._connection.admin.task_queue_pb2 import FailingTask, ListFailingTasksRequest
 from littlehorse.client import Client
-from littlehorse.connection.admin.task_queue_pb2 import FailingTask, ListFailingTasksRequest
 from littlehorse.durable import Backoff, task, workflow
 from littlehorse.model import TASK_PENDING, SearchTaskRunRequest
 

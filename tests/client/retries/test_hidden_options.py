@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.commands._deployed.deploy import listed_tasks
-from littlehorse.client._starts.job_call import JobCall
+from littlehorse._cli.commands.deployed.deploy import listed_tasks
+from littlehorse.client.starts.job_call import JobCall
 from littlehorse.durable import task
 from littlehorse.model import TaskDef
 from littlehorse.worker import Workers

@@ -8,7 +8,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import AsyncClient, Client
 from littlehorse.config import LHConfig
 from littlehorse.durable import Backoff, deploy, task

@@ -10,15 +10,15 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.task_queue_pb2 import RetryTaskNowRequest, RetryWfRunNowRequest
 from littlehorse.client import Client, InvalidRequest, NotFound
-from littlehorse.connection.admin.task_queue_pb2 import RetryTaskNowRequest, RetryWfRunNowRequest
 from littlehorse.durable import Backoff, deploy, workflow
 from littlehorse.testing import Server, until
 from littlehorse.testing.workers import ReadyWorkers
 from littlehorse.worker.workers import functions_of
 from tests.client.retries.bank import CARD, SECONDS, bank, charge, failing_tasks, payment, pending_charges, subscription
-from tests.cluster.servers import Cluster, fetch_probe
+from tests.server.cluster.live.servers import Cluster, fetch_probe
 from tests.support.driver import ServerProcess
 from tests.support.ports import free_port
 
@@ -153,9 +153,9 @@ def connect(address: str, monkeypatch: pytest.MonkeyPatch) -> Client:
 
 SMALL_BOUNDS = """
 import sys
-from littlehorse.cli.main import main
-from littlehorse.server.rpc.runs import retries
-from littlehorse.server.search import failing_tasks
+from littlehorse._cli.main import main
+from littlehorse._server.rpc.runs import retries
+from littlehorse._server.search import failing_tasks
 
 retries.EXAMINED_PER_CALL = 3
 failing_tasks.COUNTED_CALLS_MAX = 6

@@ -9,11 +9,11 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse._runs.story import wait_reasons
 from littlehorse.client import AsyncClient, ClientError
 from littlehorse.client.asynchronous.sending import adapt_to_waiters
 from littlehorse.durable import on, receive, task, workflow
 from littlehorse.model import CorrelatedEventId, VariableValue
-from littlehorse.runs.story import wait_reasons
 from littlehorse.testing import Server, async_until
 
 outages = [1]

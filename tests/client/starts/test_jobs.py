@@ -33,7 +33,7 @@ from littlehorse.testing import Server, async_until
 from littlehorse.worker import LHType, WorkerContext, Workers, task_definition
 from littlehorse.workflow import Workflow
 from tests.client.loop import with_client
-from tests.sdk.random_types import is_same, sample
+from tests.values.random_types import is_same, sample
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 

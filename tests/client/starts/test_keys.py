@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from littlehorse._text.run_ids import run_id_of
 from littlehorse.client.keys import LONGEST_KEPT, id_of_key, new_run_id, user_task_id_of
 from littlehorse.model import UserTaskRunId, WfRunId
-from littlehorse.text.run_ids import run_id_of
 
 VALID = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?")  # 03/E-101
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Run
 from littlehorse.durable import current_run, on_request, receive, send_event, task, workflow
 from tests.durable.waiting_server import Site, site_with

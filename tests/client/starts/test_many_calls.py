@@ -19,7 +19,7 @@ from littlehorse.client.synchronous.bulk_start import BATCH_BYTES
 from littlehorse.client_interceptors import STATUS_DETAILS_HEADER
 from littlehorse.config import LHConfig
 from littlehorse.model import LittleHorseServicer, RunWfRequest, WfRun, WfSpec, add_LittleHorseServicer_to_server
-from tests.sdk.fake_server import RETRY_SOON
+from tests.worker.fake_server import RETRY_SOON
 
 SECONDS = 60
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from littlehorse import create_external_event_def, create_workflow_spec
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import AsyncClient, Client, Conflict, InvalidRequest, Limit, NotFound, Run, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import on, receive, send_event, task, workflow

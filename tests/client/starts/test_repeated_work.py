@@ -12,12 +12,12 @@ from unittest import mock
 import pytest
 from pydantic import AfterValidator
 
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.schemas import schema_of
 from littlehorse.client import AsyncClient, InvalidRequest, other_versions
-from littlehorse.client._starts import workflow_call
+from littlehorse.client.starts import workflow_call
 from littlehorse.durable import workflow
 from littlehorse.model import VariableValue, WfSpec
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.schemas import schema_of
 from tests.client.starts.test_many_calls import FakeServer
 
 

@@ -112,7 +112,7 @@ class ClientByName(TypedClient):
     @contextmanager
     def _client(self) -> Iterator[Client]:
         # This process has imported the tasks for the oracle.
-        with patch("littlehorse.client._starts.job_call.known_task", return_value=None), super()._client() as client:
+        with patch("littlehorse.client.starts.job_call.known_task", return_value=None), super()._client() as client:
             yield client
 
     def _value(self, claim: Sample) -> object:

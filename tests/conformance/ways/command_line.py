@@ -8,7 +8,7 @@ import os
 from contextlib import redirect_stderr, redirect_stdout
 from unittest.mock import patch
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from tests.conformance.program.ledger import fields_in_json
 from tests.conformance.releases import Release
 from tests.conformance.samples import Fields, Sample, to_json

@@ -8,12 +8,12 @@ from contextlib import closing, contextmanager
 
 import mcp
 
+from littlehorse._mcp.server import WorkflowServer
+from littlehorse._text.keys import id_of_key
 from littlehorse.client import Client, ClientError, RunFailed
-from littlehorse.mcp_server.server import WorkflowServer
 from littlehorse.outbox import OutboxWriter
 from littlehorse.outbox.message import Message
 from littlehorse.outbox.sender import Sender
-from littlehorse.text.keys import id_of_key
 from tests.conformance.program.ledger import fields_in_json
 from tests.conformance.releases import Release
 from tests.conformance.samples import Fields, Sample, to_json

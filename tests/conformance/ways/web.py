@@ -15,12 +15,12 @@ import httpx
 import standardwebhooks
 from google.protobuf.json_format import MessageToDict
 
-from littlehorse.text.run_ids import run_id_of
-from littlehorse.web.dashboard.pages import DashboardApi, Viewer
-from littlehorse.web.dashboard.response import RequestError
-from littlehorse.web.dashboard.server_client import ServerClient, ServerTarget
-from littlehorse.web.in_process import serve_with
-from littlehorse.web_settings.process import WebSettings
+from littlehorse._text.run_ids import run_id_of
+from littlehorse._web.dashboard.pages import DashboardApi, Viewer
+from littlehorse._web.dashboard.response import RequestError
+from littlehorse._web.dashboard.server_client import ServerClient, ServerTarget
+from littlehorse._web.in_process import serve_with
+from littlehorse._web.settings.process import WebSettings
 from tests.conformance.program.ledger import fields_in_json
 from tests.conformance.releases import Release
 from tests.conformance.samples import Fields, Sample

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from littlehorse.connection.admin.admin_pb2 import (
+from littlehorse._connection.admin.admin_pb2 import (
     SERVER_MEMBER,
     ClusterServer,
     ClusterStatusResponse,
@@ -13,7 +13,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     ServerHealth,
     ShardStatus,
 )
-from littlehorse.connection.admin.cluster_view import ClusterView
+from littlehorse._connection.admin.cluster_view import ClusterView
 
 
 def member(number: int, **fields: Any) -> ClusterServer:

@@ -20,8 +20,8 @@ from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.struct_pb2 import Struct
 from google.protobuf.wrappers_pb2 import BytesValue
 
-from littlehorse.connection.admin import admin_pb2 as admin
-from littlehorse.connection.admin.client import SERVICE
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._connection.admin.client import SERVICE
 from littlehorse.model import (
     LHStatus,
     ListTaskMetricsRequest,
@@ -32,7 +32,7 @@ from littlehorse.model import (
     SearchWfRunRequest,
 )
 from littlehorse.workflow import WorkflowThread
-from tests.security.test_every_rpc import WATCH_RPCS
+from tests.server.security.test_every_rpc import WATCH_RPCS
 from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 TYPED, STRUCT = "/lhadmin.Admin/", "/littlehorse.admin.Admin/"

@@ -13,8 +13,8 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.struct_pb2 import Struct
 from google.protobuf.wrappers_pb2 import BytesValue
 
-from littlehorse.connection.admin import admin_pb2 as admin
-from littlehorse.connection.admin.client import AdminClient
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._connection.admin.client import AdminClient
 
 STRUCT_PATH = "/littlehorse.admin.Admin/"
 

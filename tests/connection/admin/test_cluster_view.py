@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import (
+from littlehorse._connection.admin.admin_pb2 import (
     SERVER_DRAINING,
     SERVER_JOINING,
     SERVER_LEAVING,
@@ -17,14 +17,14 @@ from littlehorse.connection.admin.admin_pb2 import (
     ServerHealth,
     ShardStatus,
 )
-from littlehorse.connection.admin.cluster_advice import (
+from littlehorse._connection.admin.cluster_advice import (
     advice,
     removal_obstacle,
     reported_problems,
     server_state,
     summary,
 )
-from littlehorse.connection.admin.cluster_view import ClusterView
+from littlehorse._connection.admin.cluster_view import ClusterView
 from tests.connection.admin.statuses import group, member, peers, view
 
 

@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse.connection.admin import admin_pb2 as admin
-from littlehorse.connection.admin.admin_pb2 import ServerHealth
-from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.cluster_pb2 import ServerEntry
-from littlehorse.server.internal.record_pb2 import Changes
-from littlehorse.server.rpc.table import ADMIN_TABLE
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._connection.admin.admin_pb2 import ServerHealth
+from littlehorse._connection.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.cluster_pb2 import ServerEntry
+from littlehorse._server.internal.record_pb2 import Changes
+from littlehorse._server.rpc.table import ADMIN_TABLE
 from tests.server.fakes import TENANT, FakeServer
 
 

@@ -5,7 +5,7 @@ import tracemalloc
 
 import pytest
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, OperationOutcome
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, OperationOutcome
 from littlehorse.durable import receive, workflow
 from littlehorse.durable.activation.execution import activate_in_stages
 from littlehorse.durable.activation.program import Program

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
+from littlehorse._connection.reads import Call
 from littlehorse._operations import rerun
+from littlehorse._runs.story.run_data import list_node_runs
 from littlehorse.client import Conflict
-from littlehorse.connection.reads import Call
 from littlehorse.durable import workflow
 from littlehorse.model import NodeRunId, VariableValue
-from littlehorse.runs.story.run_data import list_node_runs
 from tests.durable.repaired_programs import DONE, do
 from tests.durable.test_repairs import SECONDS, failed
 from tests.durable.waiting_server import Site, site_with

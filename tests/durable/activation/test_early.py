@@ -15,12 +15,12 @@ import pytest
 from anyio.from_thread import start_blocking_portal
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from littlehorse.cli.commands.identity import _acls
+from littlehorse._cli.commands.identity import _acls
+from littlehorse._connection.admin.worker_views_pb2 import EncodedReport
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, EarlyActivation
+from littlehorse._definitions.spec_extensions import RETURN_NODE
 from littlehorse.client import Client, Run
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.worker_views_pb2 import EncodedReport
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, EarlyActivation
-from littlehorse.definitions.spec_extensions import RETURN_NODE
 from littlehorse.durable.activation import run_state
 from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.durable.serving.early import EarlyActivation as Preview
@@ -40,10 +40,10 @@ from littlehorse.worker import Workers
 from littlehorse.worker.task_definition import put_task_def_request
 from tests.durable.activation import early_programs as programs
 from tests.durable.activation.early_programs import SECONDS, has_begun, may_end, seen
-from tests.sdk.worker.session.by_hand import session
-from tests.security.callers import Callers
-from tests.security.conftest import no_client_settings, provider, server
+from tests.server.security.callers import Callers
+from tests.server.security.conftest import no_client_settings, provider, server
 from tests.support.driver import ANY_PORTS, ServerProcess, eventually
+from tests.worker.session.by_hand import session
 
 __all__ = ["no_client_settings", "provider", "server"]
 

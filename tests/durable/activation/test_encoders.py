@@ -5,8 +5,8 @@ from unittest import mock
 
 import pytest
 
-from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask, EncodedReport
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, EarlyActivation
+from littlehorse._connection.admin.worker_views_pb2 import DeliveredTask, EncodedReport
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, EarlyActivation
 from littlehorse.durable import task, workflow
 from littlehorse.durable.serving.early import encode_early_activation
 from littlehorse.model import ExponentialBackoffRetryPolicy, Node, ReportTaskRun, VariableValue

@@ -11,7 +11,7 @@ import littlehorse.worker
 from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.testing import Server
 from tests.durable.activation import handler_programs as programs
-from tests.sdk.worker.runs import SECONDS, until
+from tests.worker.runs import SECONDS, until
 
 pytestmark = pytest.mark.anyio
 

@@ -8,13 +8,13 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.admin_pb2 import FailedHandler, ListFailedHandlersRequest
+from littlehorse._connection.admin.client import AdminClient
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import overview
 from littlehorse.client import Conflict, Run
-from littlehorse.connection.admin.admin_pb2 import FailedHandler, ListFailedHandlersRequest
-from littlehorse.connection.admin.client import AdminClient
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views import overview
 from tests.durable.activation import handler_programs as programs
 from tests.durable.waiting_server import Site, site_with
 from tests.support.driver import eventually

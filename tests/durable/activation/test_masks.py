@@ -7,10 +7,10 @@ from unittest import mock
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.client import rpc_on
 from littlehorse.client import Client, MaskedValue, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import deploy, task, workflow
 from littlehorse.durable.compiler.masking.derivation import Interpreter
 from littlehorse.durable.compiler.masking.derived_values import OverBudget

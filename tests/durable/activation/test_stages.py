@@ -12,9 +12,9 @@ from decimal import Decimal
 import pytest
 from pydantic import BaseModel, field_serializer
 
+from littlehorse._connection.admin.worker_views_pb2 import DeliveredTask
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse.durable import receive, workflow
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.durable.serving.worker import Activations

@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
+from littlehorse._text.run_ids import run_name
 from littlehorse.client import Conflict, Run, RunFailed
 from littlehorse.durable import Limit, ask, each, receive, task, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import EXCEPTION, RUNNING, TASK_FAILED, RescueThreadRunRequest, SearchWfRunRequest
 from littlehorse.testing import clock
 from littlehorse.testing import until as eventually
-from littlehorse.text.run_ids import run_name
 from tests.durable.repaired_programs import BEGUN, DONE, DOWN, HELD, do, share
 from tests.durable.test_repairs import SECONDS, failed, tasks_with
 from tests.durable.waiting_server import Site, site_with

@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._values.readers.variables import read_value
 from littlehorse.client import Client, Run
 from littlehorse.durable import receive, task, workflow
 from littlehorse.model import TypeDefinition, VariableType
 from littlehorse.testing import Server
-from littlehorse.values.readers.variables import read_value
 from tests.durable.background_workers import served
 
 MIDNIGHT = datetime(2026, 1, 1, tzinfo=UTC)

@@ -8,10 +8,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
+from littlehorse._connection.admin.client import calls_on
+from littlehorse._connection.reads import all_results, find
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.reads import all_results, find
 from littlehorse.model import SearchWfSpecRequest
 from tests.released.operated import settings
 from tests.support.driver import ServerProcess

@@ -8,7 +8,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from littlehorse.integrations import LIBRARIES
+from littlehorse._values.libraries import LIBRARIES
 from tests.durable.calls.company import company_in
 
 APP = """

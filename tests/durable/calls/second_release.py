@@ -14,10 +14,10 @@ from operator import contains
 from pathlib import Path
 from unittest import mock
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._web.in_process import serve
 from littlehorse.client import Client, ClientError
 from littlehorse.model import ListNodeRunsRequest, ListTaskRunsRequest, ListVariablesRequest, WfRunId
-from littlehorse.web.in_process import serve
 from tests.durable.calls.company import LH, Company, company_in
 from tests.durable.calls.comparison import ROLES, SECRET, Verdicts
 from tests.durable.calls.retained_settings import RetainedSettings

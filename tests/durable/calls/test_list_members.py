@@ -4,7 +4,7 @@ import itertools
 
 import httpx
 
-from littlehorse.durable.state._list_members import MemberIndex, traits_of
+from littlehorse.durable.state.list_members import MemberIndex, traits_of
 
 
 def clients(hosts: str, key: str) -> list[httpx.Client]:

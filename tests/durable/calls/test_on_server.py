@@ -11,12 +11,12 @@ import openai
 import pytest
 from pydantic import Field
 
+from littlehorse._connection.admin.worker_fit_pb2 import WorkerFit
 from littlehorse.client import Client, RunFailed
-from littlehorse.connection.admin.worker_fit_pb2 import WorkerFit
 from littlehorse.durable import CompileError, Schedule, deploy, emit, external_task, receive, task, workflow
 from littlehorse.durable.deploying.registration import DeploymentError
 from littlehorse.testing import Server, World
-from littlehorse.worker._compatibility import incompatible_tasks
+from littlehorse.worker.compatibility import incompatible_tasks
 from tests.durable.calls.company import lh
 from tests.support.driver import eventually
 

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import AsyncClient, AsyncRun, RunFailed
 from littlehorse.durable import deploy
 from littlehorse.model import PutExternalEventRequest

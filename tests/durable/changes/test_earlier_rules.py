@@ -39,7 +39,7 @@ def pause() -> None:
     may_continue.wait()
 """
 
-CONTEXTS = "littlehorse.durable.activation._open_contexts"
+CONTEXTS = "littlehorse.durable.activation.open_contexts"
 TRANSACTION = "with connection:\n    await step()\n    connection.execute('insert into orders values (1)')"
 
 RIGHT_BEFORE = {

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.response import RequestError
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import overview
+from littlehorse._web.dashboard.views import run as run_view
+from littlehorse._web.dashboard.writes import write
 from littlehorse.client import AsyncRun
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.response import RequestError
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views import overview
-from littlehorse.web.dashboard.views import run as run_view
-from littlehorse.web.dashboard.writes import write
 from tests.durable.changes.company import WORLD, Company, failure_of, result_of
 from tests.support.driver import DEADLINE_SECONDS
 

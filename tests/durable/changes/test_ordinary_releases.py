@@ -3,7 +3,7 @@
 import pytest
 
 from littlehorse.worker import Workers
-from littlehorse.worker._compatibility.unknown_members import lacks_member
+from littlehorse.worker.compatibility.unknown_members import lacks_member
 from tests.durable.changes.company import WORLD, Company, Edits, result_of, until_it_says
 from tests.support.driver import DEADLINE_SECONDS
 

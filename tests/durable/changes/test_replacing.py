@@ -4,9 +4,9 @@ import grpc
 import pytest
 
 from littlehorse import create_task_def
-from littlehorse.cli.access.connection import Connection, ConnectionSettings
-from littlehorse.cli.commands._deployed.deploy import deploy_module
-from littlehorse.cli.user_code import import_source
+from littlehorse._cli.access.connection import Connection, ConnectionSettings
+from littlehorse._cli.commands.deployed.deploy import deploy_module
+from littlehorse._cli.user_code import import_source
 from littlehorse.config import LHConfig
 from littlehorse.durable import DeploymentError, deploy
 from tests.durable.changes.company import Company, Edits, result_of

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from littlehorse._operations import replays
+from littlehorse._runs.story.run_data import fetch_history
 from littlehorse.client import AsyncRun, Conflict
-from littlehorse.runs.story.run_data import fetch_history
 from tests.durable.changes.company import WORLD, Company, failure_of, result_of, until_it_says
 from tests.support.driver import DEADLINE_SECONDS
 

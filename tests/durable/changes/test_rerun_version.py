@@ -5,10 +5,10 @@ import os
 
 import pytest
 
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views.run_history import view_moment
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views.run_history import view_moment
 from tests.durable.changes.company import Company, result_of
 
 pytestmark = pytest.mark.anyio

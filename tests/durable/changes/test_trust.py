@@ -8,14 +8,14 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.client import AsyncRun
-from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.admin.workflow_code_pb2 import (
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._connection.admin.workflow_code_pb2 import (
     PutWfSpecWithCodeRequest,
     PutWorkerTrustRequest,
     SignWfSpecCodeRequest,
 )
+from littlehorse.client import AsyncRun
+from littlehorse.config import LHConfig
 from littlehorse.durable.deploying.deployment import Deployment
 from tests.durable.changes.company import Company, result_of, until_it_says
 from tests.support.driver import DEADLINE_SECONDS

@@ -8,13 +8,13 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse._connection.admin.client import calls_on
+from littlehorse._connection.admin.definition_owners_pb2 import ReadDefinitionsRequest
+from littlehorse._connection.reads import Call
 from littlehorse.client_interceptors import RetryInterceptor
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.admin.definition_owners_pb2 import ReadDefinitionsRequest
-from littlehorse.connection.reads import Call
 from littlehorse.durable import deploy
-from littlehorse.durable.deploying._stored_definitions import StoredDefinitions
+from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.task_schemas import read_schemas
 from littlehorse.model import DeleteTaskDefRequest, GetLatestWfSpecRequest, PutTaskDefRequest, TaskDefId
 from littlehorse.testing import Server

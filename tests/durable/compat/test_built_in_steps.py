@@ -11,11 +11,11 @@ import pytest
 from google.protobuf.json_format import ParseDict
 
 from littlehorse import create_task_def
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.admin_pb2 import Limit
+from littlehorse._connection.admin.client import rpc_on
 from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import Limit
-from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import DeploymentError, deploy, task, workflow
 from littlehorse.durable.compat import BUILT_IN_STEPS
 from littlehorse.model import (

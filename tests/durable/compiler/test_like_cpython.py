@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from littlehorse._definitions.spec_extensions import class_name
 from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable import WorkflowDefinition, deploy
 from littlehorse.testing import Server
 from littlehorse.worker import Workers

@@ -15,8 +15,8 @@ from unittest import mock
 
 import pytest
 
+from littlehorse._values.notes.messages import data_of_message
 from littlehorse.durable.activation.program import Program
-from littlehorse.values.notes.messages import data_of_message
 from tests.durable.compiler.projects import PROJECTS, SECRET, imported, write
 from tests.durable.simulated import workers
 from tests.durable.simulated.runs import Failed, SimulatedRun, compiled, simulate

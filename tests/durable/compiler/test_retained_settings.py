@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
+from littlehorse._values.notes.messages import data_of_message
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.compiler import CompileError
-from littlehorse.durable.deploying.check._worker_supplied_data import (
+from littlehorse.durable.deploying.check.worker_supplied_data import (
     edits_of_worker_supplied_data,
     record_worker_supplied_data,
 )
 from littlehorse.durable.serving.comparison import compare, describe_difference
-from littlehorse.values.notes.messages import data_of_message
 from littlehorse.worker.calling.activations import CannotExecute
 from tests.durable.compiler.projects import SECRET, imported, write
 from tests.durable.simulated.runs import SimulatedRun, simulate

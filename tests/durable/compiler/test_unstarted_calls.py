@@ -6,7 +6,7 @@ from types import ModuleType
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.durable import deploy
 from littlehorse.worker import Workers

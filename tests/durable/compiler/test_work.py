@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from littlehorse.durable.compiler import _releases, pipeline
+from littlehorse.durable.compiler import pipeline, releases
 from tests.durable.compiler.long_sources import STAGES, long_program
 from tests.durable.compiler.projects import imported, write
 
@@ -79,9 +79,9 @@ def test_a_workflow_without_tasks_needs_no_earlier_variant(
     with imported(tmp_path) as flows:
         if not has_task:
             del flows.echo
-        with mock.patch.object(_releases, "apply_passes", wraps=pipeline.apply_passes) as earlier_passes:
+        with mock.patch.object(releases, "apply_passes", wraps=pipeline.apply_passes) as earlier_passes:
             compiled = flows.main.compile()
         assert earlier_passes.call_count == 0
         assert compiled.is_standalone == is_standalone
         assert [setting.name for setting in compiled.stored_settings] == stored
-        assert compiled.request == _releases.released_variants(flows.main)[0].request
+        assert compiled.request == releases.released_variants(flows.main)[0].request

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Client, Conflict
 from littlehorse.durable import task, workflow
 from littlehorse.exceptions import LHTaskException

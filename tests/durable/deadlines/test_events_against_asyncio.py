@@ -16,6 +16,7 @@ from unittest import mock
 
 import pytest
 
+from littlehorse._values.converter.type_hints import json_value
 from littlehorse.client import Client, Conflict
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
@@ -27,7 +28,6 @@ from littlehorse.testing.in_memory.engine import Engine
 from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.handles import answer_of
 from littlehorse.testing.workers import ReadyWorkers
-from littlehorse.values.converter.type_hints import json_value
 from tests.durable.deadlines import event_interpreter
 from tests.durable.deadlines.blocked_loop import BlockedLoop, Overdue, Schedule
 from tests.durable.deadlines.event_interpreter import neighbour, waiter

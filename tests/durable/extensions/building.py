@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator, Callable
 from typing import Any
 
 from littlehorse import create_workflow_spec
+from littlehorse._definitions.spec_extensions import RAISE, cancel_by, store_in, use_python_rules
 from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
-from littlehorse.definitions.spec_extensions import RAISE, cancel_by, store_in, use_python_rules
 from littlehorse.model import FailureHandlerDef, PutWfSpecRequest, WfRun, WfRunId
 from littlehorse.worker import Workers
 from littlehorse.workflow import WfRunVariable, Workflow, WorkflowThread

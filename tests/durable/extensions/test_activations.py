@@ -9,15 +9,15 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.client import Client
-from littlehorse.config import LHConfig
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,
     BranchStep,
     OperationOutcome,
 )
-from littlehorse.definitions import spec_extensions as names
+from littlehorse._definitions import spec_extensions as names
+from littlehorse.client import Client
+from littlehorse.config import LHConfig
 from littlehorse.durable.values.assignments import UNSET, call, literal
 from littlehorse.model import (
     ListNodeRunsRequest,

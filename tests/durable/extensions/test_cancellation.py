@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from littlehorse._definitions.spec_extensions import NOW, class_names
 from littlehorse.client import RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.definitions.spec_extensions import NOW, class_names
 from littlehorse.durable.limit import Limit
 from littlehorse.model import (
     ListTaskRunsRequest,

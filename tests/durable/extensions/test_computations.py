@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
+from littlehorse._definitions.spec_extensions import AT_ONCE, EXCLUSIVE, INDEX_VARIABLE
 from littlehorse.client import MaskedValue, RunFailed
-from littlehorse.definitions.spec_extensions import AT_ONCE, EXCLUSIVE, INDEX_VARIABLE
 from littlehorse.model import FailureHandlerDef
 from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.durable.extensions.building import SECONDS, PythonWorkflow, deployed, record_of

@@ -10,11 +10,11 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.cli.main import main as lh
+from littlehorse._cli.main import main as lh
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._definitions.spec_extensions import RAISE, class_name, class_names, new_failure
 from littlehorse.client import Conflict, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import rpc_on
-from littlehorse.definitions.spec_extensions import RAISE, class_name, class_names, new_failure
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import (
     TASK_FAILED,

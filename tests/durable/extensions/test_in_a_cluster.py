@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from littlehorse import create_workflow_spec
+from littlehorse._definitions.workflow_source import get_source
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.definitions.workflow_source import get_source
-from tests.cluster.servers import cluster
 from tests.durable.extensions.building import PythonWorkflow
 from tests.durable.extensions.test_computations import add_up
 from tests.durable.extensions.test_source import FIRST, deploy, source_of
+from tests.server.cluster.live.servers import cluster
 from tests.support.driver import LH, ServerProcess, eventually
 
 

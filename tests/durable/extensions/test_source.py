@@ -7,9 +7,9 @@ import grpc
 import pytest
 
 from littlehorse import create_workflow_spec
+from littlehorse._connection.admin.admin_pb2 import WfSpecSource
+from littlehorse._definitions.workflow_source import get_source, put_source
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import WfSpecSource
-from littlehorse.definitions.workflow_source import get_source, put_source
 from littlehorse.model import DeleteWfSpecRequest, GetLatestWfSpecRequest, WfSpecId
 from littlehorse.workflow import Workflow
 from tests.support.driver import ServerProcess

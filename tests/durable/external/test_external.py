@@ -12,14 +12,14 @@ from typing import Any
 import pytest
 from anyio.from_thread import start_blocking_portal
 
+from littlehorse._definitions.spec_extensions import class_name, needs_worker
+from littlehorse._web.in_process import serve
 from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.definitions.spec_extensions import class_name, needs_worker
 from littlehorse.durable import WorkflowDefinition, deploy, workflow
 from littlehorse.durable.compiler import shortcuts
 from littlehorse.model import ListNodeRunsRequest, WfRunId, WfSpec
 from littlehorse.testing import Server
-from littlehorse.web.in_process import serve
 from tests.durable.background_workers import served
 from tests.durable.external import external_programs as programs
 from tests.durable.external.external_programs import CASES, IS_DOWN, MAY_END, NOTES

@@ -19,14 +19,14 @@ from types import FrameType
 from typing import Any
 from unittest import mock
 
+from littlehorse._connection.reads import Call
+from littlehorse._runs.calls.build import call_tree, fetch_definition
+from littlehorse._runs.calls.model import CallNode
+from littlehorse._runs.calls.reader import read_run
+from littlehorse._runs.calls.records import StepKey, key_of_task
 from littlehorse.client import AsyncClient, RunFailed
-from littlehorse.connection.reads import Call
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.model import ListTaskRunsRequest, TaskRun, WfRunId
-from littlehorse.runs.calls.build import call_tree, fetch_definition
-from littlehorse.runs.calls.model import CallNode
-from littlehorse.runs.calls.reader import read_run
-from littlehorse.runs.calls.records import StepKey, key_of_task
 from tests.durable.generated import comparison
 from tests.durable.generated.comparison import Finding, Verdict
 from tests.durable.generated.concurrency import RACING

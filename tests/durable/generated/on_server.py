@@ -19,9 +19,9 @@ from types import ModuleType
 from typing import Any
 from unittest import mock
 
+from littlehorse._definitions.spec_extensions import class_name
 from littlehorse.client import AsyncClient, RunFailed, Unreachable
 from littlehorse.config import LHConfig
-from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.compiler import shortcuts
 from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.durable.deploying.task_schemas import put_with_schemas
@@ -55,7 +55,7 @@ def _without_shortcuts_of_worker() -> Iterator[None]:
     with (
         mock.patch("littlehorse.durable.state.heap.SHORT_LIVED", ()),
         mock.patch("littlehorse.durable.activation.run_state.new_heap", Heap),
-        mock.patch("littlehorse.values.compiled.converters.compile_writer", return_value=lambda general: general),
+        mock.patch("littlehorse._values.compiled.converters.compile_writer", return_value=lambda general: general),
     ):
         yield
 

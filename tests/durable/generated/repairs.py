@@ -27,16 +27,16 @@ from unittest import mock
 
 import grpc
 
+from littlehorse._cli.command_table import build_parser
+from littlehorse._cli.main import main as lh
+from littlehorse._connection.admin.admin_pb2 import RescuePlan, WfRunHistory
+from littlehorse._connection.admin.client import rpc_on
 from littlehorse._operations.rescue.requests import plan_in
-from littlehorse.cli.command_table import build_parser
-from littlehorse.cli.main import main as lh
+from littlehorse._runs.story.run_data import fetch_program, list_node_runs
+from littlehorse._web.in_process import serve
 from littlehorse.client import AsyncClient, AsyncRun, ClientError, Conflict, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import RescuePlan, WfRunHistory
-from littlehorse.connection.admin.client import rpc_on
 from littlehorse.model import NodeRun, WfRunId
-from littlehorse.runs.story.run_data import fetch_program, list_node_runs
-from littlehorse.web.in_process import serve
 from tests.durable.generated import comparison
 from tests.durable.generated.comparison import Calls, Finding, Verdict
 from tests.durable.generated.forced import ForcedCalls, lengths_of_lanes, retries_own_failure
@@ -379,7 +379,7 @@ def operator_of(config: LHConfig) -> Iterator[Operator]:
     with (
         contextlib.closing(dashboard),
         mock.patch(_LOAD_CHECK),
-        mock.patch("littlehorse.cli.main.build_parser", cache(build_parser)),
+        mock.patch("littlehorse._cli.main.build_parser", cache(build_parser)),
         mock.patch.dict(os.environ, LHC_API_HOST=host, LHC_API_PORT=port),
         open(os.devnull, "w", encoding="utf-8") as nowhere,
         contextlib.redirect_stdout(nowhere),

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.cli.main import main
-from littlehorse.values.registry.hooks import orm
+from littlehorse._cli.main import main
+from littlehorse._values.registry.hooks import orm
 from tests.durable.compiler.projects import imported, write
 
 PROGRAM = """

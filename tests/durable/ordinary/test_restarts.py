@@ -9,16 +9,16 @@ from unittest import mock
 
 import pytest
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
+from littlehorse._values.notes import lazy_imports
+from littlehorse._values.notes.classes import find_class
+from littlehorse._values.notes.constants import resolve_constant
 from littlehorse.durable.activation.boundaries import read_value
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.serving import states
 from littlehorse.durable.state.aliases import RECORDS
 from littlehorse.testing import World
-from littlehorse.values.notes import lazy_imports
-from littlehorse.values.notes.classes import find_class
-from littlehorse.values.notes.constants import resolve_constant
 from tests.durable.compiler.projects import imported, write
 from tests.durable.simulated.runs import SimulatedRun, compiled, simulate
 from tests.durable.simulated.workers import Mode
@@ -169,7 +169,7 @@ class RestartingRun(SimulatedRun):
         self._process.close()
         self._price += 1
         self._process.enter_context(mock.patch.dict("os.environ", TEA=str(self._price)))
-        self._process.enter_context(mock.patch("littlehorse.values.notes.classes._written", {}))
+        self._process.enter_context(mock.patch("littlehorse._values.notes.classes._written", {}))
         lazy_imports._lazy_imports.cache_clear()
         version = compiled(self._process.enter_context(imported(self._folder)).main)
         self._targets = {task.name: task for task in version.tasks}

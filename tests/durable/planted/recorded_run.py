@@ -11,9 +11,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from littlehorse._operations.migrate.planning import plan_python_migration
-from littlehorse._operations.migrate.python.version import Version
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,
     ActivationVariable,
@@ -23,6 +21,10 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
     ReplayReport,
     StateChange,
 )
+from littlehorse._operations.migrate.planning import plan_python_migration
+from littlehorse._operations.migrate.python.version import Version
+from littlehorse._runs.story.program import program_of
+from littlehorse._values.notes.messages import data_of_message
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format.nodes import CHILD, HANDLE, TASK
@@ -33,9 +35,7 @@ from littlehorse.durable.replay.arguments import KINDS, arguments_of
 from littlehorse.durable.replay.play import Script
 from littlehorse.durable.replay.record import Record
 from littlehorse.model import Node, VariableValue, WfSpec
-from littlehorse.runs.story.program import program_of
 from littlehorse.testing.in_memory.failures import Failure
-from littlehorse.values.notes.messages import data_of_message
 from littlehorse.worker.calling.activations import run_to_end
 
 _HANDLERS_MAX = 200

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationVariable
 from littlehorse.durable import DirectRun
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.model import VariableValue

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationVariable
 from tests.durable.changes.company import WORLD
 from tests.durable.planted.recorded_run import RecordedRun, Release
 from tests.durable.versions.releases import Shop

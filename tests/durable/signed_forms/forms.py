@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Run, UserTask
 from tests.support.driver import eventually
 

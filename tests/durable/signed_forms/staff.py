@@ -10,16 +10,16 @@ import grpc
 import pytest
 from anyio.from_thread import start_blocking_portal
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.admin_pb2 import InboxTask
+from littlehorse._text.run_ids import run_id_of
 from littlehorse.client import Client, UserTask
-from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.durable import deploy
 from littlehorse.model import UserTaskRunId
-from littlehorse.text.run_ids import run_id_of
 from littlehorse.worker import Workers
-from tests.security.callers import Callers
-from tests.security.certificates import Authority
-from tests.security.provider import HOUR, Provider
+from tests.server.security.callers import Callers
+from tests.server.security.certificates import Authority
+from tests.server.security.provider import HOUR, Provider
 from tests.support.driver import ServerProcess
 
 ISSUER = "https://login.example"

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import FindWfRunsByValueRequest, SearchInboxRequest
+from littlehorse._connection.admin.signed_forms_pb2 import Account
 from littlehorse.client import NotAllowed, NotFound, Run, UserTask
-from littlehorse.connection.admin.admin_pb2 import FindWfRunsByValueRequest, SearchInboxRequest
-from littlehorse.connection.admin.signed_forms_pb2 import Account
 from tests.durable.signed_forms.forms import open_form
 from tests.durable.signed_forms.programs import Consent, Vote, consent, consents, own_board, starter_name, starter_names
 from tests.durable.signed_forms.staff import ISSUER, Staff, staff_of

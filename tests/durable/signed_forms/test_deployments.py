@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Client, Run
 from littlehorse.durable import deploy
 from littlehorse.model import RunWfRequest
@@ -19,7 +19,7 @@ from littlehorse.workflow import Workflow
 from tests.durable.background_workers import served
 from tests.durable.signed_forms.forms import exported, open_form
 from tests.durable.versions.releases import Shop
-from tests.security.callers import Callers
+from tests.server.security.callers import Callers
 from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.web.api.conftest import ok, serving
 from tests.web.dashboard.chromium import chromium

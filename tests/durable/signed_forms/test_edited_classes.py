@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from anyio.from_thread import start_blocking_portal
 
+from littlehorse._connection.admin.admin_pb2 import EraseWfRunsRequest
+from littlehorse._text.run_ids import SIGNATURE_LEDGER_ID
 from littlehorse.client import Conflict, Run, RunFailed
 from littlehorse.client.catalog.signature_export import ExportedSignature, Selection, read_page
-from littlehorse.connection.admin.admin_pb2 import EraseWfRunsRequest
 from littlehorse.durable import deploy
 from littlehorse.model import WfRunId
-from littlehorse.text.run_ids import SIGNATURE_LEDGER_ID
 from littlehorse.worker import Workers
 from tests.durable.changes.company import PRELUDE, WORLD
 from tests.durable.signed_forms.forms import open_form

@@ -14,16 +14,16 @@ from typing import Any
 import httpx
 import pytest
 
+from littlehorse._web.dashboard.downloads import signatures as downloads
 from littlehorse.client import Client, Run
 from littlehorse.client.catalog.signature_export import COLUMNS, ExportPage, Selection, read_page
 from littlehorse.durable import ask, ask_signed, workflow
 from littlehorse.model import WfRunId
 from littlehorse.testing import Server
-from littlehorse.web.dashboard.downloads import signatures as downloads
 from tests.durable.background_workers import served
 from tests.durable.signed_forms.forms import open_form
 from tests.durable.signed_forms.programs import Consent, Vote, board, secret
-from tests.security.callers import Callers
+from tests.server.security.callers import Callers
 from tests.support.driver import DEADLINE_SECONDS, LH, eventually
 from tests.web.api.conftest import ok, problem, serving
 

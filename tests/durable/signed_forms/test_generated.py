@@ -16,7 +16,7 @@ from littlehorse.worker import Workers
 from tests.durable.signed_forms.forms import open_form
 from tests.durable.signed_forms.programs import GROUPS, Vote, board, own_board
 from tests.durable.signed_forms.staff import ISSUER, Staff, staff_of
-from tests.security.certificates import Authority
+from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 
 SEEDS = int(os.environ.get("LH_SIGNER_SEEDS", "12"))

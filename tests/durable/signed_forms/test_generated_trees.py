@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Client, Conflict, Run, RunFailed
 from littlehorse.durable import deploy
 from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest, VariableValue
@@ -20,7 +20,7 @@ from littlehorse.testing import Server
 from tests.durable.background_workers import served
 from tests.durable.signed_forms import deals
 from tests.durable.signed_forms.forms import exported
-from tests.security.callers import Callers
+from tests.server.security.callers import Callers
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
 SEEDS = int(os.environ.get("LH_SIGNATURE_SEEDS", "4"))

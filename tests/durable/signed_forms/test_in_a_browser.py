@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.in_process import serve_with
+from littlehorse._web.settings.process import WebSettings
 from littlehorse.client import Client
 from littlehorse.durable import File, ask_signed, receive, task, workflow
 from littlehorse.testing import Server
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.in_process import serve_with
-from littlehorse.web_settings.process import WebSettings
 from tests.durable.background_workers import served
 from tests.durable.signed_forms.forms import open_form
 from tests.support.driver import DEADLINE_SECONDS, eventually

@@ -7,7 +7,7 @@ from typing import Any
 import httpx
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Client, Run
 from littlehorse.testing import Server
 from tests.durable.background_workers import served

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from anyio.from_thread import start_blocking_portal
 
+from littlehorse._connection.admin.admin_pb2 import CreateRepairRequest, GetRepairRequest
 from littlehorse.client import Conflict, Run, RunFailed
 from littlehorse.client.catalog.signature_export import Selection, read_page
-from littlehorse.connection.admin.admin_pb2 import CreateRepairRequest, GetRepairRequest
 from littlehorse.durable import deploy
 from littlehorse.worker import Workers
 from tests.durable.changes.company import PRELUDE, WORLD

@@ -5,8 +5,8 @@ from datetime import timedelta
 
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import SearchInboxRequest
 from littlehorse.client import Client, Conflict, NotAllowed, RunFailed
-from littlehorse.connection.admin.admin_pb2 import SearchInboxRequest
 from littlehorse.model import CompleteUserTaskRunRequest, ListUserTaskRunRequest, VariableValue
 from littlehorse.testing import Server
 from tests.durable.background_workers import served
@@ -23,7 +23,7 @@ from tests.durable.signed_forms.programs import (
     secret,
     starter_name,
 )
-from tests.security.callers import Callers
+from tests.server.security.callers import Callers
 from tests.support.driver import DEADLINE_SECONDS
 
 

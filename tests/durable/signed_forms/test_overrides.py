@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest
 from littlehorse.client import Conflict, NotAllowed, Run
-from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest
 from littlehorse.model import CompleteUserTaskRunRequest, VariableValue
 from tests.durable.signed_forms.forms import exported, open_form
 from tests.durable.signed_forms.purchases import SignOff, raised

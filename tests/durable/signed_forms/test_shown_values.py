@@ -9,7 +9,7 @@ from typing import Any
 import httpx
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Client, Run, UserTask
 from littlehorse.durable import ask_signed, receive, workflow
 from littlehorse.testing import Server

@@ -7,9 +7,7 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse._operations.rescue.requests import supplying_request, with_options
-from littlehorse.client import ClientError, Conflict, NotAllowed, Run, RunFailed
-from littlehorse.connection.admin.admin_pb2 import (
+from littlehorse._connection.admin.admin_pb2 import (
     ChangeRepairRequest,
     CreateRepairRequest,
     GetRepairRequest,
@@ -17,14 +15,16 @@ from littlehorse.connection.admin.admin_pb2 import (
     SetVariableRequest,
     TitleValue,
 )
-from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange
+from littlehorse._connection.admin.signed_forms_pb2 import ForcedChange
+from littlehorse._operations.rescue.requests import supplying_request, with_options
+from littlehorse._values.notes.messages import data_of_message
+from littlehorse.client import ClientError, Conflict, NotAllowed, Run, RunFailed
 from littlehorse.model import (
     ApplyWorkflowMigrationPlanRequest,
     PutWorkflowMigrationPlanRequest,
     RescueThreadRunRequest,
     VariableValue,
 )
-from littlehorse.values.notes.messages import data_of_message
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.durable.signed_forms.forms import open_form
 from tests.durable.signed_forms.programs import (

@@ -14,15 +14,17 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from littlehorse.client._starts.workflow_call import inputs_of_call
-from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.worker_views_pb2 import DeliveredTask
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,
     ActivationVariable,
     OperationOutcome,
 )
-from littlehorse.definitions.spec_extensions import RAISE
+from littlehorse._definitions.spec_extensions import RAISE
+from littlehorse._values.converter.type_hints import json_value
+from littlehorse._values.notes.messages import data_of_message
+from littlehorse.client.starts.workflow_call import inputs_of_call
 from littlehorse.durable.activation.boundaries import read_value
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
@@ -32,8 +34,6 @@ from littlehorse.durable.memory.run import MemoryRun
 from littlehorse.model import Node, ReportTaskRun, VariableValue
 from littlehorse.testing.in_memory.execution import Execution, Executor
 from littlehorse.testing.in_memory.failures import Failure
-from littlehorse.values.converter.type_hints import json_value
-from littlehorse.values.notes.messages import data_of_message
 from tests.durable.simulated.schedule import Open, Schedule
 from tests.durable.simulated.workers import Fleet, Mode
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from unittest import mock
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
 from littlehorse.durable.activation import execution
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState

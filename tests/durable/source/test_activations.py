@@ -9,14 +9,14 @@ from queue import SimpleQueue
 
 import pytest
 
+from littlehorse._runs.story.program import program_of
+from littlehorse._web.in_process import serve
 from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy, on, receive, until, workflow
 from littlehorse.durable.compiler import compile_workflow
 from littlehorse.model import PollTaskRequest, ReportTaskRun, TaskStatus
-from littlehorse.runs.story.program import program_of
 from littlehorse.testing import Server
-from littlehorse.web.in_process import serve
 from tests.durable.paused_handlers import dismiss_when_failed
 from tests.durable.source import shop
 from tests.durable.source.conftest import Lh

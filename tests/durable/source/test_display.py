@@ -14,18 +14,18 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._definitions.spec_extensions import TASK_FRAMES
+from littlehorse._runs.fallback.tracebacks import with_frames
+from littlehorse._runs.story.program import Frame
+from littlehorse._web.in_process import Dashboard, serve
 from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest
-from littlehorse.connection.admin.client import rpc_on
-from littlehorse.definitions.spec_extensions import TASK_FRAMES
 from littlehorse.durable import task, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import GetLatestWfSpecRequest
-from littlehorse.runs.fallback.tracebacks import with_frames
-from littlehorse.runs.story.program import Frame
 from littlehorse.testing import Server
-from littlehorse.web.in_process import Dashboard, serve
 from tests.durable.source.conftest import CARD, Lh, Runs, line_of, start
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread
 from tests.web.dashboard.chromium import chromium
@@ -49,8 +49,8 @@ def generated_names() -> re.Pattern[str]:
     """Matches each name of the deployed WfSpecs that is no word of the source."""
     names = {"INTERNAL", "@activation"}
     with LHConfig() as config:
-        for workflow in ("checkout", "payment"):
-            threads = config.stub().GetLatestWfSpec(GetLatestWfSpecRequest(name=workflow)).thread_specs
+        for name in ("checkout", "payment"):
+            threads = config.stub().GetLatestWfSpec(GetLatestWfSpecRequest(name=name)).thread_specs
             names |= {node for thread in threads.values() for node in thread.nodes}
             variables = (it.var_def.name for thread in threads.values() for it in thread.variable_defs)
             names |= {name for name in (*threads, *variables) if name.startswith("_")}

@@ -20,10 +20,10 @@ import pytest
 from anyio.from_thread import start_blocking_portal
 
 from littlehorse import create_workflow_spec
+from littlehorse._runs.story.model import Task
 from littlehorse.client import Client, Conflict, Run
 from littlehorse.config import LHConfig
 from littlehorse.durable import task
-from littlehorse.runs.story.model import Task
 from littlehorse.testing import Server
 from littlehorse.workflow import Workflow
 from tests.durable.source.conftest import Lh

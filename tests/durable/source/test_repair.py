@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest
+from littlehorse._connection.admin.client import rpc_on
 from littlehorse.client import Client, Conflict
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest
-from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import each, task, workflow
 from littlehorse.testing import Server
 from tests.durable.source.conftest import Lh

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from littlehorse._runs.story.model import Task
 from littlehorse.client import InvalidRequest, Run
-from littlehorse.runs.story.model import Task
 from tests.durable.source.conftest import Lh, Runs, line_of, wait_for_approval
 from tests.support.driver import DEADLINE_SECONDS
 

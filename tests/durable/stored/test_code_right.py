@@ -6,17 +6,17 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.commands.identity import _acls
-from littlehorse.cli.input.acls import describe
-from littlehorse.connection.admin.workflow_activation_pb2 import ReadRowsRequest, StageRowsRequest
-from littlehorse.connection.admin.workflow_code_pb2 import PutWfSpecWithCodeRequest
+from littlehorse._cli.commands.identity import _acls
+from littlehorse._cli.input.acls import describe
+from littlehorse._connection.admin.workflow_activation_pb2 import ReadRowsRequest, StageRowsRequest
+from littlehorse._connection.admin.workflow_code_pb2 import PutWfSpecWithCodeRequest
 from littlehorse.durable import workflow
 from littlehorse.durable.serving.versions import Versions
 from littlehorse.model import ListTaskRunsRequest, RunWfRequest, ServerACLs, WfSpecId
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_definition import put_task_def_request
-from tests.security.callers import ADMIN, Callers
-from tests.security.conftest import no_client_settings, provider, server
+from tests.server.security.callers import ADMIN, Callers
+from tests.server.security.conftest import no_client_settings, provider, server
 from tests.support.driver import ServerProcess
 
 __all__ = ["no_client_settings", "provider", "server"]

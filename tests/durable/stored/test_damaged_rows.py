@@ -22,7 +22,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
 from littlehorse.durable import task, workflow
 from littlehorse.durable.activation import run_state
 from littlehorse.durable.activation.program import Program

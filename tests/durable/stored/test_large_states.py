@@ -8,10 +8,10 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._connection.admin.workflow_activation_pb2 import ReadRowsRequest, StageRowsRequest
 from littlehorse.client import AsyncClient, AsyncRun, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.admin.workflow_activation_pb2 import ReadRowsRequest, StageRowsRequest
 from littlehorse.durable import deploy, receive, task, workflow
 from littlehorse.durable.activation import run_state
 from littlehorse.durable.activation.run_state import RunState

@@ -8,19 +8,19 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
+from littlehorse._connection.admin.workflow_activation_pb2 import PackedResult, StateChange
+from littlehorse._server.internal.record_pb2 import ActivationRecord
+from littlehorse._server.rpc.runs.erasure import stored_objects
 from littlehorse.client import Client, Conflict
-from littlehorse.connection.admin.workflow_activation_pb2 import PackedResult, StateChange
 from littlehorse.durable import receive, task, workflow
 from littlehorse.durable.activation import run_state
 from littlehorse.durable.activation.variables import Variables
 from littlehorse.durable.serving import early, states
-from littlehorse.durable.serving._packed_results import pack
 from littlehorse.durable.serving.cache import RunCache
+from littlehorse.durable.serving.packed_results import pack
 from littlehorse.model import VariableValue
-from littlehorse.server.internal.record_pb2 import ActivationRecord
-from littlehorse.server.rpc.runs.erasure import stored_objects
 from littlehorse.testing import Server, World
-from littlehorse.worker._concurrency.total_limit import TOTAL_CONCURRENCY_DEFAULT
+from littlehorse.worker.concurrency.total_limit import TOTAL_CONCURRENCY_DEFAULT
 from littlehorse.worker.reporting import ReportSender
 from tests.durable.background_workers import served
 from tests.support.driver import DEADLINE_SECONDS, eventually

@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.client import Client, Run, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import AdminClient
 from littlehorse.durable import current_run, deploy, task, workflow
-from littlehorse.durable.activation import _pieces
+from littlehorse.durable.activation import pieces
 from littlehorse.durable.activation.variables import Variables
 from littlehorse.durable.serving import states
 from littlehorse.model import ListNodeRunsRequest, ListVariablesRequest, Variable
@@ -133,7 +133,7 @@ def test_reads_equal_the_values_of_python_at_every_step(
     if seed % 2:
         monkeypatch.setattr(states, "RUNS", Alternating())
     else:
-        monkeypatch.setattr(_pieces, "PIECES_MAX", 25)
+        monkeypatch.setattr(pieces, "PIECES_MAX", 25)
     run = client.start(keep_notes, seed, STEPS)
     run.result(timeout=SECONDS)
     assert sum(position > 0 for position in positions) > STEPS // 2

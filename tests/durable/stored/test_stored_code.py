@@ -14,12 +14,12 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import GetWfSpecSourceRequest, ReadChangesRequest
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
+from littlehorse._connection.admin.workflow_code_pb2 import WfSpecCode
 from littlehorse.client import AsyncClient, AsyncRun
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import GetWfSpecSourceRequest, ReadChangesRequest
-from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
-from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
 from littlehorse.durable import deploy
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState

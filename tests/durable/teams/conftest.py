@@ -8,9 +8,9 @@ from pathlib import Path
 import grpc
 import pytest
 
+from littlehorse._connection.admin.client import calls_on
+from littlehorse._connection.reads import Call
 from littlehorse.client import Client
-from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.reads import Call
 from littlehorse.testing import Server
 from tests.durable.teams.company import Company, started_forker
 from tests.support.driver import DEADLINE_SECONDS

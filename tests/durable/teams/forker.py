@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import NamedTuple
 from unittest import mock
 
-from littlehorse.cli.main import main
-from littlehorse.values.notes.program_source import program_modules
+from littlehorse._cli.main import main
+from littlehorse._values.notes.program_source import program_modules
 
 PRELOADED = (
     "cli.commands.tasks.work",

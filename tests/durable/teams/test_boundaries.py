@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from littlehorse._connection.reads import Call
 from littlehorse.client import Client, ClientError
-from littlehorse.connection.reads import Call
 from littlehorse.durable import external_workflow
 from littlehorse.model import ListTaskRunsRequest
 from littlehorse.workflow import Workflow, WorkflowThread

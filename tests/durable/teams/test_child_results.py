@@ -2,8 +2,8 @@
 
 import pytest
 
+from littlehorse._connection.reads import Call
 from littlehorse.client import Client
-from littlehorse.connection.reads import Call
 from littlehorse.workflow import Workflow
 from tests.durable.teams.company import Company
 from tests.support.driver import DEADLINE_SECONDS

@@ -1,9 +1,9 @@
 """Applications that use the same name for an event or a form share it only on purpose."""
 
+from littlehorse._connection.reads import Call
+from littlehorse._runs.versions import Version
 from littlehorse.client import Client
-from littlehorse.connection.reads import Call
 from littlehorse.model import GetLatestWfSpecRequest, UserTaskDefId
-from littlehorse.runs.versions import Version
 from tests.durable.teams.company import Company
 from tests.support.driver import DEADLINE_SECONDS
 

@@ -15,15 +15,15 @@ from types import ModuleType
 import grpc
 import pytest
 
-from littlehorse.connection.admin import admin_pb2 as admin
-from littlehorse.connection.admin.client import calls_on
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._connection.admin.client import calls_on
 from littlehorse.model import WfSpecId
 from littlehorse.testing import Server, World
 from tests.docs.pages import Reader, all_blocks
 from tests.durable.background_workers import served
 from tests.durable.teams.company import IMPORTS, Company, Release, started_forker
 from tests.durable.teams.test_boundaries import DEFAULTS, PRICES
-from tests.security.certificates import Authority
+from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, ROOT, ServerProcess, eventually
 from tests.wire.conftest import no_client_settings as no_client_settings
 

@@ -12,9 +12,10 @@ from random import Random
 
 import pytest
 
+from littlehorse._connection.admin.owners import Owners
+from littlehorse._connection.reads import Call, find
+from littlehorse._text.run_ids import run_name
 from littlehorse.client import Client, Run
-from littlehorse.connection.admin.owners import Owners
-from littlehorse.connection.reads import Call, find
 from littlehorse.model import (
     RUNNING,
     TASK_SCHEDULED,
@@ -24,7 +25,6 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.testing import Server
-from littlehorse.text.run_ids import run_name
 from tests.durable.teams.company import Command, Company
 from tests.durable.teams.generated import CALLEES, COMPATIBLE_EDITS, EDITS, Field, Program
 from tests.support.driver import eventually

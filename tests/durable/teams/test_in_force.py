@@ -2,10 +2,10 @@
 
 import pytest
 
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._connection.reads import Call
 from littlehorse.client import Client
-from littlehorse.client._starts import job_registry
-from littlehorse.connection.admin import admin_pb2 as admin
-from littlehorse.connection.reads import Call
+from littlehorse.client.starts import job_registry
 from littlehorse.durable import Limit, task
 from littlehorse.model import ListTaskRunsRequest, WfRunId
 from tests.durable.teams.company import Company

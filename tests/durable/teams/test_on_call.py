@@ -15,10 +15,19 @@ import pytest
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._connection.admin.task_queue_pb2 import ListFailingTasksRequest
+from littlehorse._connection.reads import Call
 from littlehorse._operations.rescue.requests import with_options
-from littlehorse.connection.admin import admin_pb2 as admin
-from littlehorse.connection.admin.task_queue_pb2 import ListFailingTasksRequest
-from littlehorse.connection.reads import Call
+from littlehorse._text.run_ids import run_name
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.response import RequestError
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import VIEWS
+from littlehorse._web.dashboard.writes import write
+from littlehorse._web.in_process import serve_with
+from littlehorse._web.settings.process import WebSettings
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -29,19 +38,10 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.model.service_pb2 import DESCRIPTOR
-from littlehorse.text.run_ids import run_name
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.response import RequestError
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views import VIEWS
-from littlehorse.web.dashboard.writes import write
-from littlehorse.web.in_process import serve_with
-from littlehorse.web_settings.process import WebSettings
 from tests.durable.teams.company import Company
-from tests.security.callers import ADMIN, ADMIN_SERVICE, Callers
-from tests.security.certificates import Authority
-from tests.security.provider import Provider
+from tests.server.security.callers import ADMIN, ADMIN_SERVICE, Callers
+from tests.server.security.certificates import Authority
+from tests.server.security.provider import Provider
 from tests.support.driver import ServerProcess, eventually
 from tests.web.api.conftest import client_of
 

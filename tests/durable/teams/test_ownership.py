@@ -7,18 +7,18 @@ import socket
 import grpc
 import pytest
 
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._connection.admin.definition_owners_pb2 import ClaimDefinitionsRequest
+from littlehorse._connection.admin.owners import Owners
+from littlehorse._connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
+from littlehorse._connection.reads import Call
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import runs as runs_page
+from littlehorse._web.dashboard.views import workflows as workflows_page
 from littlehorse.client import Client
-from littlehorse.connection.admin import admin_pb2 as admin
-from littlehorse.connection.admin.definition_owners_pb2 import ClaimDefinitionsRequest
-from littlehorse.connection.admin.owners import Owners
-from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
-from littlehorse.connection.reads import Call
 from littlehorse.model import SearchTaskDefRequest, SearchWfSpecRequest, TaskDefId
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views import runs as runs_page
-from littlehorse.web.dashboard.views import workflows as workflows_page
 from littlehorse.workflow import Workflow
 from tests.durable.teams.company import IMPORTS, Company
 from tests.support.driver import DEADLINE_SECONDS

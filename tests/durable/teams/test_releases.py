@@ -3,11 +3,11 @@
 import grpc
 import pytest
 
+from littlehorse._connection.admin.definition_owners_pb2 import ClaimReleasesRequest
+from littlehorse._connection.admin.owners import Owners
+from littlehorse._connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
+from littlehorse._connection.reads import Call, find
 from littlehorse.client import Client
-from littlehorse.connection.admin.definition_owners_pb2 import ClaimReleasesRequest
-from littlehorse.connection.admin.owners import Owners
-from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
-from littlehorse.connection.reads import Call, find
 from littlehorse.model import GetLatestWfSpecRequest, PutTaskDefRequest, SearchWfRunRequest, TaskDefId
 from littlehorse.testing import Server
 from littlehorse.workflow import Workflow

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from inspect import Parameter
 from typing import Any
 
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.notes.annotations import AnyArgument, accepts_anything, declared_type
+from littlehorse._values.passing.conditions import require_conditions
 from littlehorse.model import VariableValue
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.notes.annotations import AnyArgument, accepts_anything, declared_type
-from littlehorse.values.passing.conditions import require_conditions
 
 
 def as_argument(annotation: Any, value: Any) -> VariableValue:

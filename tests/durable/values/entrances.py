@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from littlehorse import create_struct_def
+from littlehorse._connection.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
+from littlehorse._connection.admin.client import rpc_on
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
-from littlehorse.connection.admin.client import rpc_on
 from littlehorse.model import (
     CompleteUserTaskRunRequest,
     DeleteScheduledWfRunRequest,

@@ -13,12 +13,12 @@ import httpx
 from anyio.from_thread import start_blocking_portal
 from mcp.server.mcpserver.exceptions import ToolError
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._mcp.server import WorkflowServer
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.in_process import serve_with
+from littlehorse._web.settings.process import WebSettings
 from littlehorse.client import InvalidRequest
-from littlehorse.mcp_server.server import WorkflowServer
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.in_process import serve_with
-from littlehorse.web_settings.process import WebSettings
 from tests.durable.values.entrances import Sender
 from tests.durable.values.modules import SECONDS
 

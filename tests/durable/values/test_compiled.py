@@ -16,14 +16,14 @@ from uuid import UUID
 import pytest
 from pydantic import BaseModel, Field, computed_field, create_model, field_validator, model_validator
 
+from littlehorse._values.compiled import converter_for, variable_encoder
+from littlehorse._values.converter import json_text
+from littlehorse._values.converter.type_hints import json_value, type_definition
+from littlehorse._values.passing.losses import Unstorable
+from littlehorse._values.passing.passage import RejectedResult
+from littlehorse._values.passing.sending import Boundary, Sender
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue
-from littlehorse.values.compiled import converter_for, variable_encoder
-from littlehorse.values.converter import json_text
-from littlehorse.values.converter.type_hints import json_value, type_definition
-from littlehorse.values.passing.losses import Unstorable
-from littlehorse.values.passing.passage import RejectedResult
-from littlehorse.values.passing.sending import Boundary, Sender
 from tests.durable.values.boundaries import parameter_type
 from tests.durable.values.modules import module_of
 from tests.durable.values.random_values import DEFINITIONS, Shapes

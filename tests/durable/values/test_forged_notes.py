@@ -17,12 +17,12 @@ from typing import Any, ClassVar
 import pytest
 from pydantic import BaseModel, Field
 
+from littlehorse._values.classes import is_installed
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.notes import lazy_imports
+from littlehorse._values.notes.format import notes_of, with_notes
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
-from littlehorse.values.classes import is_installed
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.notes import lazy_imports
-from littlehorse.values.notes.format import notes_of, with_notes
 from tests.durable.values.boundaries import as_argument, parameter_type
 from tests.durable.values.modules import module_of
 from tests.durable.values.random_values import DEFINITIONS, Shapes
@@ -75,7 +75,7 @@ _seen: list[list[str]] = []
 
 
 def _audit(event: str, arguments: tuple[Any, ...]) -> None:
-    is_own_import = event == "import" and arguments[0].startswith("littlehorse.integrations.")
+    is_own_import = event == "import" and arguments[0].startswith("littlehorse._integrations.")
     is_time_zone = event in ("import", "os.listdir") and "tzdata" in str(arguments[0])
     if _seen and not (is_own_import or is_time_zone) and (event == "import" or event.startswith(_EFFECTS)):
         # The search for the program's own imports lists folders. No data has a part in it.
@@ -128,7 +128,7 @@ def _worker_of_this_module(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 @pytest.fixture(scope="module", autouse=True)
 def _loaded_table() -> None:
     """A name in the table may load its own library."""
-    importlib.import_module("littlehorse.integrations.loguru")
+    importlib.import_module("littlehorse._integrations.loguru")
     importlib.import_module("importlib.readers")  # with which Python looks for a time zone
     # The first such question about a folder reads the records of the installer.
     assert is_installed(BaseModel)

@@ -12,12 +12,12 @@ import pytest
 from dateutil import parser, relativedelta, tz
 from pydantic import BaseModel
 
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.converter import UnsupportedAnnotation
+from littlehorse._values.notes.annotations import declared_type, full_codec_for
+from littlehorse._values.notes.format import notes_of
+from littlehorse._values.registry.result_rows import ResultRow
 from littlehorse.durable import register_type
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.converter import UnsupportedAnnotation
-from littlehorse.values.notes.annotations import declared_type, full_codec_for
-from littlehorse.values.notes.format import notes_of
-from littlehorse.values.registry.result_rows import ResultRow
 from tests.durable.values.boundaries import arrivals, as_result
 
 numpy = pytest.importorskip("numpy")

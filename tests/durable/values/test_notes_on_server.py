@@ -14,10 +14,10 @@ from anyio.from_thread import start_blocking_portal
 from pydantic import SecretStr
 
 from littlehorse import create_task_def
-from littlehorse.cli.main import main as lh
+from littlehorse._cli.main import main as lh
+from littlehorse._connection.admin.worker_fit_pb2 import WorkerFit
 from littlehorse.client import Client, Conflict, InvalidRequest, Run, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.worker_fit_pb2 import WorkerFit
 from littlehorse.durable import deploy
 from littlehorse.model import (
     ListNodeRunsRequest,

@@ -8,7 +8,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from pydantic import AliasChoices, BaseModel, Field
 
-from littlehorse.values.compiled import converter_for
+from littlehorse._values.compiled import converter_for
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.boundaries import as_argument

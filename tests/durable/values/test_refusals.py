@@ -10,19 +10,19 @@ import pydantic
 import pytest
 
 from littlehorse import create_workflow_spec
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._connection.refusals import reason_of
+from littlehorse._definitions.spec_schemas import schemas_of, set_schemas
+from littlehorse._runs.fallback.refusals import refused_value
 from littlehorse.client import InvalidRequest, Run, RunFailed
 from littlehorse.client.keys import user_task_id_of
 from littlehorse.client.values import to_request_value
-from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.refusals import reason_of
-from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     PutExternalEventRequest,
     TaskDefId,
     WfRunId,
 )
-from littlehorse.runs.fallback.refusals import refused_value
 from littlehorse.testing import Server
 from littlehorse.workflow import Workflow
 from tests.durable.values import checked_programs as programs

@@ -15,13 +15,13 @@ from unittest.mock import MagicMock, Mock, sentinel
 import pytest
 from pydantic import TypeAdapter
 
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.notes.annotations import has_secrets
+from littlehorse._values.passing.losses import Unstorable
 from littlehorse.client import AsyncClient, InvalidRequest, RunFailed
 from littlehorse.durable import deploy
 from littlehorse.model import VariableValue
 from littlehorse.testing import Server
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.notes.annotations import has_secrets
-from littlehorse.values.passing.losses import Unstorable
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.boundaries import arrivals, as_result

@@ -15,10 +15,10 @@ from sqlalchemy.orm import load_only, selectinload
 from sqlalchemy.orm.exc import DetachedInstanceError
 from sqlmodel import Session, SQLModel, create_engine, select
 
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.notes.format import Kind, decode_notes, encode_notes, notes_of, with_notes
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.notes.format import Kind, decode_notes, encode_notes, notes_of, with_notes
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.boundaries import arrivals, as_argument, as_result

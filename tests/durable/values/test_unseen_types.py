@@ -16,9 +16,9 @@ from pydantic import BaseModel, Field, condecimal
 from typing_extensions import TypeAliasType
 
 from littlehorse import create_workflow_spec
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._connection.admin.task_schema_pb2 import CompleteTaskInputsRequest
 from littlehorse.client import InvalidRequest, RunFailed
-from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.admin.task_schema_pb2 import CompleteTaskInputsRequest
 from littlehorse.durable import ask, on_request, receive, task, workflow
 from littlehorse.model import ListTaskRunsRequest, VariableValue
 from littlehorse.testing import Server

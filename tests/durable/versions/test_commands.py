@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
 from littlehorse.durable import DeploymentError, deploy
@@ -16,8 +16,8 @@ from littlehorse.model import ScheduleWfRequest
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers
 from tests.durable.versions.releases import Shop
-from tests.sdk.worker.operating.test_work_command import lh_work
 from tests.support.driver import DEADLINE_SECONDS
+from tests.worker.operating.test_work_command import lh_work
 
 pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]
 

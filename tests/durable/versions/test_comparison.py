@@ -16,11 +16,11 @@ import jsonschema
 import pytest
 from pydantic import UUID4, AliasChoices, AwareDatetime, BaseModel, Field, RootModel, StringConstraints
 
+from littlehorse._values.converter import codec_for
+from littlehorse._values.schemas import resolved, schema_of
+from littlehorse._values.schemas.comparison import Kind, differences
+from littlehorse._values.schemas.renaming import Renaming
 from littlehorse.model import VariableValue
-from littlehorse.values.converter import codec_for
-from littlehorse.values.schemas import resolved, schema_of
-from littlehorse.values.schemas.comparison import Kind, differences
-from littlehorse.values.schemas.renaming import Renaming
 
 LEAVES = (
     *(bool, int, float, str, date, Decimal, Any, None),

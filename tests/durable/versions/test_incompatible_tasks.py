@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 
 from littlehorse import create_task_def
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import AsyncClient, AsyncRun
 from littlehorse.config import LHConfig
 from littlehorse.durable import DeploymentError, deploy, task, workflow
 from littlehorse.model import CountTaskRunRequest, ListTaskRunsRequest, TaskStatus
 from littlehorse.testing import Server, async_until
 from littlehorse.worker import Workers
-from littlehorse.worker._compatibility.incompatible_tasks import IncompatibleTasks
+from littlehorse.worker.compatibility.incompatible_tasks import IncompatibleTasks
 from tests.durable.versions.releases import RESULT, Shop
 from tests.server.notifications.receiver import receiver
 from tests.support.driver import DEADLINE_SECONDS

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
+from littlehorse._connection.admin.client import rpc_on
 from littlehorse.client import AsyncClient, AsyncSchedule, Conflict
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import DeploymentError, deploy
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDefId

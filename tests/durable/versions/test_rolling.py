@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.client import rpc_on
 from littlehorse.client import AsyncClient, Conflict, InvalidRequest
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import DeploymentError, deploy
 from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.exceptions import SerdeException

@@ -7,7 +7,7 @@ from typing import Any
 
 import grpc.aio
 
-from littlehorse.connection.admin.admin_pb2 import WorkerSessionRequest, WorkerSessionResponse
+from littlehorse._connection.admin.admin_pb2 import WorkerSessionRequest, WorkerSessionResponse
 from littlehorse.model import PollTaskRequest, ReportTaskRun
 from tests.faults.soak.calls import CALL_SECONDS
 

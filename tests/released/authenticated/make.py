@@ -13,8 +13,8 @@ from unittest import mock
 import grpc
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest
 from littlehorse.client import UserTask
-from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest
 from littlehorse.durable import WorkflowDefinition, deploy
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.state.tracebacks import entries_of
@@ -24,9 +24,9 @@ from tests.released.authenticated import program
 from tests.released.configured.scenes import functions_of
 from tests.released.noted.scenes import serving
 from tests.released.saving import Archives, saved_server
-from tests.security.callers import Callers
-from tests.security.certificates import Authority
-from tests.security.provider import Provider
+from tests.server.security.callers import Callers
+from tests.server.security.certificates import Authority
+from tests.server.security.provider import Provider
 from tests.support.driver import ServerProcess
 
 RELEASE = 7

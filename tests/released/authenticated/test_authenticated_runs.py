@@ -11,9 +11,9 @@ from unittest import mock
 import grpc
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest, SearchInboxRequest
+from littlehorse._values.notes.messages import data_of_message
 from littlehorse.client import Conflict, NotAllowed
-from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, SearchInboxRequest
-from littlehorse.values.notes.messages import data_of_message
 from tests.durable.signed_forms.forms import open_form
 from tests.durable.signed_forms.staff import ISSUER, Staff
 from tests.released import copies

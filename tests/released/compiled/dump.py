@@ -53,7 +53,7 @@ def oldest_variant(definition: WorkflowDefinition[..., object]) -> "CompiledWork
 
 def with_earlier_rules(compiled: "CompiledWorkflow") -> "CompiledWorkflow":
     """Returns a workflow with the schemas that a deployment stores if a release up to 0.4.0 has deployed its code."""
-    from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
+    from littlehorse._definitions.spec_schemas import schemas_of, set_schemas
     from littlehorse.durable.deploying.registration import keep_earlier_rules
 
     request = copy.deepcopy(compiled.request)

@@ -6,11 +6,11 @@ from contextlib import AbstractContextManager
 from functools import partial
 from pathlib import Path
 
+from littlehorse._values.notes.senders import typed_by_person
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.model import PutTaskDefRequest, VariableValue
-from littlehorse.values.notes._senders import typed_by_person
 from tests.released.configured.scenes import functions_of
 from tests.released.documents import program
 from tests.released.noted.scenes import serving

@@ -7,7 +7,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Client, Conflict, NotAllowed
 from littlehorse.config import LHConfig
 from littlehorse.workflow import Workflow

@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
+from littlehorse._connection.reads import Call
+from littlehorse._definitions.spec_extensions import ACTIVATION_NODE
+from littlehorse._runs.calls.build import call_tree, fetch_definition
+from littlehorse._runs.calls.reader import read_run
+from littlehorse._text.run_ids import run_id_of
+from littlehorse._web.in_process import serve
 from littlehorse.client import Client
-from littlehorse.connection.reads import Call
-from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
-from littlehorse.runs.calls.build import call_tree, fetch_definition
-from littlehorse.runs.calls.reader import read_run
-from littlehorse.text.run_ids import run_id_of
-from littlehorse.web.in_process import serve
 from tests.released import copies
 from tests.released.operated import settings
 from tests.released.resumable.archives import UNSIGNED

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import Client, Conflict
 from littlehorse.model import RunWfRequest
 from littlehorse.workflow import Workflow
@@ -16,7 +16,7 @@ from tests.released.noted.scenes import serving
 from tests.released.saving import running_server
 from tests.released.signatures import make, program, unindexed
 from tests.released.test_data import doctor
-from tests.security.callers import Callers
+from tests.server.security.callers import Callers
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
 pytestmark = pytest.mark.locked

@@ -9,11 +9,11 @@ from pathlib import Path
 import grpc
 
 from littlehorse import create_task_def, create_workflow_spec, model
+from littlehorse._connection.admin import admin_pb2
+from littlehorse._server.internal.record_pb2 import Deadline, RunRecord
 from littlehorse.client import Client, Limit
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin import admin_pb2
 from littlehorse.durable import deploy
-from littlehorse.server.internal.record_pb2 import Deadline, RunRecord
 from littlehorse.shard.store import Store, StoreMemory
 from tests.released.saving import saved_server
 from tests.released.scenes import failure, post, report

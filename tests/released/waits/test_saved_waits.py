@@ -24,7 +24,7 @@ def test_saved_waits_end_as_they_were_meant(name: str, tmp_path: Path, monkeypat
     offset = datetime.fromisoformat((folder / "moment").read_text()) + timedelta(hours=1) - datetime.now(UTC)
     (folder / "server/CLOCK_AHEAD_US").write_text(str(offset // timedelta(microseconds=1)))
     # This process may have written the archive itself.
-    monkeypatch.setattr("littlehorse.durable.activation._open_contexts._PROGRAM_ID", "another")
+    monkeypatch.setattr("littlehorse.durable.activation.open_contexts._PROGRAM_ID", "another")
     with running_server(folder, "--movable-clock") as server, Client() as client, make.workers():
         client.run("payment").send_event("approval", False)
         for key in ("contract", "quote", "booking"):

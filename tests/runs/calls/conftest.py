@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
+from littlehorse._connection.reads import Call
+from littlehorse._runs.calls.build import call_tree, fetch_definition
+from littlehorse._runs.calls.model import CallNode
+from littlehorse._runs.calls.reader import read_run
+from littlehorse._text.run_ids import run_id_of
+from littlehorse._web.in_process import serve
 from littlehorse.client import Client, Run
-from littlehorse.connection.reads import Call
-from littlehorse.runs.calls.build import call_tree, fetch_definition
-from littlehorse.runs.calls.model import CallNode
-from littlehorse.runs.calls.reader import read_run
 from littlehorse.testing import Server
-from littlehorse.text.run_ids import run_id_of
-from littlehorse.web.in_process import serve
 from tests.cli.conftest import Result, lh, restored_logging
 from tests.runs.calls import shapes
 from tests.support.driver import EventLoopThread, eventually

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
+from littlehorse._connection.reads import Call
+from littlehorse._runs.calls import reader
+from littlehorse._runs.calls.build import call_tree, fetch_definition
+from littlehorse._runs.calls.folding import Gap, gap_summary, shown_rows, summary
+from littlehorse._runs.calls.model import CallNode
+from littlehorse._runs.calls.reader import RunReader, read_run
+from littlehorse._text.run_ids import run_id_of
 from littlehorse.client import Client
-from littlehorse.connection.reads import Call
-from littlehorse.runs.calls import reader
-from littlehorse.runs.calls.build import call_tree, fetch_definition
-from littlehorse.runs.calls.folding import Gap, gap_summary, shown_rows, summary
-from littlehorse.runs.calls.model import CallNode
-from littlehorse.runs.calls.reader import RunReader, read_run
-from littlehorse.text.run_ids import run_id_of
 from tests.runs.calls import shapes
 from tests.runs.calls.conftest import ended, tree_of, waiting
 from tests.web.dashboard.conftest import Browser

@@ -6,9 +6,9 @@ from datetime import timedelta
 
 import pytest
 
+from littlehorse._runs.calls.long_waits import long_waits
+from littlehorse._runs.calls.model import Period
 from littlehorse.client import Client
-from littlehorse.runs.calls.long_waits import long_waits
-from littlehorse.runs.calls.model import Period
 from littlehorse.testing import Server
 from tests.runs.calls import shapes
 from tests.runs.calls.conftest import Lh, ended, tree_of, waiting

@@ -8,10 +8,10 @@ from dataclasses import replace
 import pytest
 
 from littlehorse import model
-from littlehorse.runs.fallback.messages import cause_of, has_cause, has_pasted_cause, pasted_cause
-from littlehorse.runs.fallback.tracebacks import reason_of
-from littlehorse.server.search.acknowledgements import Acknowledgement, acknowledgement_of
-from littlehorse.server.search.failure_counts import Cause
+from littlehorse._runs.fallback.messages import cause_of, has_cause, has_pasted_cause, pasted_cause
+from littlehorse._runs.fallback.tracebacks import reason_of
+from littlehorse._server.search.acknowledgements import Acknowledgement, acknowledgement_of
+from littlehorse._server.search.failure_counts import Cause
 
 
 @pytest.mark.parametrize(

@@ -13,22 +13,22 @@ import grpc
 import pytest
 
 from littlehorse import model
+from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest, RerunWfRunRequest, SearchInboxRequest
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._connection.admin.run_outcome_pb2 import RunOutcome
+from littlehorse._connection.refusals import reason_of
+from littlehorse._runs.fallback.messages import has_pasted_cause, pasted_cause
+from littlehorse._runs.fallback.refusals import refusal_reason
+from littlehorse._runs.story.outcome import outcome_of, root_failure
+from littlehorse._runs.story.run_data import list_node_runs
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.dashboard.incidents import incidents_of
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import steps
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, RerunWfRunRequest, SearchInboxRequest
-from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.admin.run_outcome_pb2 import RunOutcome
-from littlehorse.connection.refusals import reason_of
-from littlehorse.runs.fallback.messages import has_pasted_cause, pasted_cause
-from littlehorse.runs.fallback.refusals import refusal_reason
-from littlehorse.runs.story.outcome import outcome_of, root_failure
-from littlehorse.runs.story.run_data import list_node_runs
 from littlehorse.testing import Server
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.dashboard.incidents import incidents_of
-from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views import steps
 from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.cli.conftest import Result, lh
 from tests.runs.story import failing

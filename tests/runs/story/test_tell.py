@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._runs.story import RunData, describe_run
+from littlehorse._runs.story.model import Task, ThreadOrigin
 from littlehorse.model import (
     CHILD,
     COMPLETED,
@@ -30,8 +32,6 @@ from littlehorse.model import (
     WfRun,
     WfRunId,
 )
-from littlehorse.runs.story import RunData, describe_run
-from littlehorse.runs.story.model import Task, ThreadOrigin
 
 RUN_ID = WfRunId(id="r1")
 START = Timestamp(seconds=1000)

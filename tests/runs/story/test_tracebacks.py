@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from littlehorse.runs.fallback.tracebacks import own_part, reason_of
+from littlehorse._runs.fallback.tracebacks import own_part, reason_of
 
 SDK = """\
   File "/env/lib/python3.11/site-packages/littlehorse/worker/execution.py", line 61, in _outcome

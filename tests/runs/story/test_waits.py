@@ -11,8 +11,9 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse._connection.admin.client import is_admin_rpc, rpc_on
+from littlehorse._runs.story import WaitReason, describe_run, fetch_current_steps, fetch_run_data, wait_reasons
 from littlehorse.client.failures import failure_of
-from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import (
     ExponentialBackoffRetryPolicy,
@@ -29,7 +30,6 @@ from littlehorse.model import (
     VariableValue,
     WfRun,
 )
-from littlehorse.runs.story import WaitReason, describe_run, fetch_current_steps, fetch_run_data, wait_reasons
 from littlehorse.workflow import SpawnedThreads, WorkflowThread
 from tests.support.driver import Client, eventually
 

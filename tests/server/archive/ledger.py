@@ -18,8 +18,8 @@ from typing import Any
 import grpc
 
 from littlehorse import _core
-from littlehorse.connection.admin.admin_pb2 import Limit, ListLimitUseRequest
-from littlehorse.connection.admin.client import AdminClient
+from littlehorse._connection.admin.admin_pb2 import Limit, ListLimitUseRequest
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.model import (
     CorrelatedEventConfig,
     ExternalEventDefId,
@@ -39,11 +39,11 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.workflow import WorkflowThread
-from tests.cluster.probe import ALONE
-from tests.cluster.servers import MEMORY
 from tests.faults.backups import run_lh
 from tests.faults.soak import specs
 from tests.faults.tracing import SMALL_SEGMENTS
+from tests.server.cluster.live.probe import ALONE
+from tests.server.cluster.live.servers import MEMORY
 from tests.support.driver import ServerProcess, eventually
 
 EVENT, TASK, LIMIT = "paid", "ship", "trucks"

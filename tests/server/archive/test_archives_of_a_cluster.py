@@ -8,13 +8,13 @@ from pathlib import Path
 import grpc
 import pytest
 
+from littlehorse._server.backup.archive_directory import ArchivePart, parts_of
+from littlehorse._server.backup.restore.single import restore
+from littlehorse._server.errors import CopyError
+from littlehorse._server.storage import data_copy
 from littlehorse.model import LittleHorseStub, RunWfRequest, SearchWfRunRequest
-from littlehorse.server.backup.archive_directory import ArchivePart, parts_of
-from littlehorse.server.backup.restore.single import restore
-from littlehorse.server.errors import CopyError
-from littlehorse.server.storage import data_copy
-from tests.cluster.servers import JOIN_SECONDS, STATUS_PAUSE, cluster
 from tests.faults.soak import specs
+from tests.server.cluster.live.servers import JOIN_SECONDS, STATUS_PAUSE, cluster
 from tests.support.driver import ServerProcess, eventually
 
 RUNS = 10

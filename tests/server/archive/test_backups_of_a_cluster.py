@@ -11,6 +11,7 @@ from pathlib import Path
 import grpc
 import pytest
 
+from littlehorse._server.storage import data_copy
 from littlehorse.model import (
     CorrelatedEventConfig,
     ExternalEventDefId,
@@ -22,11 +23,10 @@ from littlehorse.model import (
     VariableValue,
     WfRunId,
 )
-from littlehorse.server.storage import data_copy
 from littlehorse.workflow import WorkflowThread
-from tests.cluster.links import Links
-from tests.cluster.servers import cluster
 from tests.faults.soak import specs
+from tests.server.cluster.live.links import Links
+from tests.server.cluster.live.servers import cluster
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
 EVENT = "paid"

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from littlehorse import create_task_def, create_workflow_spec
-from littlehorse.cli.data_files.moments import _changed_variables
+from littlehorse._cli.data_files.moments import _changed_variables
+from littlehorse._server.backup.archive_diff import RunChange, RunState
+from littlehorse._values.notes.format import with_notes
 from littlehorse.client import Client, Limit
 from littlehorse.config import LHConfig
 from littlehorse.model import Variable, VariableValue, WfRun
-from littlehorse.server.backup.archive_diff import RunChange, RunState
-from littlehorse.values.notes.format import with_notes
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.faults.backups import lh, run_lh
 from tests.server.archive.moments import archived_until

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from littlehorse._server.backup.restore.single import restore
+from littlehorse._server.storage.data_copy import open_stores
+from littlehorse._server.storage.data_dir import DataDir
 from littlehorse.model import RunWfRequest, VariableValue
-from littlehorse.server.backup.restore.single import restore
-from littlehorse.server.storage.data_copy import open_stores
-from littlehorse.server.storage.data_dir import DataDir
 from tests.faults.backups import run_lh
 from tests.faults.disks import contains
 from tests.faults.soak import specs

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
+from littlehorse._server.backup.archive_directory import parts_of
+from littlehorse._server.backup.restore import members
 from littlehorse.model import LHStatus
-from littlehorse.server.backup.archive_directory import parts_of
-from littlehorse.server.backup.restore import members
-from tests.cluster.servers import wait_expelled
 from tests.faults.backups import lh, run_lh
 from tests.server.archive.ledger import EVENT, LIMIT, PERMITS, SECONDS, Ledger, Servers, shard_of, stored
+from tests.server.cluster.live.servers import wait_expelled
 from tests.support.driver import ServerProcess, eventually
 
 SHARDS = 2

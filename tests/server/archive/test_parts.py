@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.backup.archive_directory import parts_of
-from littlehorse.server.backup.restore.single import restore
-from littlehorse.server.storage.data_copy import open_stores
-from littlehorse.server.storage.data_dir import DataDir
-from littlehorse.server.storage.tree_keys import TREES, TREES_END, tree_id, tree_of
+from littlehorse._server.backup.archive_directory import parts_of
+from littlehorse._server.backup.restore.single import restore
+from littlehorse._server.storage.data_copy import open_stores
+from littlehorse._server.storage.data_dir import DataDir
+from littlehorse._server.storage.tree_keys import TREES, TREES_END, tree_id, tree_of
 from tests.faults.backups import run_lh
 from tests.server.archive.ledger import SECONDS, Ledger, Servers, stored
 from tests.server.archive.moments import archived_until

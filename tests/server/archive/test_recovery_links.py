@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 from littlehorse import _core
-from littlehorse.connection.admin.admin_pb2 import Limit
+from littlehorse._connection.admin.admin_pb2 import Limit
+from littlehorse._server.backup.recovery.links import read_links
+from littlehorse._server.backup.recovery.repairs import plan_repairs
+from littlehorse._server.cluster.placement.slot_plan import SLOTS
+from littlehorse._server.storage.data_copy import open_stores
+from littlehorse._server.storage.data_dir import DataDir
+from littlehorse._server.storage.stored_state import OUTBOX
 from littlehorse.model import RunWfRequest, ScheduleWfRequest, VariableValue
-from littlehorse.server.backup.recovery.links import read_links
-from littlehorse.server.backup.recovery.repairs import plan_repairs
-from littlehorse.server.cluster.placement.slot_plan import SLOTS
-from littlehorse.server.storage.data_copy import open_stores
-from littlehorse.server.storage.data_dir import DataDir
-from littlehorse.server.storage.stored_state import OUTBOX
 from tests.server.archive.ledger import PERMITS, SECONDS, Ledger, Servers
 from tests.support.driver import eventually
 

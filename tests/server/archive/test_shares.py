@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.backup.bucket import Bucket
-from littlehorse.server.backup.repository import Repository
-from littlehorse.server.backup.restore.members import make_plan, restore_member
-from littlehorse.server.backup.restore.single import restore
-from littlehorse.server.errors import CopyError
-from littlehorse.server.storage.data_copy import open_stores
-from littlehorse.server.storage.data_dir import DataDir
-from littlehorse.server.storage.stored_state import KEY, load_applied
+from littlehorse._server.backup.bucket import Bucket
+from littlehorse._server.backup.repository import Repository
+from littlehorse._server.backup.restore.members import make_plan, restore_member
+from littlehorse._server.backup.restore.single import restore
+from littlehorse._server.errors import CopyError
+from littlehorse._server.storage.data_copy import open_stores
+from littlehorse._server.storage.data_dir import DataDir
+from littlehorse._server.storage.stored_state import KEY, load_applied
 from tests.faults.backups import run_lh
 from tests.server.archive.ledger import SECONDS, Ledger, Servers, stored
 from tests.server.archive.moments import archived_until

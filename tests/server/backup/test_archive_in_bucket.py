@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.backup.archive_files import CopyTarget, Part, StoresCopy
-from littlehorse.server.backup.archive_service import require_support
-from littlehorse.server.backup.archive_targets import open_archive
-from littlehorse.server.backup.bucket import Bucket
-from littlehorse.server.backup.log_archiver import ArchiveSettings
-from littlehorse.server.errors import CopyError
-from littlehorse.server.internal.cluster_pb2 import ServerEntry
+from littlehorse._server.backup.archive_files import CopyTarget, Part, StoresCopy
+from littlehorse._server.backup.archive_service import require_support
+from littlehorse._server.backup.archive_targets import open_archive
+from littlehorse._server.backup.bucket import Bucket
+from littlehorse._server.backup.log_archiver import ArchiveSettings
+from littlehorse._server.errors import CopyError
+from littlehorse._server.internal.cluster_pb2 import ServerEntry
 from tests.server.backup.test_log_archiver import HOUR_MS, Fixture
 from tests.support.driver import eventually
 from tests.support.s3 import KEY_ID, SECRET, WAIT_SECONDS, FaultyProxy

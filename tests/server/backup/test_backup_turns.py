@@ -12,9 +12,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from littlehorse.server.backup.backup_runner import BackupRunner
-from littlehorse.server.errors import CopyError
-from littlehorse.server.storage.data_dir import DataDir
+from littlehorse._server.backup.backup_runner import BackupRunner
+from littlehorse._server.errors import CopyError
+from littlehorse._server.storage.data_dir import DataDir
 
 SECONDS = 60
 

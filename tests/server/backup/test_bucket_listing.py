@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 import pytest
 
-from littlehorse.server.backup import bucket as bucket_module
-from littlehorse.server.backup import bucket_listing
-from littlehorse.server.backup.bucket import Bucket
-from littlehorse.server.errors import CopyError
+from littlehorse._server.backup import bucket as bucket_module
+from littlehorse._server.backup import bucket_listing
+from littlehorse._server.backup.bucket import Bucket
+from littlehorse._server.errors import CopyError
 from tests.support.s3 import FaultyProxy
 
 Rewrite = Callable[[bytes], bytes]

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.backup.bucket import Bucket
+from littlehorse._server.backup.bucket import Bucket
 from tests.faults.backups import lh, run_lh
 from tests.faults.data_dirs import server_on
 from tests.faults.script import Script

@@ -10,22 +10,22 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server._engine_values import Identity, LogExtent
-from littlehorse.server.backup.archive_directory import ArchivePart, parts_of
-from littlehorse.server.backup.archive_files import Manifest, segment_name
-from littlehorse.server.backup.archive_moments import copies_at, listed_copies
-from littlehorse.server.backup.log_archiver import (
+from littlehorse._server.backup.archive_directory import ArchivePart, parts_of
+from littlehorse._server.backup.archive_files import Manifest, segment_name
+from littlehorse._server.backup.archive_moments import copies_at, listed_copies
+from littlehorse._server.backup.log_archiver import (
     COPY_INTERVAL_MS,
     STATE_FILE,
     ArchiveSettings,
     LogArchiver,
     retained_from,
 )
-from littlehorse.server.backup.recovery.restored import _archived
-from littlehorse.server.backup.restore.single import restore
-from littlehorse.server.backup.restore.sources import ArchivedCopy
-from littlehorse.server.errors import CopyError
-from littlehorse.server.monitoring.metric_samples import Sample
+from littlehorse._server.backup.recovery.restored import _archived
+from littlehorse._server.backup.restore.single import restore
+from littlehorse._server.backup.restore.sources import ArchivedCopy
+from littlehorse._server.engine_values import Identity, LogExtent
+from littlehorse._server.errors import CopyError
+from littlehorse._server.monitoring.metric_samples import Sample
 from tests.support.driver import eventually
 
 SEGMENT = 100

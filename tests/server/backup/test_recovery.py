@@ -6,13 +6,12 @@ from typing import Any
 
 import pytest
 
-from littlehorse.model import NodeRunId, WfRunId
-from littlehorse.server.backup.recovery.links import End, Links, hex_of
-from littlehorse.server.backup.recovery.repairs import Repair, plan_repairs
-from littlehorse.server.backup.recovery.survey import Survey, require_same_slots
-from littlehorse.server.errors import CopyError
-from littlehorse.server.internal.command_pb2 import Command, PermitHolder
-from littlehorse.server.internal.record_pb2 import (
+from littlehorse._server.backup.recovery.links import End, Links, hex_of
+from littlehorse._server.backup.recovery.repairs import Repair, plan_repairs
+from littlehorse._server.backup.recovery.survey import Survey, require_same_slots
+from littlehorse._server.errors import CopyError
+from littlehorse._server.internal.command_pb2 import Command, PermitHolder
+from littlehorse._server.internal.record_pb2 import (
     AppliedRecord,
     OutboxEntry,
     PermitRecord,
@@ -20,6 +19,7 @@ from littlehorse.server.internal.record_pb2 import (
     SlotMove,
     SlotTable,
 )
+from littlehorse.model import NodeRunId, WfRunId
 
 LOST, KEPT, NOW_MS = 0, 1, 5_000
 HOLDER = PermitHolder(wf_run_id=WfRunId(id="order"), number=7)

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.backup import repository as repository_module
-from littlehorse.server.backup.bucket import Bucket
-from littlehorse.server.backup.repository import Repository, find_backup
-from littlehorse.server.errors import CopyError
+from littlehorse._server.backup import repository as repository_module
+from littlehorse._server.backup.bucket import Bucket
+from littlehorse._server.backup.repository import Repository, find_backup
+from littlehorse._server.errors import CopyError
 from tests.support.s3 import KEY_ID, SECRET, FaultyProxy
 
 OWNER = "ab-1"

@@ -9,11 +9,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from littlehorse.server.backup.conversations import Caller, Conversations
-from littlehorse.server.backup.restore.sources import log_extent
-from littlehorse.server.backup.shard_backup import ATTEMPTS, ShardBackups, choose_writers
-from littlehorse.server.cluster.membership.server_calls import ServerCalls
-from littlehorse.server.errors import Code, CopyError, RpcError
+from littlehorse._server.backup.conversations import Caller, Conversations
+from littlehorse._server.backup.restore.sources import log_extent
+from littlehorse._server.backup.shard_backup import ATTEMPTS, ShardBackups, choose_writers
+from littlehorse._server.cluster.membership.server_calls import ServerCalls
+from littlehorse._server.errors import Code, CopyError, RpcError
 
 
 class Network:

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server import engine
-from littlehorse.server.backup.restore.replay import Replay
-from littlehorse.server.backup.restore.sources import Origin
+from littlehorse._server import engine
+from littlehorse._server.backup.restore.replay import Replay
+from littlehorse._server.backup.restore.sources import Origin
 
 
 @pytest.mark.parametrize(("is_passed", "effect"), [(True, "includes the entries"), (False, "it is too old")])

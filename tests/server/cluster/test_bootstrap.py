@@ -10,12 +10,12 @@ import grpc
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse._server.cluster import bootstrap
+from littlehorse._server.cluster.bootstrap import ClusterSearch
+from littlehorse._server.cluster.membership.discovery import Answer, EmptyServer, Member, NoAnswer, ask
+from littlehorse._server.cluster.membership.waiting_listener import WaitingListener
+from littlehorse._server.settings.listeners import Listener
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server.cluster import bootstrap
-from littlehorse.server.cluster.bootstrap import ClusterSearch
-from littlehorse.server.cluster.membership.discovery import Answer, EmptyServer, Member, NoAnswer, ask
-from littlehorse.server.cluster.membership.waiting_listener import WaitingListener
-from littlehorse.server.settings.listeners import Listener
 from tests.support.driver import DEADLINE_SECONDS
 from tests.support.ports import free_port
 

@@ -6,11 +6,11 @@ from collections import Counter
 from types import SimpleNamespace
 from typing import Any
 
-from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse, ServerHealth
-from littlehorse.server.cluster.cluster_status import cluster_status
-from littlehorse.server.cluster.placement.replica_keeper import CopyProgress
-from littlehorse.server.internal.server_calls_pb2 import ServerReport
-from littlehorse.server.monitoring.metric_samples import MetricSamples
+from littlehorse._connection.admin.admin_pb2 import ClusterStatusResponse, ServerHealth
+from littlehorse._server.cluster.cluster_status import cluster_status
+from littlehorse._server.cluster.placement.replica_keeper import CopyProgress
+from littlehorse._server.internal.server_calls_pb2 import ServerReport
+from littlehorse._server.monitoring.metric_samples import MetricSamples
 
 
 def test_a_busy_server_is_listed_without_its_status() -> None:

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from littlehorse.server.cluster import local_member
-from littlehorse.server.cluster.local_member import Membership
-from littlehorse.server.cluster.membership.member_registry import ServerDescription
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.cluster_pb2 import ServerEntry
+from littlehorse._server.cluster import local_member
+from littlehorse._server.cluster.local_member import Membership
+from littlehorse._server.cluster.membership.member_registry import ServerDescription
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.cluster_pb2 import ServerEntry
 
 
 def test_a_start_waits_for_a_busy_shard() -> None:

@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import ClusterServer, ClusterStatusResponse, MemberProgress, ShardStatus
-from littlehorse.connection.admin.cluster_view import ClusterView
-from littlehorse.server import app, engine
-from littlehorse.server.cluster import replacement
-from littlehorse.server.cluster.replacement import ClusterSurvey, majority_obstacle, replace_if_damaged
-from littlehorse.server.errors import FailureKind, ServerFailure, StartError
-from littlehorse.server.settings.config import from_arguments
-from littlehorse.server.storage import damage, data_copy
+from littlehorse._connection.admin.admin_pb2 import ClusterServer, ClusterStatusResponse, MemberProgress, ShardStatus
+from littlehorse._connection.admin.cluster_view import ClusterView
+from littlehorse._server import app, engine
+from littlehorse._server.cluster import replacement
+from littlehorse._server.cluster.replacement import ClusterSurvey, majority_obstacle, replace_if_damaged
+from littlehorse._server.errors import FailureKind, ServerFailure, StartError
+from littlehorse._server.settings.config import from_arguments
+from littlehorse._server.storage import damage, data_copy
 from tests.support.patches import patch_in_this_thread
 
 TABLE = ServerFailure(FailureKind.DAMAGE, "the store in /data/shards/0 is damaged (Corruption: checksum mismatch)")

@@ -8,17 +8,17 @@ from typing import cast
 
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse, ShardStatus
-from littlehorse.server.cluster import stopped_shards
-from littlehorse.server.cluster.local_member import Membership
-from littlehorse.server.cluster.stopped_shards import (
+from littlehorse._connection.admin.admin_pb2 import ClusterStatusResponse, ShardStatus
+from littlehorse._server.cluster import stopped_shards
+from littlehorse._server.cluster.local_member import Membership
+from littlehorse._server.cluster.stopped_shards import (
     FORGET_SECONDS,
     GRACE_SECONDS,
     POLL_SECONDS,
     STATUS_SECONDS,
     StoppedShards,
 )
-from littlehorse.server.internal.cluster_pb2 import SERVER_REMOVED, ServerEntry
+from littlehorse._server.internal.cluster_pb2 import SERVER_REMOVED, ServerEntry
 
 # Shard 3 is being added.
 VOTERS = {"0": [1, 2, 3], "1": [2, 3, 4], "2": [1, 4, 5], "3": [], "metadata": [1, 2, 3, 4, 5]}

@@ -8,9 +8,9 @@ from http.client import HTTPConnection
 
 import pytest
 
-from littlehorse.server.delivery import http_post
-from littlehorse.server.delivery.errors import DeliveryRejected, MessageTooLarge
-from littlehorse.server.delivery.http_post import post
+from littlehorse._server.delivery import http_post
+from littlehorse._server.delivery.errors import DeliveryRejected, MessageTooLarge
+from littlehorse._server.delivery.http_post import post
 
 
 def test_a_slow_receiver_gets_smaller_messages(monkeypatch: pytest.MonkeyPatch) -> None:

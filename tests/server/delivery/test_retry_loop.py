@@ -13,15 +13,15 @@ from typing import Any
 import pytest
 from standardwebhooks import Webhook as Verifier
 
-from littlehorse.connection.admin.admin_pb2 import PutNotificationChannelRequest, PutWebhookRequest
-from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
-from littlehorse.server.delivery.retry_loop import DELAY_MS_MAX
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.jobs import webhooks
-from littlehorse.server.notifications import notifier
-from littlehorse.server.rpc import changes, notification_channel
-from littlehorse.server.search import change_feed
+from littlehorse._connection.admin.admin_pb2 import PutNotificationChannelRequest, PutWebhookRequest
+from littlehorse._server.data_services import Call
+from littlehorse._server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse._server.delivery.retry_loop import DELAY_MS_MAX
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.jobs import webhooks
+from littlehorse._server.notifications import notifier
+from littlehorse._server.rpc import changes, notification_channel
+from littlehorse._server.search import change_feed
 from tests.server.fakes import TENANT, FakeServer
 from tests.server.notifications.receiver import Endpoint, endpoint
 from tests.server.search.test_change_feed import store_changes

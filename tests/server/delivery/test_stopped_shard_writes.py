@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from littlehorse.server.definitions import Kind, MetadataChange
-from littlehorse.server.errors import Code, RpcError
+from littlehorse._server.definitions import Kind, MetadataChange
+from littlehorse._server.errors import Code, RpcError
 from tests.server.fakes import TENANT, FakeServer
 
 

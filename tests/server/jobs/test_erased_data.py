@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.jobs.erased_data import (
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.jobs.erased_data import (
     DELAY_SECONDS,
     INCOMPLETE,
     PAUSE_SECONDS,
     SPACE_SECONDS,
     ErasedDataRemover,
 )
-from littlehorse.server.monitoring.metric_samples import Sample
+from littlehorse._server.monitoring.metric_samples import Sample
 
 
 class Files:

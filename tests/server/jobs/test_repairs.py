@@ -8,16 +8,16 @@ import pytest
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.struct_pb2 import Struct
 
+from littlehorse._server.cluster.placement.slot_plan import SLOTS
+from littlehorse._server.definitions import Kind
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.command_pb2 import Command
+from littlehorse._server.internal.record_pb2 import NodeRecord, RunRecord
+from littlehorse._server.jobs.repairs import RepairRunner
+from littlehorse._server.rpc import repair as rpc
+from littlehorse._server.rpc.identity import store_first_objects
+from littlehorse._server.rpc.table import ADMIN_TABLE
 from littlehorse.model import ERROR, RUNNING, STARTING, Failure, LHStatus, NodeRun, NodeRunId, WfRun, WfRunId
-from littlehorse.server.cluster.placement.slot_plan import SLOTS
-from littlehorse.server.definitions import Kind
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.command_pb2 import Command
-from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord
-from littlehorse.server.jobs.repairs import RepairRunner
-from littlehorse.server.rpc import repair as rpc
-from littlehorse.server.rpc.identity import store_first_objects
-from littlehorse.server.rpc.table import ADMIN_TABLE
 from littlehorse.shard.scan import FORMAT
 from tests.server.fakes import NOW_MS, TENANT, FakeServer
 

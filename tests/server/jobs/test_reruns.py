@@ -2,9 +2,9 @@
 
 import pytest
 
+from littlehorse._server.jobs.failures import FailurePoint
+from littlehorse._server.jobs.reruns import result_of_rerun
 from littlehorse.model import RUNNING, STARTING, LHStatus, NodeRun, WfRun
-from littlehorse.server.jobs.failures import FailurePoint
-from littlehorse.server.jobs.reruns import result_of_rerun
 
 
 @pytest.mark.parametrize(

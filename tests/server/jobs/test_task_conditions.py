@@ -7,9 +7,9 @@ from decimal import Decimal
 
 import pytest
 
+from littlehorse._server.jobs.task_conditions import TaskCondition
+from littlehorse._values.schemas import schema_of
 from littlehorse.model import TASK_FAILED, TASK_SUCCESS, TaskRun, VariableValue
-from littlehorse.server.jobs.task_conditions import TaskCondition
-from littlehorse.values.schemas import schema_of
 
 RESULT = {
     "cents": 99,

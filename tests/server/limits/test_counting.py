@@ -7,16 +7,16 @@ from pathlib import Path
 import grpc
 import pytest
 
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._connection.admin.client import AdminClient
+from littlehorse._server.definitions import Kind
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.command_pb2 import Command
+from littlehorse._server.jobs.limit_counter import PAUSE_SECONDS, RUNS_PER_STEP, LimitCounter
 from littlehorse.client import Client, Limit
-from littlehorse.connection.admin import admin_pb2 as admin
-from littlehorse.connection.admin.client import AdminClient
 from littlehorse.model import LHStatus
-from littlehorse.server.definitions import Kind
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.command_pb2 import Command
-from littlehorse.server.jobs.limit_counter import PAUSE_SECONDS, RUNS_PER_STEP, LimitCounter
 from littlehorse.workflow import WorkflowThread
-from tests.cluster.servers import JOIN_SECONDS, cluster
+from tests.server.cluster.live.servers import JOIN_SECONDS, cluster
 from tests.server.fakes import TENANT, FakeServer
 from tests.server.limits.test_runs import ANN, BOB, report
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually

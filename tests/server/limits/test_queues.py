@@ -11,16 +11,16 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.task_queue_pb2 import PurgeTaskRequest
+from littlehorse._server.rpc.runs.purge import JOBS_PER_CALL
 from littlehorse.client import Client, InvalidRequest, NotFound
-from littlehorse.connection.admin.task_queue_pb2 import PurgeTaskRequest
 from littlehorse.durable import Backoff, Limit, deploy, task, workflow
 from littlehorse.model import SearchTaskRunRequest
-from littlehorse.server.rpc.runs.purge import JOBS_PER_CALL
 from littlehorse.testing import Server, until
 from littlehorse.testing.workers import ReadyWorkers
 from littlehorse.worker.workers import functions_of
-from tests.cluster.servers import Cluster
+from tests.server.cluster.live.servers import Cluster
 from tests.support.driver import LH, ServerProcess
 
 SECONDS = 120

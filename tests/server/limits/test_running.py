@@ -7,9 +7,9 @@ from collections import Counter
 
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import ListLimitUseRequest
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.client import Client, InvalidRequest, Limit
-from littlehorse.connection.admin.admin_pb2 import ListLimitUseRequest
-from littlehorse.connection.admin.client import AdminClient
 from littlehorse.model import ListTaskRunsRequest, TaskStatus
 from littlehorse.testing import Server
 from tests.server.limits.conftest import charge

@@ -9,9 +9,9 @@ import grpc
 import pytest
 
 from littlehorse import create_workflow_spec
+from littlehorse._connection.admin.admin_pb2 import ListSchedulesRequest, ReadChangesRequest
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.client import Client, Conflict, InvalidRequest, Limit, RunFailed
-from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ReadChangesRequest
-from littlehorse.connection.admin.client import AdminClient
 from littlehorse.durable.limit import WhenFull
 from littlehorse.model import (
     HALTED,

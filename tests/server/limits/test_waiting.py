@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from littlehorse import create_workflow_spec
+from littlehorse._text.run_ids import run_name
 from littlehorse.client import Client, Limit
 from littlehorse.model import STARTING, TaskStatus
-from littlehorse.text.run_ids import run_name
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.cli.conftest import lh
 from tests.server.limits.conftest import charge

@@ -5,10 +5,10 @@ import random
 import grpc
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.admin_pb2 import ListLimitUseRequest
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.client import Client, InvalidRequest, Limit
-from littlehorse.connection.admin.admin_pb2 import ListLimitUseRequest
-from littlehorse.connection.admin.client import AdminClient
 from littlehorse.testing import Server
 from tests.server.limits.test_runs import report
 from tests.support.driver import DEADLINE_SECONDS, eventually

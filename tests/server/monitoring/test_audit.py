@@ -12,7 +12,9 @@ from google.protobuf.message import Message
 from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.connection.admin.admin_pb2 import PutWebhookRequest
+from littlehorse._connection.admin.admin_pb2 import PutWebhookRequest
+from littlehorse._server.monitoring.audit import AuditLog, as_json
+from littlehorse._server.ports import AuditRecord
 from littlehorse.model import (
     AssignUserTaskRunRequest,
     BulkDeleteWfRun,
@@ -27,8 +29,6 @@ from littlehorse.model import (
     VariableValue,
     WfRunId,
 )
-from littlehorse.server.monitoring.audit import AuditLog, as_json
-from littlehorse.server.ports import AuditRecord
 from tests.support.driver import eventually
 
 RUN = WfRunId(id="child", parent_wf_run_id=WfRunId(id="order-1"))

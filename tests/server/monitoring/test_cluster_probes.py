@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.connection.admin.cluster_advice import summary
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views.servers import fetch, urgent
-from littlehorse.web_settings.address import ServerTarget
-from tests.cluster.servers import JOIN_SECONDS, cluster, fetch_probe
+from littlehorse._connection.admin.cluster_advice import summary
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views.servers import fetch, urgent
+from littlehorse._web.settings.address import ServerTarget
+from tests.server.cluster.live.servers import JOIN_SECONDS, cluster, fetch_probe
 from tests.support.driver import eventually
 from tests.support.ports import free_port
 

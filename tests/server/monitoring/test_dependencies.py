@@ -12,14 +12,14 @@ import grpc
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse._server import engine
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.monitoring.dependencies import CertificateExpiry, MonitoredIdentityProvider
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server import engine
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.monitoring.dependencies import CertificateExpiry, MonitoredIdentityProvider
 from littlehorse.testing import clock
-from tests.cluster.servers import fetch_probe
 from tests.faults.backups import run_lh
-from tests.security.certificates import Authority
+from tests.server.cluster.live.servers import fetch_probe
+from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
 from tests.support.ports import free_port
 

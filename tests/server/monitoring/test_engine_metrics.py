@@ -5,8 +5,8 @@ from __future__ import annotations
 import threading
 from pathlib import Path
 
-from littlehorse.server.server import Server
-from littlehorse.server.settings.config import from_arguments
+from littlehorse._server.server import Server
+from littlehorse._server.settings.config import from_arguments
 
 READINGS = 3_000
 

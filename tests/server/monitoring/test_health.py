@@ -12,13 +12,13 @@ from typing import Any
 import grpc
 import pytest
 
+from littlehorse._server.backup.backup_list import BackupEntry, BackupList
+from littlehorse._server.monitoring import health_port, health_server
+from littlehorse._server.monitoring.health import Health
+from littlehorse._server.monitoring.metric_samples import MetricSamples
+from littlehorse._server.monitoring.metrics import METRICS, Exposition, markdown
+from littlehorse._server.monitoring.server_status import ServerLifecycle, State
 from littlehorse.model import LittleHorseStub, PutTaskDefRequest, TaskDefId
-from littlehorse.server.backup.backup_list import BackupEntry, BackupList
-from littlehorse.server.monitoring import health_port, health_server
-from littlehorse.server.monitoring.health import Health
-from littlehorse.server.monitoring.metric_samples import MetricSamples
-from littlehorse.server.monitoring.metrics import METRICS, Exposition, markdown
-from littlehorse.server.monitoring.server_status import ServerLifecycle, State
 from tests.server.processes import Start, address_of
 from tests.support.driver import eventually
 

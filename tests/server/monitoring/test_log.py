@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.server.monitoring.log_format import LineFormatter
+from littlehorse._server.monitoring.log_format import LineFormatter
 from tests.server.processes import Start, address_of, ended
 from tests.support.driver import eventually
 

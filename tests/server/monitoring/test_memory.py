@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.cgroups import available_processors
-from littlehorse.server.monitoring import memory
+from littlehorse._process.cgroups import available_processors
+from littlehorse._server.monitoring import memory
 from littlehorse.shard.store import StoreMemory
 
 MIB = 1 << 20

@@ -2,8 +2,8 @@
 
 import pytest
 
-from littlehorse.server import engine
-from littlehorse.server.monitoring.memory_watch import MemoryWatch
+from littlehorse._server import engine
+from littlehorse._server.monitoring.memory_watch import MemoryWatch
 
 MIB = 1 << 20
 

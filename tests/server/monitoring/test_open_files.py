@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
-from littlehorse.server.monitoring import open_files
-from littlehorse.server.monitoring.open_files import OpenFiles
-from littlehorse.server.settings.setting import SHARDS_MAX
+from littlehorse._server.monitoring import open_files
+from littlehorse._server.monitoring.open_files import OpenFiles
+from littlehorse._server.settings.setting import SHARDS_MAX
 from tests.server.processes import Start, ended
 
 INFINITE = resource.RLIM_INFINITY

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from littlehorse.server.monitoring.metric_samples import MetricSamples, Sample
-from littlehorse.server.monitoring.problem_log import EVERY_SECONDS, ProblemLog
-from littlehorse.server.monitoring.server_status import ServerLifecycle
+from littlehorse._server.monitoring.metric_samples import MetricSamples, Sample
+from littlehorse._server.monitoring.problem_log import EVERY_SECONDS, ProblemLog
+from littlehorse._server.monitoring.server_status import ServerLifecycle
 
 CALLS = "grpc_server_processing_duration_seconds_count"
 

@@ -10,15 +10,15 @@ from unittest import mock
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from littlehorse._server.engine_values import EndedRuns, ShardLoad
+from littlehorse._server.monitoring.work_metrics import NAMES_MAX, WorkMetrics
 from littlehorse.client import AsyncClient
 from littlehorse.durable import deploy, task, workflow
-from littlehorse.server._engine_values import EndedRuns, ShardLoad
-from littlehorse.server.monitoring.work_metrics import NAMES_MAX, WorkMetrics
 from littlehorse.worker import Workers
-from tests.cluster.servers import fetch_probe
-from tests.sdk.worker.runs import SECONDS, until
+from tests.server.cluster.live.servers import fetch_probe
 from tests.support.driver import ServerProcess
 from tests.support.ports import free_port
+from tests.worker.runs import SECONDS, until
 
 may_end = asyncio.Event()
 

@@ -9,13 +9,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
-from littlehorse.server.delivery.errors import DeliveryRejected
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.notifications import delivery, notifier
-from littlehorse.server.notifications.channel import NotificationChannel
-from littlehorse.server.notifications.problems import IncompleteSearch, Problem, Topic
-from littlehorse.server.services import Services
+from littlehorse._server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse._server.delivery.errors import DeliveryRejected
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.notifications import delivery, notifier
+from littlehorse._server.notifications.channel import NotificationChannel
+from littlehorse._server.notifications.problems import IncompleteSearch, Problem, Topic
+from littlehorse._server.services import Services
 from tests.server.fakes import NOW_MS, TENANT, FakeServer
 
 MINUTE_MS = 60_000

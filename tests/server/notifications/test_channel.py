@@ -6,15 +6,15 @@ from datetime import UTC, datetime
 
 import pytest
 
-from littlehorse.connection.admin.task_queue_pb2 import FailingTask
-from littlehorse.server.notifications.channel import (
+from littlehorse._connection.admin.task_queue_pb2 import FailingTask
+from littlehorse._server.notifications.channel import (
     ABSENCE_MS,
     InvalidChannel,
     NotificationChannel,
     check,
     sender_of,
 )
-from littlehorse.server.notifications.problems import Problem, Topic, _failing_task
+from littlehorse._server.notifications.problems import Problem, Topic, _failing_task
 
 HOUR_MS = 3_600_000
 SMTP = "smtps://ann%40example.com:top%20secret@mail.example.com"

@@ -14,15 +14,15 @@ from typing import Any
 import pytest
 from aiosmtpd.smtp import SMTP, AuthResult, Envelope, LoginPassword
 
-from littlehorse.server.delivery import mail
-from littlehorse.server.delivery.errors import DeliveryRejected
-from littlehorse.server.notifications.channel import NotificationChannel
-from littlehorse.server.notifications.delivery import send
-from littlehorse.server.notifications.message import compose
-from littlehorse.server.notifications.problems import Problem, Topic
-from tests.security.certificates import Authority
+from littlehorse._server.delivery import mail
+from littlehorse._server.delivery.errors import DeliveryRejected
+from littlehorse._server.notifications.channel import NotificationChannel
+from littlehorse._server.notifications.delivery import send
+from littlehorse._server.notifications.message import compose
+from littlehorse._server.notifications.problems import Problem, Topic
 from tests.server.fakes import NOW_MS, FakeServer
 from tests.server.notifications.scene import Scene, problem
+from tests.server.security.certificates import Authority
 from tests.support.driver import EventLoopThread
 
 # aiosmtpd warns about one of its own attributes, and about passwords without TLS.

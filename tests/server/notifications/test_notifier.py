@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from littlehorse.connection.admin import admin_pb2
-from littlehorse.server.data_services import Call
-from littlehorse.server.delivery.errors import DeliveryRejected
-from littlehorse.server.errors import RpcError
-from littlehorse.server.notifications import delivery, notifier
-from littlehorse.server.notifications.problems import Topic
-from littlehorse.server.rpc.notification_channel import send_trial
+from littlehorse._connection.admin import admin_pb2
+from littlehorse._server.data_services import Call
+from littlehorse._server.delivery.errors import DeliveryRejected
+from littlehorse._server.errors import RpcError
+from littlehorse._server.notifications import delivery, notifier
+from littlehorse._server.notifications.problems import Topic
+from littlehorse._server.rpc.notification_channel import send_trial
 from tests.server.fakes import TENANT, FakeServer
 from tests.server.notifications.scene import MINUTE_MS, Scene, problem
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import grpc
 import pytest
 
-from littlehorse.cli.main import main
-from littlehorse.connection.admin.admin_pb2 import (
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.admin_pb2 import (
     CancelWfRunRequest,
     CountWfRunsRequest,
     CountWfRunsResponse,
@@ -15,7 +15,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     Limit,
     ListRepairsRequest,
 )
-from littlehorse.connection.admin.client import AdminClient
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.model import ERROR, EXCEPTION, RUNNING
 from littlehorse.testing import Server
 from littlehorse.workflow import WorkflowThread

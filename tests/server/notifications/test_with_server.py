@@ -6,9 +6,9 @@ import grpc
 import pytest
 from standardwebhooks import Webhook
 
-from littlehorse.cli.main import main
-from littlehorse.connection.admin.admin_pb2 import Limit
-from littlehorse.connection.admin.client import AdminClient
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.admin_pb2 import Limit
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.model import ERROR, PutExternalEventDefRequest
 from littlehorse.testing import Server
 from littlehorse.workflow import WorkflowThread

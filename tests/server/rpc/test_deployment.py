@@ -12,7 +12,22 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
-from littlehorse.connection.admin import admin_pb2 as admin
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._server import definitions
+from littlehorse._server.cluster.local_member import Membership
+from littlehorse._server.cluster.membership.member_registry import MemberRegistry, ServerDescription
+from littlehorse._server.cluster.placement.placement_registry import PlacementRegistry
+from littlehorse._server.definitions import Kind
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.cluster_pb2 import SERVER_DRAINING, ServerEntry
+from littlehorse._server.internal.record_pb2 import AppliedRecord
+from littlehorse._server.jobs import bulk_jobs
+from littlehorse._server.jobs.bulk_jobs import BulkJobRunner
+from littlehorse._server.jobs.limit_counter import CountState, LimitCount
+from littlehorse._server.jobs.repairs import RepairRunner
+from littlehorse._server.rpc.identity import store_first_objects
+from littlehorse._server.rpc.principal import all_rights
+from littlehorse._server.storage.stored_state import KEY
 from littlehorse.model import (
     BULK_JOB_COMPLETED,
     COMPLETED,
@@ -36,21 +51,6 @@ from littlehorse.model import (
     TenantId,
     WfRunId,
 )
-from littlehorse.server import definitions
-from littlehorse.server.cluster.local_member import Membership
-from littlehorse.server.cluster.membership.member_registry import MemberRegistry, ServerDescription
-from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry
-from littlehorse.server.definitions import Kind
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.cluster_pb2 import SERVER_DRAINING, ServerEntry
-from littlehorse.server.internal.record_pb2 import AppliedRecord
-from littlehorse.server.jobs import bulk_jobs
-from littlehorse.server.jobs.bulk_jobs import BulkJobRunner
-from littlehorse.server.jobs.limit_counter import CountState, LimitCount
-from littlehorse.server.jobs.repairs import RepairRunner
-from littlehorse.server.rpc.identity import store_first_objects
-from littlehorse.server.rpc.principal import all_rights
-from littlehorse.server.storage.stored_state import KEY
 from littlehorse.shard.scan import FORMAT
 from tests.server.fakes import NOW_MS, TENANT, FakeServer, FakeStore
 

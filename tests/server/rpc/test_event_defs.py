@@ -6,6 +6,7 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
+from littlehorse._server.errors import Code, RpcError
 from littlehorse.model import (
     STR,
     DeleteExternalEventDefRequest,
@@ -23,7 +24,6 @@ from littlehorse.model import (
     WorkflowEventDefId,
     WorkflowEventDefIdList,
 )
-from littlehorse.server.errors import Code, RpcError
 from tests.server.fakes import FakeServer
 
 TEXT = ReturnType(return_type=TypeDefinition(primitive_type=STR))

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.rpc.identity import store_first_objects
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
     ALL_ACTIONS,
@@ -14,8 +16,6 @@ from littlehorse.model import (
     TenantId,
     TenantIdList,
 )
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.rpc.identity import store_first_objects
 from tests.server.fakes import NOW_MS, FakeServer
 
 

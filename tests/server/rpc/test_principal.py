@@ -6,6 +6,9 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.rpc.identity import store_first_objects
+from littlehorse._server.rpc.principal import all_rights
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
     ACL_PRINCIPAL,
@@ -25,9 +28,6 @@ from littlehorse.model import (
     ServerACLs,
     Tenant,
 )
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.rpc.identity import store_first_objects
-from littlehorse.server.rpc.principal import all_rights
 from tests.server.fakes import FakeServer
 
 SOMETHING = ServerACLs(acls=[ServerACL(resources=[ACL_WORKFLOW], allowed_actions=[READ])])

@@ -6,6 +6,8 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.rpc.identity import store_first_objects
 from littlehorse.model import (
     DeleteQuotaRequest,
     PrincipalId,
@@ -18,8 +20,6 @@ from littlehorse.model import (
     SearchQuotaRequest,
     TenantId,
 )
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.rpc.identity import store_first_objects
 from tests.server.fakes import FakeServer
 
 ANN = PrincipalId(id="ann")

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from littlehorse.definitions.spec_extensions import EXPIRES
+from littlehorse._definitions.spec_extensions import EXPIRES
+from littlehorse._server.data_services import Call
+from littlehorse._server.errors import RpcError
+from littlehorse._server.internal.cluster_pb2 import ServerEntry
+from littlehorse._server.rpc.definitions import wf_spec
 from littlehorse.durable import Backoff
-from littlehorse.server.data_services import Call
-from littlehorse.server.errors import RpcError
-from littlehorse.server.internal.cluster_pb2 import ServerEntry
-from littlehorse.server.rpc.definitions import wf_spec
 from littlehorse.workflow import Workflow
 from tests.server.fakes import TENANT, FakeServer
 

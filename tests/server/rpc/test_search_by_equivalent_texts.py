@@ -5,8 +5,8 @@ from decimal import Decimal
 
 import pytest
 
+from littlehorse._connection.admin.client import rpc_on
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import workflow
 from littlehorse.model import SearchVariableRequest, SearchWfRunRequest, VariableValue
 from littlehorse.testing import Server

@@ -8,10 +8,16 @@ from unittest.mock import Mock
 
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import ListWfRunsResponse
+from littlehorse._server.data_services import Call
+from littlehorse._server.rpc.identity import store_first_objects
+from littlehorse._server.search import wf_run_rows
+from littlehorse._server.search.run_index import Index
+from littlehorse._server.search.values import value_index
+from littlehorse._text.run_ids import run_name
 from littlehorse.client import ClientError
 from littlehorse.client.run_lists import search_request
 from littlehorse.client.synchronous.run_search import RunSearch
-from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -32,13 +38,7 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.server.data_services import Call
-from littlehorse.server.rpc.identity import store_first_objects
-from littlehorse.server.search import wf_run_rows
-from littlehorse.server.search.run_index import Index
-from littlehorse.server.search.values import value_index
 from littlehorse.shard.scan import Position, decode_position
-from littlehorse.text.run_ids import run_name
 from tests.server.fakes import TENANT, FakeServer
 
 SPEC = "ship"

@@ -8,6 +8,9 @@ import pytest
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.record_pb2 import RunRecord
+from littlehorse._server.search.run_index import Index
 from littlehorse.model import (
     COMPLETED,
     RUNNING,
@@ -32,9 +35,6 @@ from littlehorse.model import (
     WorkflowEventId,
     WorkflowEventIdList,
 )
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.record_pb2 import RunRecord
-from littlehorse.server.search.run_index import Index
 from littlehorse.shard.scan import FORMAT
 from tests.server.fakes import TENANT, FakeServer
 

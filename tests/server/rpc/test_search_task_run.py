@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._server.search.run_index import EMPTY_VALUE, Index
 from littlehorse.model import (
     TASK_FAILED,
     TASK_RUNNING,
@@ -13,7 +14,6 @@ from littlehorse.model import (
     TaskRunIdList,
     WfRunId,
 )
-from littlehorse.server.search.run_index import EMPTY_VALUE, Index
 from tests.server.fakes import FakeServer
 
 

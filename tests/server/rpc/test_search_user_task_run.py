@@ -7,6 +7,8 @@ from itertools import chain, combinations
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.search.run_index import Index
 from littlehorse.model import (
     ASSIGNED,
     CANCELLED,
@@ -17,8 +19,6 @@ from littlehorse.model import (
     UserTaskRunIdList,
     WfRunId,
 )
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.search.run_index import Index
 from tests.server.fakes import FakeServer
 
 # Guid, shard, time, and attributes of each UserTaskRun.

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.record_pb2 import IndexEntry
+from littlehorse._server.search.run_index import Index
 from littlehorse.model import (
     JsonIndex,
     PutWfSpecRequest,
@@ -19,9 +22,6 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.record_pb2 import IndexEntry
-from littlehorse.server.search.run_index import Index
 from littlehorse.shard.scan import FORMAT, TIME
 from tests.server.fakes import TENANT, FakeServer
 

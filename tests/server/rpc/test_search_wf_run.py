@@ -5,6 +5,9 @@ from __future__ import annotations
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.search import store_views
+from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -21,9 +24,6 @@ from littlehorse.model import (
     WfRunIdList,
     WfSpec,
 )
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.search import store_views
-from littlehorse.text.run_ids import run_name
 from tests.server.fakes import FakeServer
 
 

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
+from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
+from littlehorse._server.errors import Code, RpcError, StartError, invalid, not_found
+from littlehorse._server.rpc.table import ADMIN_TABLE, TABLE, ColdRpcs, RpcEntry
 from littlehorse.model import service_pb2
-from littlehorse.server.errors import Code, RpcError, StartError, invalid, not_found
-from littlehorse.server.rpc.table import ADMIN_TABLE, TABLE, ColdRpcs, RpcEntry
 from tests.server.fakes import TENANT, FakeServer
 
 METHODS = service_pb2.DESCRIPTOR.services_by_name["LittleHorse"].methods_by_name
@@ -54,7 +54,7 @@ def test_the_status_of_the_cluster_waits_for_the_end_of_the_start(
         ClusterStatusRequest, lambda services, *_: ClusterStatusResponse(server=int(bool(services.cluster)))
     )
     monkeypatch.setitem(ADMIN_TABLE, "ClusterStatus", entry)
-    monkeypatch.setattr("littlehorse.server.rpc.table.CLUSTER_START_SECONDS", 60)
+    monkeypatch.setattr("littlehorse._server.rpc.table.CLUSTER_START_SECONDS", 60)
     threading.Timer(0.05, server.rpcs.serve, [replace(server.services, cluster=cluster)]).start()
     assert ClusterStatusResponse.FromString(server.rpcs("ClusterStatus", b"", TENANT, "anonymous", False)).server == 1
 

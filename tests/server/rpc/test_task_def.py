@@ -10,6 +10,11 @@ from typing import Any
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse._server.data_services import Call
+from littlehorse._server.definitions import Kind
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.cluster_pb2 import SERVER_REMOVED, ServerEntry
+from littlehorse._server.rpc.definitions import task_def
 from littlehorse.model import (
     DeleteTaskDefRequest,
     PutTaskDefRequest,
@@ -22,11 +27,6 @@ from littlehorse.model import (
     VariableDef,
     VariableValue,
 )
-from littlehorse.server.data_services import Call
-from littlehorse.server.definitions import Kind
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.cluster_pb2 import SERVER_REMOVED, ServerEntry
-from littlehorse.server.rpc.definitions import task_def
 from tests.server.fakes import NOW_MS, TENANT, FakeServer
 
 

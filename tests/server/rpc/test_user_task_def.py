@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse._server.errors import Code, RpcError
 from littlehorse.model import (
     STR,
     DeleteUserTaskDefRequest,
@@ -16,7 +17,6 @@ from littlehorse.model import (
     UserTaskDefIdList,
     UserTaskField,
 )
-from littlehorse.server.errors import Code, RpcError
 from tests.server.fakes import FakeServer
 
 

@@ -6,6 +6,7 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
+from littlehorse._server.errors import Code, RpcError
 from littlehorse.model import (
     DeleteWfSpecRequest,
     GetLatestWfSpecRequest,
@@ -20,7 +21,6 @@ from littlehorse.model import (
     WfSpecId,
     WfSpecIdList,
 )
-from littlehorse.server.errors import Code, RpcError
 from tests.server.fakes import FakeServer
 
 

@@ -9,10 +9,10 @@ import grpc
 import pytest
 
 from littlehorse import create_workflow_spec
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest
 from littlehorse.client import AsyncClient, Client, ClientError, Conflict, InvalidRequest, NotFound, Schedule
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
 from littlehorse.durable import CONTEXT, current_run, task, workflow
 from littlehorse.model import DeleteWfRunRequest, DeleteWfSpecRequest, WfRunId, WfSpecId
 from littlehorse.testing import Server

@@ -18,11 +18,11 @@ import pytest
 from cronsim import CronSim, CronSimError
 
 from littlehorse import create_workflow_spec
+from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest, ListSchedulesRequest, Schedule
+from littlehorse._connection.admin.client import AdminClient
+from littlehorse._connection.admin.schedule_options_pb2 import ScheduleOptions, ScheduleStart
 from littlehorse.client import Client, InvalidRequest
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, ListSchedulesRequest, Schedule
-from littlehorse.connection.admin.client import AdminClient
-from littlehorse.connection.admin.schedule_options_pb2 import ScheduleOptions, ScheduleStart
 from littlehorse.model import LittleHorseStub, ScheduleWfRequest
 from littlehorse.testing import Server
 from littlehorse.workflow import Workflow

@@ -10,14 +10,14 @@ from socket import create_server
 
 import pytest
 
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
-from littlehorse.server.delivery import http_post, retry_loop
-from littlehorse.server.delivery.errors import DeliveryRejected
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.record_pb2 import AppliedRecord, Changes, ChangesKept
-from littlehorse.server.jobs import webhooks
-from littlehorse.server.search import change_feed
-from littlehorse.server.storage import stored_state
+from littlehorse._server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse._server.delivery import http_post, retry_loop
+from littlehorse._server.delivery.errors import DeliveryRejected
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.record_pb2 import AppliedRecord, Changes, ChangesKept
+from littlehorse._server.jobs import webhooks
+from littlehorse._server.search import change_feed
+from littlehorse._server.storage import stored_state
 from littlehorse.shard.scan import FORMAT
 from tests.server.fakes import TENANT, FakeServer
 from tests.support.driver import eventually

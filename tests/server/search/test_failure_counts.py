@@ -9,10 +9,9 @@ from typing import Any
 
 import pytest
 
-from littlehorse.model import ERROR, WfRunId
-from littlehorse.server._engine_values import StartKey
-from littlehorse.server.search import failure_counts
-from littlehorse.server.search.failure_counts import (
+from littlehorse._server.engine_values import StartKey
+from littlehorse._server.search import failure_counts
+from littlehorse._server.search.failure_counts import (
     Cause,
     Failure,
     FailureCounts,
@@ -21,6 +20,7 @@ from littlehorse.server.search.failure_counts import (
     _Examination,
     _examine,
 )
+from littlehorse.model import ERROR, WfRunId
 from littlehorse.shard.scan import FoundEntry, Position, TimeRange
 
 RUNS = 10

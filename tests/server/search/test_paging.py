@@ -7,9 +7,9 @@ import random
 
 import pytest
 
+from littlehorse._server.definitions import Kind
+from littlehorse._server.engine_values import MetaRow
 from littlehorse.model import SearchTaskDefRequest, SearchWfSpecRequest, TaskDefIdList, WfSpecIdList
-from littlehorse.server._engine_values import MetaRow
-from littlehorse.server.definitions import Kind
 from littlehorse.shard import scan
 from tests.server.fakes import TENANT, FakeServer
 

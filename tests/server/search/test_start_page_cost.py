@@ -5,16 +5,16 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views import overview
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import overview
 from littlehorse.workflow import WorkflowThread
 from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 COUNTING = """
 import sys
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.shard.store import ReadView
 
 rows, get = open(sys.argv[1], "ab", buffering=0), ReadView.get

@@ -8,12 +8,12 @@ from dataclasses import replace
 
 import pytest
 
+from littlehorse._server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.record_pb2 import AppliedRecord, SlotMove, SlotTable, TreeMove
+from littlehorse._server.search.store_views import open_stores
+from littlehorse._server.storage.stored_state import KEY
 from littlehorse.model import SearchTaskRunRequest, TaskRunIdList
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.record_pb2 import AppliedRecord, SlotMove, SlotTable, TreeMove
-from littlehorse.server.search.store_views import open_stores
-from littlehorse.server.storage.stored_state import KEY
 from littlehorse.shard.scan import FORMAT
 from tests.server.fakes import FakeServer
 

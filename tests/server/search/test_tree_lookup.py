@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from littlehorse.server.cluster.placement.slot_plan import SLOTS
-from littlehorse.server.internal.record_pb2 import SlotMove, SlotTable
-from littlehorse.server.search.tree_lookup import count_shards_with_runs, receiving_shards
+from littlehorse._server.cluster.placement.slot_plan import SLOTS
+from littlehorse._server.internal.record_pb2 import SlotMove, SlotTable
+from littlehorse._server.search.tree_lookup import count_shards_with_runs, receiving_shards
 
 ALL_AT_FIRST = [0] * SLOTS
 A_THIRD = SlotMove(source=0, target=1, slots=range(SLOTS // 3))

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.settings import config
-from littlehorse.server.settings.config import SETTINGS, InvalidSetting, ServerConfig, from_arguments
-from littlehorse.server.storage.data_dir import resolve_data_dir
+from littlehorse._server.settings import config
+from littlehorse._server.settings.config import SETTINGS, InvalidSetting, ServerConfig, from_arguments
+from littlehorse._server.storage.data_dir import resolve_data_dir
 
 
 def test_every_field_has_one_setting() -> None:

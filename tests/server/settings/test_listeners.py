@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.monitoring import access_notice
-from littlehorse.server.rpc.identity import store_first_objects
-from littlehorse.server.settings.config import resolve_settings
-from littlehorse.server.settings.listeners import Listener, is_loopback, listeners_of, unused_settings
+from littlehorse._server.monitoring import access_notice
+from littlehorse._server.rpc.identity import store_first_objects
+from littlehorse._server.settings.config import resolve_settings
+from littlehorse._server.settings.listeners import Listener, is_loopback, listeners_of, unused_settings
 from tests.server.fakes import FakeServer
 
 OAUTH = {

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.settings.config import SETTINGS, ResolvedConfig, resolve_settings
-from littlehorse.server.settings.listeners import Listener, listeners_of
-from littlehorse.server.settings.setting import Setting
-from littlehorse.server.settings.setting_sources import InvalidSetting
+from littlehorse._server.settings.config import SETTINGS, ResolvedConfig, resolve_settings
+from littlehorse._server.settings.listeners import Listener, listeners_of
+from littlehorse._server.settings.setting import Setting
+from littlehorse._server.settings.setting_sources import InvalidSetting
 
 VALUES = {
     "DIR": "/d", "FILE": "/f", "FORMAT": "json", "HOST:PORT": "127.0.0.1:77", "HOST:PORT,...": "a:1,b:2", "N": "3",

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.server.storage import atomic_replace
+from littlehorse._server.storage import atomic_replace
 
 
 class Crash(Exception):

@@ -20,11 +20,11 @@ from littlehorse.client import Client
 from littlehorse.durable import deploy, receive, task, workflow
 from littlehorse.pydantic_ai import DurableAgent
 from littlehorse.worker import Workers
-from tests.cluster.servers import JOIN_SECONDS, cluster
 from tests.faults.backups import lh, run_lh
 from tests.faults.data_dirs import doctor
 from tests.pydantic_ai.scripted_model import ScriptedModel
 from tests.pydantic_ai.test_durable_agent import approval, serving
+from tests.server.cluster.live.servers import JOIN_SECONDS, cluster
 from tests.support.driver import ServerProcess, eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]

@@ -7,7 +7,7 @@ from pathlib import Path
 PROGRAM = """
 import resource, sys
 from pathlib import Path
-from littlehorse.server.storage.data_copy import copy_store
+from littlehorse._server.storage.data_copy import copy_store
 
 resource.setrlimit(resource.RLIMIT_FSIZE, (600, 600))  # like a disk that fills up, this shortens the first write
 copy_store(Path(sys.argv[1]), Path(sys.argv[2]), lambda: None)

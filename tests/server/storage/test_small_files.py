@@ -10,16 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server import engine
-from littlehorse.server.backup.backup_list import BackupEntry, BackupList
-from littlehorse.server.backup.log_archiver import retained_from
-from littlehorse.server.cluster.membership.expulsion import record_expulsion, require_no_expulsion
-from littlehorse.server.cluster.membership.peer_address import PeerListenConfig
-from littlehorse.server.errors import StartError
-from littlehorse.server.storage import damage, doctor, panics
-from littlehorse.server.storage.data_dir import DataDir, require_shard_count, unclean_holder
+from littlehorse._server import engine
+from littlehorse._server.backup.backup_list import BackupEntry, BackupList
+from littlehorse._server.backup.log_archiver import retained_from
+from littlehorse._server.cluster.membership.expulsion import record_expulsion, require_no_expulsion
+from littlehorse._server.cluster.membership.peer_address import PeerListenConfig
+from littlehorse._server.errors import StartError
+from littlehorse._server.storage import damage, doctor, panics
+from littlehorse._server.storage.data_dir import DataDir, require_shard_count, unclean_holder
 from littlehorse.shard.store_errors import DataDamaged
-from tests.cluster.servers import wait_expelled
+from tests.server.cluster.live.servers import wait_expelled
 from tests.support.driver import ServerProcess
 
 

@@ -1,6 +1,14 @@
 """Tests the order of trees and permit pools in a store."""
 
-from littlehorse.server.storage.tree_keys import PERMITS, TREES, TREES_END, first_permit, tree_id, tree_of, tree_of_pool
+from littlehorse._server.storage.tree_keys import (
+    PERMITS,
+    TREES,
+    TREES_END,
+    first_permit,
+    tree_id,
+    tree_of,
+    tree_of_pool,
+)
 
 
 def key(table: bytes, tenant: str, name: str, rest: bytes) -> bytes:

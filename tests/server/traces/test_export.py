@@ -13,15 +13,15 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.cli.main import main
-from littlehorse.connection.admin.client import rpc_on
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._server.server import Server
+from littlehorse._server.settings.config import from_arguments
+from littlehorse._server.traces import exporter
+from littlehorse._web.in_process import serve
 from littlehorse.model import WfRunId
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server.server import Server
-from littlehorse.server.settings.config import from_arguments
-from littlehorse.server.traces import exporter
-from littlehorse.web.in_process import serve
-from tests.security.certificates import Authority
+from tests.server.security.certificates import Authority
 from tests.server.traces.calls import PARENT, TRACE, deploy, start
 from tests.server.traces.collector import QUICK_EXPORT, grpc_collector, http_collector
 from tests.support.driver import DEADLINE_SECONDS, eventually

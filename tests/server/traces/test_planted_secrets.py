@@ -17,17 +17,17 @@ import grpc
 import httpx
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._runs.story.run_data import fetch_source
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.in_process import serve_with
+from littlehorse._web.settings.process import WebSettings
 from littlehorse.client import Client, Run
 from littlehorse.model import GetLatestWfSpecRequest, WfRunId
-from littlehorse.runs.story.run_data import fetch_source
 from littlehorse.testing import Server
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.in_process import serve_with
-from littlehorse.web_settings.process import WebSettings
 from tests.durable.background_workers import served
-from tests.security.readable_data import caller_on, readable_data
 from tests.server.notifications.receiver import receiver
+from tests.server.security.readable_data import caller_on, readable_data
 from tests.server.traces.collector import Collector
 from tests.server.traces.planted_secrets import SOURCES, Planted, module_text, planted
 from tests.support.driver import DEADLINE_SECONDS, eventually

@@ -8,8 +8,8 @@ import grpc
 import pytest
 
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from tests.cluster.probe import ALONE
-from tests.cluster.servers import cluster
+from tests.server.cluster.live.probe import ALONE
+from tests.server.cluster.live.servers import cluster
 from tests.server.traces.calls import WHOLE_TREE, deploy, send_event, start
 from tests.server.traces.collector import http_collector
 from tests.support.driver import ServerProcess

@@ -14,10 +14,10 @@ import pytest
 from google.rpc.error_details_pb2 import RetryInfo
 from google.rpc.status_pb2 import Status
 
-from littlehorse.server.traces.errors import ExportFailed
-from littlehorse.server.traces.transports import GrpcTransport, HttpTransport
-from littlehorse.server.traces.variables import Collector
-from tests.security.certificates import Authority
+from littlehorse._server.traces.errors import ExportFailed
+from littlehorse._server.traces.transports import GrpcTransport, HttpTransport
+from littlehorse._server.traces.variables import Collector
+from tests.server.security.certificates import Authority
 from tests.server.traces.collector import grpc_collector, http_collector
 
 RETRYABLE = {"CANCELLED", "DEADLINE_EXCEEDED", "ABORTED", "OUT_OF_RANGE", "UNAVAILABLE", "DATA_LOSS"}

@@ -2,9 +2,9 @@
 
 import pytest
 
-from littlehorse.server.settings.config import resolve_settings
-from littlehorse.server.settings.setting_sources import InvalidSetting
-from littlehorse.server.traces.variables import QUEUE_SPANS, read_trace_settings
+from littlehorse._server.settings.config import resolve_settings
+from littlehorse._server.settings.setting_sources import InvalidSetting
+from littlehorse._server.traces.variables import QUEUE_SPANS, read_trace_settings
 
 OTLP = "OTEL_EXPORTER_OTLP_"
 COLLECTOR = {f"{OTLP}ENDPOINT": "http://collector:4318"}

@@ -389,7 +389,7 @@ def test_mistakes_are_named(world: World, monkeypatch: pytest.MonkeyPatch) -> No
 def test_exploring_needs_neither_the_extension_nor_pytest() -> None:
     program = """
 import sys
-sys.modules["littlehorse._core"] = sys.modules["littlehorse.server"] = sys.modules["pytest"] = None
+sys.modules["littlehorse._core"] = sys.modules["littlehorse._server"] = sys.modules["pytest"] = None
 from examples.saga import process
 from littlehorse.testing import explore
 explore(faults=1)(lambda world: (world.allow(process), world.run(process.trip, "Rome")))()

@@ -17,9 +17,10 @@ import grpc
 import pytest
 
 from littlehorse import model
+from littlehorse._connection.admin.retry_extensions_pb2 import RetryAdvice
+from littlehorse._text.run_ids import run_name
 from littlehorse.client import Client, Conflict, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.retry_extensions_pb2 import RetryAdvice
 from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.testing import Server, World, WorldRun
 from littlehorse.testing.exploring.faults import ScenarioDirector
@@ -29,7 +30,6 @@ from littlehorse.testing.in_memory.agenda import Attempt
 from littlehorse.testing.in_memory.engine import Engine
 from littlehorse.testing.in_memory.rescues import can_rescue
 from littlehorse.testing.workers import ReadyWorkers
-from littlehorse.text.run_ids import run_name
 from littlehorse.worker.calling.exception_details import describe
 from tests.testing.oracle import tasks
 from tests.testing.oracle.programs import Program

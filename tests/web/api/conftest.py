@@ -9,12 +9,12 @@ from typing import Any
 import httpx
 import pytest
 
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.in_process import serve_with
+from littlehorse._web.settings.process import WebSettings
 from littlehorse.config import LHConfig
 from littlehorse.durable.deploying.deployment import Deployment
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.in_process import serve_with
-from littlehorse.web_settings.process import WebSettings
-from tests.security.conftest import no_client_settings as no_client_settings
+from tests.server.security.conftest import no_client_settings as no_client_settings
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
 from tests.web.api.workflows import anything, checkout, deploy_all, holiday, invoice, parcel, pay, times
 

@@ -16,7 +16,7 @@ import httpx
 import pytest
 
 from tests.docs.pages import blocks
-from tests.security.certificates import Authority
+from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.support.ports import free_port
 from tests.web.api.conftest import ok

@@ -10,8 +10,8 @@ import pytest
 from littlehorse.model import PutQuotaRequest, PutTenantRequest, TenantId, WfRun, WfRunId, WfSpec, WfSpecId
 from littlehorse.workflow import Workflow
 from tests.cli.conftest import CannedServer, canned
-from tests.security.callers import ADMIN, Callers, acls
-from tests.security.provider import Provider
+from tests.server.security.callers import ADMIN, Callers, acls
+from tests.server.security.provider import Provider
 from tests.support.driver import ServerProcess, eventually
 from tests.web.api.conftest import ok, problem, serving
 from tests.web.api.test_webhooks import GITHUB_SECRET, from_github

@@ -59,7 +59,7 @@ def test_a_follower_sees_the_step_that_an_event_ends(api: httpx.Client) -> None:
 
 def test_a_follower_that_leaves_makes_room(api: httpx.Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its run continues to wait, so only the disconnection can end its stream."""
-    monkeypatch.setattr("littlehorse.web.api.runs.FOLLOWERS_MAX", 1)
+    monkeypatch.setattr("littlehorse._web.api.runs.FOLLOWERS_MAX", 1)
     path = f"/runs/{ok(api.post('/workflows/parcel/runs'), 201)['run']}/follow"
 
     def is_accepted() -> bool:

@@ -14,12 +14,12 @@ import pydantic
 import pytest
 from pydantic.alias_generators import to_camel
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._connection.admin.admin_pb2 import WfSpecSource
+from littlehorse._definitions.spec_extensions import use_python_rules
+from littlehorse._definitions.workflow_source import put_source
+from littlehorse._values.converter import ValueMismatch
 from littlehorse.client.catalog.readers import reader_of
-from littlehorse.connection.admin.admin_pb2 import WfSpecSource
-from littlehorse.definitions.spec_extensions import use_python_rules
-from littlehorse.definitions.workflow_source import put_source
-from littlehorse.values.converter import ValueMismatch
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.support.driver import ServerProcess
 from tests.web.api.conftest import config_of, ok, problem

@@ -5,8 +5,8 @@ from pathlib import Path
 import httpx
 
 from littlehorse.durable import deploy
-from tests.security.callers import ADMIN, Callers, acls
-from tests.security.provider import Provider
+from tests.server.security.callers import ADMIN, Callers, acls
+from tests.server.security.provider import Provider
 from tests.support.driver import ServerProcess
 from tests.web.api.conftest import config_of, ok, problem, serving
 from tests.web.api.workflows import holiday

@@ -18,9 +18,9 @@ import pytest
 import standardwebhooks
 import stripe
 
+from littlehorse._web.settings.signatures import PROVIDERS, SignatureError
+from littlehorse._web.settings.webhooks import load_webhooks
 from littlehorse.durable import deploy
-from littlehorse.web_settings.signatures import PROVIDERS, SignatureError
-from littlehorse.web_settings.webhooks import load_webhooks
 from tests.docs.pages import blocks
 from tests.support.driver import ServerProcess, eventually
 from tests.web.api.conftest import client_of, config_of, ok, problem, serving

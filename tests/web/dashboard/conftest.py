@@ -12,13 +12,13 @@ from urllib.parse import urlencode, urlsplit
 
 import pytest
 
+from littlehorse._web.dashboard import ServerTarget, pages
+from littlehorse._web.dashboard.response_cache import CachedResponse, ResponseCache
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import VIEWS
+from littlehorse._web.in_process import Dashboard, serve
 from littlehorse.model import SearchWfRunRequest
 from littlehorse.testing.server import client_variables
-from littlehorse.web.dashboard import ServerTarget, pages
-from littlehorse.web.dashboard.response_cache import CachedResponse, ResponseCache
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views import VIEWS
-from littlehorse.web.in_process import Dashboard, serve
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
 from tests.web.dashboard.chromium import chromium
 from tests.web.dashboard.shop import open_shop

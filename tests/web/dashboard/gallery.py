@@ -20,13 +20,13 @@ from unittest.mock import patch
 import grpc
 
 from littlehorse import create_task_def, create_workflow_spec
-from littlehorse.connection.admin.admin_pb2 import Limit
-from littlehorse.connection.admin.client import AdminClient
+from littlehorse._connection.admin.admin_pb2 import Limit
+from littlehorse._connection.admin.client import AdminClient
+from littlehorse._web.dashboard.views import servers
+from littlehorse._web.in_process import serve
 from littlehorse.durable import task, workflow
 from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.model import COMPLETED, ERROR, PutUserTaskDefRequest, UserTaskField, VariableType
-from littlehorse.web.dashboard.views import servers
-from littlehorse.web.in_process import serve
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.support.driver import Client, EventLoopThread, ServerProcess

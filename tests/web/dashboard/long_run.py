@@ -15,8 +15,8 @@ import grpc
 
 from bench.process import cpu_seconds
 from littlehorse import create_task_def, create_workflow_spec
+from littlehorse._web.in_process import serve
 from littlehorse.model import COMPLETED, WfRunId
-from littlehorse.web.in_process import serve
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.support.driver import Client, EventLoopThread, ServerProcess
 from tests.web.dashboard.chromium import chromium

@@ -42,7 +42,7 @@ PICTURES = {
 def main(folder: Path) -> None:
     """Takes all pictures."""
     folder.mkdir(parents=True, exist_ok=True)
-    lh = [sys.executable, "-m", "littlehorse.cli.main"]
+    lh = [sys.executable, "-m", "littlehorse._cli.main"]
     with tempfile.TemporaryDirectory() as directory, running_demo(lh, Path(directory)) as demo, chromium() as browser:
         for name, picture in PICTURES.items():
             take(browser, demo.url, picture, folder / f"{name}.png")

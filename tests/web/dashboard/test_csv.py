@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from littlehorse.text.csv_table import csv_table
+from littlehorse._text.csv_table import csv_table
 
 TEXTS = [
     "007", "1E5", "1e-5", "3-4", "12/2026", "1,500", "1.500,50", "1 000", "1'000", "(5)", "5-", "5%", "$5", "5 €", "¥5",

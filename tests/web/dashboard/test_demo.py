@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.cli._demo import surroundings
+from littlehorse._cli.demo import surroundings
 from littlehorse.client import Client
 from littlehorse.durable import deploy
 from littlehorse.testing import Server
@@ -18,7 +18,7 @@ from tests.support.driver import EventLoopThread, eventually
 from tests.web.dashboard.chromium import chromium
 from tests.web.dashboard.demo import follow_suggestions, running_demo
 
-LH = [sys.executable, "-m", "littlehorse.cli.main"]
+LH = [sys.executable, "-m", "littlehorse._cli.main"]
 
 
 @pytest.mark.slow

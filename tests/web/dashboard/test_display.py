@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
+from littlehorse._web.dashboard.views import VIEWS
+from littlehorse._web.in_process import serve
 from littlehorse.model import DeleteWfRunRequest, WfRun
-from littlehorse.web.dashboard.views import VIEWS
-from littlehorse.web.in_process import serve
 from littlehorse.workflow import WorkflowThread
 from tests.support.driver import Client, ServerProcess
 

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from littlehorse import create_workflow_spec
+from littlehorse._web.in_process import serve
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -28,7 +29,6 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.utils import to_variable_value
-from littlehorse.web.in_process import serve
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.support.driver import Client, ServerProcess, eventually
@@ -181,8 +181,8 @@ def test_rare_runs_are_searched_in_steps(
         if number != 1:
             raise ValueError("no such number")
 
-    monkeypatch.setattr("littlehorse.web.dashboard.views.runs.ROWS", 2)
-    monkeypatch.setattr("littlehorse.web.dashboard.views.runs.LOOKED_AT_MAX", 2)
+    monkeypatch.setattr("littlehorse._web.dashboard.views.runs.ROWS", 2)
+    monkeypatch.setattr("littlehorse._web.dashboard.views.runs.LOOKED_AT_MAX", 2)
     first, second = shop.work("first", refuse), shop.work("second", refuse)
 
     def entrypoint(thread: WorkflowThread) -> None:

@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from littlehorse._text.run_ids import run_name
+from littlehorse._web.in_process import serve
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -16,9 +18,7 @@ from littlehorse.model import (
     SearchWfRunRequest,
     WfRunId,
 )
-from littlehorse.text.run_ids import run_name
 from littlehorse.utils import to_variable_value
-from littlehorse.web.in_process import serve
 from littlehorse.workflow import SpawnedThreads, WorkflowThread
 from tests.support.driver import Client, eventually
 from tests.web.dashboard.conftest import Browser
@@ -49,7 +49,7 @@ def test_now_names_queues_without_workers(browser: Browser) -> None:
 
 def test_runs_come_newest_first_and_in_pages(browser: Browser, shop: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """Every run is on exactly one page, in the reverse order of the contract."""
-    monkeypatch.setattr("littlehorse.web.dashboard.views.runs.ROWS", 4)
+    monkeypatch.setattr("littlehorse._web.dashboard.views.runs.ROWS", 4)
     found: list[str] = []
     before = ""
     while True:

@@ -9,12 +9,12 @@ from itertools import islice, pairwise
 import pytest
 from cronsim import CronSim
 
-from littlehorse.cli.input.acls import ACTIONS, RESOURCES
+from littlehorse._cli.input.acls import ACTIONS, RESOURCES
+from littlehorse._values.converter.json_schema import record_schema
+from littlehorse._web.dashboard.cron_words import cron_words
+from littlehorse._web.dashboard.forms.fields import fields_of
+from littlehorse._web.dashboard.response import _with_names_of_rights
 from littlehorse.model import ACLAction, ACLResource
-from littlehorse.values.converter.json_schema import record_schema
-from littlehorse.web.dashboard._cron_words import cron_words
-from littlehorse.web.dashboard.forms.fields import fields_of
-from littlehorse.web.dashboard.response import _with_names_of_rights
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.security.certificates import Authority
-from tests.security.provider import Provider
+from tests.server.security.certificates import Authority
+from tests.server.security.provider import Provider
 from tests.support.driver import Client, EventLoopThread, ServerProcess
 from tests.wire.calls.test_tls import encrypted, settings, whoami
 

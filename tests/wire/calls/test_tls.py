@@ -10,7 +10,7 @@ from google.protobuf.empty_pb2 import Empty
 from littlehorse.config import LHConfig
 from littlehorse.model import Principal, PutPrincipalRequest
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from tests.security.certificates import Authority
+from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
 
 

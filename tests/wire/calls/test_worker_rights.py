@@ -8,7 +8,7 @@ import pytest
 
 from littlehorse.config import LHConfig
 from littlehorse.model import PutPrincipalRequest, RunWfRequest, ServerACL, ServerACLs
-from tests.security.certificates import Authority
+from tests.server.security.certificates import Authority
 from tests.support.driver import Client, EventLoopThread, ServerProcess
 from tests.wire.calls.test_tls import encrypted, settings
 

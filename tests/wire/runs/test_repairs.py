@@ -149,7 +149,7 @@ def test_many_runs_run_again_from_a_step(client: Client) -> None:
     assert shop.becomes(repair, "done")["good"] == 4
     eventually(lambda: sent[8:] == 4 * ["7 EUR"], "each run has been billed again, and priced once")
     # The published client, which also loads this file, has no such module.
-    rpc_on = pytest.importorskip("littlehorse.connection.admin.client").rpc_on
+    rpc_on = pytest.importorskip("littlehorse._connection.admin.client").rpc_on
     with grpc.insecure_channel(client.address) as channel:
         histories = [rpc_on(channel, "GetWfRunHistory")(run.id) for run in runs]
     assert [len(history.reruns) for history in histories] == [1, 1, 1, 1]

@@ -5,11 +5,11 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterator
 
-from littlehorse.cli import grammar
-from littlehorse.cli.command_table import build_parser
-from littlehorse.cli.grammar.words import Noun, Verb
-from littlehorse.cli.parser import Parser
-from littlehorse.server.storage import doctor_command
+from littlehorse._cli import grammar
+from littlehorse._cli.command_table import build_parser
+from littlehorse._cli.grammar.words import Noun, Verb
+from littlehorse._cli.parser import Parser
+from littlehorse._server.storage import doctor_command
 from tools.manual.reference.page import FOLDER, Page, escape, table
 
 # Most commands have these, so a page describes them once.

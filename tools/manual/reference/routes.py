@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from littlehorse.values.converter.json_schema import Schema
-from littlehorse.web.api import openapi
-from littlehorse.web.api.application import OPERATIONS
-from littlehorse.web.api.operation import Operation
-from littlehorse.web.api.response_schemas import COMPONENTS
+from littlehorse._values.converter.json_schema import Schema
+from littlehorse._web.api import openapi
+from littlehorse._web.api.application import OPERATIONS
+from littlehorse._web.api.operation import Operation
+from littlehorse._web.api.response_schemas import COMPONENTS
 from tools.manual.reference.page import FOLDER, Page, escape, table
 
 _INTRODUCTION = """\

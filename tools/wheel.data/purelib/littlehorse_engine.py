@@ -22,7 +22,7 @@ def main() -> int:
         # Linux drops a signal for which the first process of a container has no handler yet.
         signal.signal(signal.SIGTERM, lambda number, _frame: os._exit(128 + number))
     try:
-        from littlehorse.cli.main import main as run
+        from littlehorse._cli.main import main as run
 
         # Each command imports its own dependencies.
         return run()

@@ -5,10 +5,10 @@
 
 from __future__ import annotations
 
-from littlehorse.connection.admin.admin_pb2 import (
+from littlehorse._connection.admin.admin_pb2 import (
     SetVariableRequest,
 )
-from littlehorse.connection.reads import Call
+from littlehorse._connection.reads import Call
 from littlehorse.model import (
     Variable,
 )

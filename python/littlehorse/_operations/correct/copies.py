@@ -6,8 +6,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
 
+from littlehorse._connection.admin.admin_pb2 import VariableCorrection
 from littlehorse._operations.correct.kept_values import arguments_with, reads
-from littlehorse.connection.admin.admin_pb2 import VariableCorrection
+from littlehorse._runs.story.resumable.step_context import context_of
+from littlehorse._runs.story.run_data import Call, fetch_program, find_run, list_node_runs
+from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     COMPLETED,
     EXCEPTION,
@@ -18,9 +21,6 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.runs.story.resumable.step_context import context_of
-from littlehorse.runs.story.run_data import Call, fetch_program, find_run, list_node_runs
-from littlehorse.text.run_ids import run_name
 
 # Maximum number of copies of a variable that are named. A run may have thousands of child runs.
 COPIES_MAX = 5

@@ -12,10 +12,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from google.protobuf.message import Message
 
-from littlehorse.connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._runs.story.program import Program
+from littlehorse._runs.story.run_data import fetch_program
 from littlehorse.model import VariableAssignment, WfSpec, WfSpecId
-from littlehorse.runs.story.program import Program
-from littlehorse.runs.story.run_data import fetch_program
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 

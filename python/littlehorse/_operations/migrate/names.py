@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse.connection.admin.admin_pb2 import (
+from littlehorse._connection.admin.admin_pb2 import (
     OutdatedRun,
 )
 from littlehorse.model import (

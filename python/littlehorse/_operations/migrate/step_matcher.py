@@ -11,8 +11,8 @@ from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from functools import partial
 
+from littlehorse._runs.fallback.names import node_title
 from littlehorse.model import Node
-from littlehorse.runs.fallback.names import node_title
 
 # Distinguishes steps of one purpose. The arguments are whether the step is of the new version, and its name.
 StepKey = Callable[[bool, str], Hashable]

@@ -7,16 +7,18 @@ from collections.abc import Iterable, Sequence
 
 import grpc
 
-from littlehorse._operations.migrate.names import plan_request
-from littlehorse._operations.migrate.planning import Migration, fetch_migration
-from littlehorse._operations.refusal import REFUSAL_CODES, OperationRefused
-from littlehorse.connection.admin.admin_pb2 import (
+from littlehorse._connection.admin.admin_pb2 import (
     CountWfRunsRequest,
     OutdatedRun,
 )
-from littlehorse.connection.admin.signed_forms_pb2 import MigrationOptions
-from littlehorse.connection.reads import Call, find
-from littlehorse.definitions.spec_extensions import is_resumable
+from littlehorse._connection.admin.signed_forms_pb2 import MigrationOptions
+from littlehorse._connection.reads import Call, find
+from littlehorse._definitions.spec_extensions import is_resumable
+from littlehorse._operations.migrate.names import plan_request
+from littlehorse._operations.migrate.planning import Migration, fetch_migration
+from littlehorse._operations.refusal import REFUSAL_CODES, OperationRefused
+from littlehorse._runs.fallback.names import with_titles
+from littlehorse._runs.versions import Version
 from littlehorse.model import (
     ApplyWorkflowMigrationPlanRequest,
     GetLatestWfSpecRequest,
@@ -27,8 +29,6 @@ from littlehorse.model import (
     WorkflowMigrationPlan,
     WorkflowMigrationPlanId,
 )
-from littlehorse.runs.fallback.names import with_titles
-from littlehorse.runs.versions import Version
 
 _log = logging.getLogger("littlehorse.client")
 

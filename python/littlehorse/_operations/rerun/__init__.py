@@ -10,17 +10,19 @@ import copy
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from littlehorse._connection.admin.admin_pb2 import (
+    OutdatedRun,
+    RerunWfRunRequest,
+)
+from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
+from littlehorse._connection.reads import ABSENT_CODES, Call, find, ignoring
 from littlehorse._operations import replays
 from littlehorse._operations.correct.kept_values import kept_values
 from littlehorse._operations.migrate import stored_plans
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._operations.rerun.old_arguments import OldArgument, old_arguments, refusal_of
-from littlehorse.connection.admin.admin_pb2 import (
-    OutdatedRun,
-    RerunWfRunRequest,
-)
-from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
-from littlehorse.connection.reads import ABSENT_CODES, Call, find, ignoring
+from littlehorse._runs.story.run_data import fetch_history, fetch_program, list_node_runs
+from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     NodeRunId,
@@ -29,8 +31,6 @@ from littlehorse.model import (
     WfRunId,
     WfSpecId,
 )
-from littlehorse.runs.story.run_data import fetch_history, fetch_program, list_node_runs
-from littlehorse.text.run_ids import run_name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import takewhile
 from typing import NamedTuple
 
+from littlehorse._definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse._operations.correct.kept_values import arguments_with
 from littlehorse._operations.rerun.parameters import is_passed_as_parameter
-from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
+from littlehorse._runs.fallback.names import node_title
+from littlehorse._runs.story.program import Program
+from littlehorse._runs.story.resumable.step_context import context_of
 from littlehorse.model import NodeRun, TaskRun, TaskRunId, VariableValue
-from littlehorse.runs.fallback.names import node_title
-from littlehorse.runs.story.program import Program
-from littlehorse.runs.story.resumable.step_context import context_of
 
 
 class OldArgument(NamedTuple):

@@ -5,8 +5,8 @@ from __future__ import annotations
 import ast
 from collections.abc import Sequence
 
+from littlehorse._runs.story.program import Frame, Function, Program
 from littlehorse.model import NodeRun
-from littlehorse.runs.story.program import Frame, Function, Program
 
 # Maximum number of helpers through which a variable is followed. It ends the search in a recursive helper.
 HELPERS_MAX = 8

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
+from littlehorse._runs.fallback.names import is_internal, node_title
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, NodeRun
-from littlehorse.runs.fallback.names import is_internal, node_title
 
 _WORK = ("task", "run_child_wf", "user_task", "throw_event")
 """The kinds of nodes whose effects others can see."""

@@ -8,6 +8,6 @@
 * `execution` sends the request, and what follows it: the rescues of further children, replays and migrations.
 * `requests` reads the server's `RescuePlan`, and builds the messages.
 
-A bulk repair has the same plans, but sends them as commands (`server/jobs/rescues.py`). The server's half is
+A bulk repair has the same plans, but sends them as commands (`_server/jobs/rescues.py`). The server's half is
 `rust/lh_machine/src/operations/rescue/`.
 """

@@ -11,6 +11,12 @@ from functools import partial
 
 import grpc
 
+from littlehorse._connection.admin.admin_pb2 import (
+    RescuePlan,
+)
+from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
+from littlehorse._connection.reads import ABSENT_CODES, Call, find, ignoring
+from littlehorse._definitions.spec_extensions import MIGRATION_SECONDS
 from littlehorse._operations import replays
 from littlehorse._operations.migrate import stored_plans
 from littlehorse._operations.refusal import REFUSAL_CODES, OperationRefused
@@ -24,12 +30,8 @@ from littlehorse._operations.rescue.requests import (
     supplying_request,
     with_options,
 )
-from littlehorse.connection.admin.admin_pb2 import (
-    RescuePlan,
-)
-from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
-from littlehorse.connection.reads import ABSENT_CODES, Call, find, ignoring
-from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS
+from littlehorse._runs.story.run_data import fetch_history
+from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     ERROR,
     EXCEPTION,
@@ -37,8 +39,6 @@ from littlehorse.model import (
     WfRun,
     WfRunId,
 )
-from littlehorse.runs.story.run_data import fetch_history
-from littlehorse.text.run_ids import run_name
 
 UNRETRIED_HANDLERS = "Its failed handlers of events were not retried. A second rescue retries those that are waiting."
 

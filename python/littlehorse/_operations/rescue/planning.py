@@ -16,16 +16,16 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Literal
 
+from littlehorse._connection.admin.admin_pb2 import (
+    RescuePlan,
+)
+from littlehorse._connection.reads import Call, if_permitted
 from littlehorse._operations.rescue.requests import (
     planned_request,
     refusal_of_request,
     refusal_of_result,
     rescue_plan,
 )
-from littlehorse.connection.admin.admin_pb2 import (
-    RescuePlan,
-)
-from littlehorse.connection.reads import Call, if_permitted
 from littlehorse.model import (
     FAILURE_HANDLER,
     INTERRUPT,

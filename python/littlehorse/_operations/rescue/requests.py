@@ -9,11 +9,15 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
+from littlehorse._connection.admin.admin_pb2 import OutdatedRun, RescueOptions, RescuePlan, SuppliedResult, WfRunHistory
+from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, find, ignoring
 from littlehorse._operations.migrate.names import plan_name as plan_name
 from littlehorse._operations.migrate.names import plan_request as plan_request
 from littlehorse._operations.rerun.repeated_steps import counted_titles
-from littlehorse.connection.admin.admin_pb2 import OutdatedRun, RescueOptions, RescuePlan, SuppliedResult, WfRunHistory
-from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, find, ignoring
+from littlehorse._runs.fallback.names import node_title
+from littlehorse._runs.story.outcome import outcome_of
+from littlehorse._runs.story.run_data import Call, find_run, list_node_runs
+from littlehorse._text.run_ids import run_id_of
 from littlehorse.model import (
     ERROR,
     GetLatestWfSpecRequest,
@@ -25,10 +29,6 @@ from littlehorse.model import (
     WfRun,
     WfRunId,
 )
-from littlehorse.runs.fallback.names import node_title
-from littlehorse.runs.story.outcome import outcome_of
-from littlehorse.runs.story.run_data import Call, find_run, list_node_runs
-from littlehorse.text.run_ids import run_id_of
 
 _SUPPLIED_RESULT_TAG = b"\xa2\x4c"
 """The protobuf tag of the field 1220, which extends the contract's request (rust/lh_proto/build.rs)."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse._connection.admin.signed_forms_pb2 import ExportSignaturesRequest
+from littlehorse._connection.reads import ABSENT_CODES, Call, find
 from littlehorse._operations.rescue.planning import Plan
-from littlehorse.connection.admin.signed_forms_pb2 import ExportSignaturesRequest
-from littlehorse.connection.reads import ABSENT_CODES, Call, find
-from littlehorse.text.run_ids import run_name
+from littlehorse._text.run_ids import run_name
 
 
 def signature_refusal(call: Call, plan: Plan) -> str:

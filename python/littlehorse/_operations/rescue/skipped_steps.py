@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._definitions.spec_extensions import is_resumable
 from littlehorse._operations.rescue.planning import Plan
-from littlehorse.connection.reads import ABSENT_CODES, Call, find
-from littlehorse.definitions.spec_extensions import is_resumable
+from littlehorse._runs.fallback.names import node_title
+from littlehorse._runs.step_order import steps_after
+from littlehorse._runs.story.outcome import outcome_of
+from littlehorse._text.run_ids import run_name
 from littlehorse.model import WfRun, WfRunId, WfSpec
-from littlehorse.runs._step_order import steps_after
-from littlehorse.runs.fallback.names import node_title
-from littlehorse.runs.story.outcome import outcome_of
-from littlehorse.text.run_ids import run_name
 
 NAMED_STEPS_MAX = 20
 """Maximum number of steps that a sentence names. A child workflow may have hundreds."""

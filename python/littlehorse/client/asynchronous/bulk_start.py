@@ -6,11 +6,11 @@ import time
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from littlehorse.client._starts.start_options import run_with_key
 from littlehorse.client.asynchronous.prepared import CORRECTABLE, AsyncPreparedStart
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, TimedOut, Unreachable, detached
+from littlehorse.client.starts.start_options import run_with_key
 from littlehorse.model import RunWfRequest
 
 CONCURRENCY_DEFAULT = 256

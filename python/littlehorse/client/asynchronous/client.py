@@ -8,16 +8,12 @@ from types import TracebackType
 from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, Unpack, overload
 from zoneinfo import ZoneInfo
 
-from littlehorse.client._starts.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
-from littlehorse.client._starts.job_registry import JobRegistry
-from littlehorse.client._starts.start_options import KeyOptions, StartOptions
-from littlehorse.client._starts.workflow_call import (
-    AnyWorkflow,
-    require_clear_options,
-    scheduled_workflow,
-    warn_of_unused_options,
-    workflow_name,
-)
+from littlehorse._connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
+from littlehorse._connection.admin.schedules import CatchUp, Overlap, set_dates
+from littlehorse._definitions.limit_numbers import is_pause
+from littlehorse._runs.fallback.names import named_task
+from littlehorse._text.definition_names import definition_name
+from littlehorse._text.run_ids import run_id_of
 from littlehorse.client.asynchronous.bulk_start import CONCURRENCY_DEFAULT, AsyncBulkStart
 from littlehorse.client.asynchronous.completion import AsyncCompletionWait
 from littlehorse.client.asynchronous.named_inputs import scheduled_inputs
@@ -38,15 +34,22 @@ from littlehorse.client.keys import Key, id_of_key, key_text, user_task_id_of
 from littlehorse.client.other_versions import is_same_schedule, record_type
 from littlehorse.client.run_lists import RunFilters, RunPage, search_request
 from littlehorse.client.schedule_status import change_request
+from littlehorse.client.starts.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
+from littlehorse.client.starts.job_registry import JobRegistry
+from littlehorse.client.starts.start_options import KeyOptions, StartOptions
+from littlehorse.client.starts.workflow_call import (
+    AnyWorkflow,
+    require_clear_options,
+    scheduled_workflow,
+    warn_of_unused_options,
+    workflow_name,
+)
 from littlehorse.client.values import (
     to_request_values,
     to_scheduled_values,
 )
 from littlehorse.client.waiting import Status
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
-from littlehorse.connection.admin.schedules import CatchUp, Overlap, set_dates
-from littlehorse.definitions.limit_numbers import is_pause
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.durable.limit import Limit
@@ -57,9 +60,6 @@ from littlehorse.model import (
     SearchUserTaskRunRequest,
     WfRunId,
 )
-from littlehorse.runs.fallback.names import named_task
-from littlehorse.text.definition_names import definition_name
-from littlehorse.text.run_ids import run_id_of
 
 P = ParamSpec("P")
 R = TypeVar("R")

@@ -12,16 +12,16 @@ from typing import Any, TypeVar, cast
 
 import grpc
 
-from littlehorse.client._outgoing_events import Recipient
+from littlehorse._connection.server_choice import had_no_effect
+from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.client.asynchronous.run import AsyncRun, R
 from littlehorse.client.asynchronous.sending import history_of, post_to_run
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, Unreachable
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
+from littlehorse.client.outgoing_events import Recipient
 from littlehorse.client.waiting import ENDS, Status, Wait, annotation_and_timeout, deadline
-from littlehorse.connection.server_choice import had_no_effect
-from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.model import RunWfRequest, WfRun, WfRunId
 
 Method = TypeVar("Method", bound=Callable[..., Any])

@@ -8,21 +8,21 @@ from datetime import date, timedelta
 from typing import Any
 from zoneinfo import ZoneInfo
 
+from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest
+from littlehorse._connection.admin.admin_pb2 import Schedule as StoredSchedule
+from littlehorse._connection.admin.schedules import CatchUp, Overlap, find_schedule_id, set_dates, start_now
+from littlehorse._definitions.calls import BINDING_INPUT
 from littlehorse._operations import schedules
-from littlehorse.client._starts.job_call import NOT_GIVEN
+from littlehorse._values.notes.senders import without_sender
 from littlehorse.client.asynchronous.named_inputs import scheduled_inputs
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.keys import Key, key_text, new_id, new_run_id
 from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus, change_request
+from littlehorse.client.starts.job_call import NOT_GIVEN
 from littlehorse.client.values import inputs_as_declared, moment, to_scheduled_values
-from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
-from littlehorse.connection.admin.admin_pb2 import Schedule as StoredSchedule
-from littlehorse.connection.admin.schedules import CatchUp, Overlap, find_schedule_id, set_dates, start_now
-from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.model import GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
-from littlehorse.values.notes._senders import without_sender
 
 
 class AsyncSchedule:

@@ -10,20 +10,28 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
+from littlehorse._connection.admin.admin_pb2 import WfRunHistory
+from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED
+from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
-from littlehorse.client._outgoing_events import MISSING_RUN, OutgoingEvent, Recipient, warn_of_ambiguous_key
-from littlehorse.client._repetitions import fetch_difference
-from littlehorse.client._unknown_fields import log_ignored_fields, log_unknown_content
+from littlehorse._runs.declared.schemas import event_waits
+from littlehorse._runs.fallback.closed_handlers import is_closed, may_close_handlers
+from littlehorse._runs.ignored_fields import ReceivedEvent, ignored_fields, receivers_of
+from littlehorse._runs.story.run_data import without_rescue
+from littlehorse._text.definition_names import event_name
+from littlehorse._text.run_ids import run_name
+from littlehorse._values.converter.json_schema import Schema
+from littlehorse._values.schemas.own_classes import sent_by_python
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, ignoring_status
 from littlehorse.client.events import SentEvent, repeated_event
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text
 from littlehorse.client.other_versions import Receiver, record_type
+from littlehorse.client.outgoing_events import MISSING_RUN, OutgoingEvent, Recipient, warn_of_ambiguous_key
+from littlehorse.client.repetitions import fetch_difference
+from littlehorse.client.unknown_fields import log_ignored_fields, log_unknown_content
 from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import ENDS, Wait, deadline, poll_delay
-from littlehorse.connection.admin.admin_pb2 import WfRunHistory
-from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED
-from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.logs import Log
 from littlehorse.model import (
     ERROR,
@@ -42,14 +50,6 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.runs._declared.schemas import event_waits
-from littlehorse.runs._ignored_fields import ReceivedEvent, ignored_fields, receivers_of
-from littlehorse.runs.fallback._closed_handlers import is_closed, may_close_handlers
-from littlehorse.runs.story.run_data import without_rescue
-from littlehorse.text.definition_names import event_name
-from littlehorse.text.run_ids import run_name
-from littlehorse.values.converter.json_schema import Schema
-from littlehorse.values.schemas._own_classes import sent_by_python
 
 _INSPECTED_THREADS_MAX = 32
 """Number of open threads up to which a waiting request looks for its handler. Each thread costs a call."""

@@ -5,9 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec
 
-from littlehorse.client._starts.job_call import JobCall, Task
-from littlehorse.client._starts.job_registry import JobRegistry
-from littlehorse.client._starts.start_options import check_options
 from littlehorse.client.asynchronous.prepared import (
     AsyncFunctionStart,
     AsyncJobStart,
@@ -17,6 +14,9 @@ from littlehorse.client.asynchronous.prepared import (
 from littlehorse.client.asynchronous.run import AsyncRun, R
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.keys import Key
+from littlehorse.client.starts.job_call import JobCall, Task
+from littlehorse.client.starts.job_registry import JobRegistry
+from littlehorse.client.starts.start_options import check_options
 from littlehorse.durable.definitions import WorkflowDefinition
 
 if TYPE_CHECKING:

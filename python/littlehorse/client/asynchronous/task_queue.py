@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from littlehorse._connection.admin.admin_pb2 import ListLimitsRequest
+from littlehorse._definitions.limit_numbers import is_pause
 from littlehorse._operations import queues
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.connection.admin.admin_pb2 import ListLimitsRequest
-from littlehorse.definitions.limit_numbers import is_pause
 
 
 class AsyncTaskQueue:

@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from littlehorse.client.catalog.schemas import converted, schema_of, to_json
-from littlehorse.connection.admin.admin_pb2 import InboxTask
-from littlehorse.model import TypeDefinition, VariableValue
-from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_schema import NAIVE_TIMES, Schema, record_schema
-from littlehorse.values.readers.json_text import read_json
-from littlehorse.values.readers.schema_values import (
+from littlehorse._connection.admin.admin_pb2 import InboxTask
+from littlehorse._values.converter import ValueMismatch
+from littlehorse._values.converter.json_schema import NAIVE_TIMES, Schema, record_schema
+from littlehorse._values.readers.json_text import read_json
+from littlehorse._values.readers.schema_values import (
     allows_null,
     answer_content,
     answer_value,
@@ -19,6 +17,8 @@ from littlehorse.values.readers.schema_values import (
     json_types,
     screened,
 )
+from littlehorse.client.catalog.schemas import converted, schema_of, to_json
+from littlehorse.model import TypeDefinition, VariableValue
 
 
 class Answers:

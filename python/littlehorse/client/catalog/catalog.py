@@ -6,13 +6,14 @@ import ast
 import asyncio
 from collections.abc import Iterable
 
+from littlehorse._connection.admin.admin_pb2 import GetWfSpecSourceRequest, WfSpecSource
+from littlehorse._connection.reads import ABSENT_CODES
+from littlehorse._definitions.spec_schemas import task_of_jobs
+from littlehorse._runs.story.program import program_of
 from littlehorse.client.catalog.schemas import StructDefs, struct_ids
 from littlehorse.client.catalog.workflow import Workflow, is_function, needs_source
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import NotAllowed, NotFound, ignoring_status
-from littlehorse.connection.admin.admin_pb2 import GetWfSpecSourceRequest, WfSpecSource
-from littlehorse.connection.reads import ABSENT_CODES
-from littlehorse.definitions.spec_schemas import task_of_jobs
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     SearchWfSpecRequest,
@@ -21,7 +22,6 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.runs.story.program import program_of
 
 CALLS_AT_ONCE = 16
 """Maximum number of definitions that are fetched at the same time."""

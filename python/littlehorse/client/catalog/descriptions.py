@@ -8,7 +8,12 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._connection.admin.admin_pb2 import InboxTask
+from littlehorse._connection.admin.run_query_pb2 import RunSummary
 from littlehorse._operations.forms import fetch_form
+from littlehorse._runs.story import Story
+from littlehorse._runs.story.outcome import final_failure
+from littlehorse._text.run_ids import run_name
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.plain_schemas import plain_schema
 from littlehorse.client.catalog.schemas import to_json
@@ -17,8 +22,6 @@ from littlehorse.client.catalog.workflow import is_function, own_variables
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.forms import Field
 from littlehorse.client.values import moment
-from littlehorse.connection.admin.admin_pb2 import InboxTask
-from littlehorse.connection.admin.run_query_pb2 import RunSummary
 from littlehorse.model import (
     LHStatus,
     ListVariablesRequest,
@@ -29,9 +32,6 @@ from littlehorse.model import (
     WfRun,
     WfSpec,
 )
-from littlehorse.runs.story import Story
-from littlehorse.runs.story.outcome import final_failure
-from littlehorse.text.run_ids import run_name
 from littlehorse.utils import TYPE_TO_VARIABLE_TYPE_MAP
 
 

@@ -10,21 +10,21 @@ import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from littlehorse.client.catalog.readers import reader_of
-from littlehorse.client.catalog.schemas import converted_with, time_in
-from littlehorse.client.catalog.time_notes import TimeDescriber, may_have_times, with_time_note
-from littlehorse.model import TypeDefinition, VariableValue
-from littlehorse.values.converter.json_schema import NOT_FINITE_DECIMALS, UNCHECKED, Schema
-from littlehorse.values.notes._senders import SenderKind, with_sender
-from littlehorse.values.readers.composites import StructDefs
-from littlehorse.values.readers.schema_values import (
+from littlehorse._values.converter.json_schema import NOT_FINITE_DECIMALS, UNCHECKED, Schema
+from littlehorse._values.notes.senders import SenderKind, with_sender
+from littlehorse._values.readers.composites import StructDefs
+from littlehorse._values.readers.schema_values import (
     has_several_types,
     screened,
     sent_value,
     with_decimal_texts,
     with_special_float,
 )
-from littlehorse.values.readers.timestamps import WrittenTime, local_zone, parse_time
+from littlehorse._values.readers.timestamps import WrittenTime, local_zone, parse_time
+from littlehorse.client.catalog.readers import reader_of
+from littlehorse.client.catalog.schemas import converted_with, time_in
+from littlehorse.client.catalog.time_notes import TimeDescriber, may_have_times, with_time_note
+from littlehorse.model import TypeDefinition, VariableValue
 
 _ISO_DATE = re.compile("[0-9]{4}-[0-9]{2}-[0-9]{2}([Tt ]|$)")
 

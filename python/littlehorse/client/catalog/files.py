@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from littlehorse._connection.admin.admin_pb2 import InboxTask
+from littlehorse._values.converter.json_schema import Schema
+from littlehorse._values.readers.schema_values import members_of, parts_at
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import VariableValue
-from littlehorse.values.converter.json_schema import Schema
-from littlehorse.values.readers.schema_values import members_of, parts_at
 
 FILES_BYTES_MAX = 2 << 20
 """Maximum total size of the files of a form. In base64 they must fit into one value, which has at most 3 MiB."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse.values.converter.json_schema import BOUNDS, INTEGER, PATTERNS, Schema
+from littlehorse._values.converter.json_schema import BOUNDS, INTEGER, PATTERNS, Schema
 
 _FORMATS: dict[str, Schema] = {
     "byte": {"contentEncoding": "base64"},

@@ -11,6 +11,17 @@ from datetime import UTC, datetime, tzinfo
 from functools import partial
 from typing import Any
 
+from littlehorse._text.digits import read_with_digits
+from littlehorse._text.run_ids import run_name
+from littlehorse._values.converter import ValueMismatch
+from littlehorse._values.converter.json_schema import INTEGER, Schema, key_schema, or_null, record_schema, text_schema
+from littlehorse._values.converter.json_values import require_supported
+from littlehorse._values.notes.format import notes_of
+from littlehorse._values.notes.messages import JsonWriter
+from littlehorse._values.readers.composites import typed_value
+from littlehorse._values.readers.json_text import read_json, write_json
+from littlehorse._values.readers.timestamps import WrittenTime, parse_datetime
+from littlehorse._values.readers.variables import read_value
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import read, timestamp
 from littlehorse.model import (
@@ -23,17 +34,6 @@ from littlehorse.model import (
     VariableValue,
     WfRunId,
 )
-from littlehorse.text._digits import read_with_digits
-from littlehorse.text.run_ids import run_name
-from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_schema import INTEGER, Schema, key_schema, or_null, record_schema, text_schema
-from littlehorse.values.converter.json_values import require_supported
-from littlehorse.values.notes.format import notes_of
-from littlehorse.values.notes.messages import JsonWriter
-from littlehorse.values.readers.composites import typed_value
-from littlehorse.values.readers.json_text import read_json, write_json
-from littlehorse.values.readers.timestamps import WrittenTime, parse_datetime
-from littlehorse.values.readers.variables import read_value
 
 StructDefs = Mapping[tuple[str, int], StructDef]
 """StructDefs by name and version."""

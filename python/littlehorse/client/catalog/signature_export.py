@@ -14,18 +14,18 @@ from typing import TypedDict
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._connection.admin.admin_pb2 import FoundSignature, InboxTask
+from littlehorse._connection.admin.signed_forms_pb2 import ExportSignaturesRequest, ForcedChange, FormSignature
+from littlehorse._connection.reads import Call
+from littlehorse._runs.form_json import finite, reported_field
+from littlehorse._runs.signatures import Difference, Signature, kind_name, precedes
+from littlehorse._text.csv_table import Cell, csv_rows
+from littlehorse._text.run_ids import run_name
+from littlehorse._values.readers.json_text import read_json, write_json
+from littlehorse._values.readers.timestamps import from_milliseconds
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.schemas import to_exact_json
-from littlehorse.connection.admin.admin_pb2 import FoundSignature, InboxTask
-from littlehorse.connection.admin.signed_forms_pb2 import ExportSignaturesRequest, ForcedChange, FormSignature
-from littlehorse.connection.reads import Call
 from littlehorse.model import VariableValue, WfRunId
-from littlehorse.runs.form_json import finite, reported_field
-from littlehorse.runs.signatures import Difference, Signature, kind_name, precedes
-from littlehorse.text.csv_table import Cell, csv_rows
-from littlehorse.text.run_ids import run_name
-from littlehorse.values.readers.json_text import read_json, write_json
-from littlehorse.values.readers.timestamps import from_milliseconds
 
 PAGE_SIZE = 100
 _WHOLE_EXPORT_PAGE_SIZE = 1000

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import TypedDict
 
+from littlehorse._connection.admin.admin_pb2 import InboxTask
+from littlehorse._connection.admin.signed_forms_pb2 import ForcedChange
 from littlehorse._operations.forms import handed_over_fields, handed_over_text
+from littlehorse._runs.signatures import change_text, circumstance, kind_name
+from littlehorse._values.readers.timestamps import from_milliseconds
+from littlehorse._values.readers.variables import value_text
 from littlehorse.client.catalog.schemas import to_json
-from littlehorse.connection.admin.admin_pb2 import InboxTask
-from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange
-from littlehorse.runs.signatures import change_text, circumstance, kind_name
-from littlehorse.values.readers.timestamps import from_milliseconds
-from littlehorse.values.readers.variables import value_text
 
 
 class DescribedChange(TypedDict, total=False):

@@ -12,17 +12,17 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import NamedTuple
 
+from littlehorse._text.definition_names import folded_name
+from littlehorse._values.converter.json_schema import FORMAT_BOUNDS, Schema
+from littlehorse._values.notes.format import Kind, Note, compact, encode_notes, with_notes
+from littlehorse._values.passing.sending import has_timestamps
+from littlehorse._values.readers.composites import StructDefs
+from littlehorse._values.readers.schema_values import members_of, parts_at
+from littlehorse._values.readers.timestamps import WrittenTime
+from littlehorse._values.readers.variables import read_value, value_text
 from littlehorse.client.catalog.readers import reader_of
 from littlehorse.client.catalog.schemas import struct_ids
 from littlehorse.model import InlineMapDef, StructDefId, TypeDefinition, VariableType, VariableValue
-from littlehorse.text.definition_names import folded_name
-from littlehorse.values.converter.json_schema import FORMAT_BOUNDS, Schema
-from littlehorse.values.notes.format import Kind, Note, compact, encode_notes, with_notes
-from littlehorse.values.passing.sending import has_timestamps
-from littlehorse.values.readers.composites import StructDefs
-from littlehorse.values.readers.schema_values import members_of, parts_at
-from littlehorse.values.readers.timestamps import WrittenTime
-from littlehorse.values.readers.variables import read_value, value_text
 
 TimeParser = Callable[[str, bool], WrittenTime]
 """Takes the text of a time, and whether its receiver requires a zone. Raises ValueError."""

@@ -20,6 +20,14 @@ from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import Any
 
+from littlehorse._definitions.calls import BINDING_INPUT
+from littlehorse._definitions.spec_extensions import EXPIRES, INPUT_SCHEMAS, PYTHON_RULES
+from littlehorse._definitions.spec_schemas import has_present_rules, inputs_schema_of, schemas_of
+from littlehorse._values.converter import ValueMismatch
+from littlehorse._values.converter.json_schema import NOT_FINITE_DECIMALS, WRAPPED, Schema, record_schema
+from littlehorse._values.converter.unions import WRAPPER
+from littlehorse._values.notes.senders import SenderKind, with_sender
+from littlehorse._values.readers.schema_values import json_types, screened, unwrapped, without_wrapper
 from littlehorse.client.catalog.expected import ExpectedValue
 from littlehorse.client.catalog.plain_schemas import plain_schema
 from littlehorse.client.catalog.readers import reader_of
@@ -34,9 +42,6 @@ from littlehorse.client.catalog.schemas import (
     to_json,
 )
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.definitions.calls import BINDING_INPUT
-from littlehorse.definitions.spec_extensions import EXPIRES, INPUT_SCHEMAS, PYTHON_RULES
-from littlehorse.definitions.spec_schemas import has_present_rules, inputs_schema_of, schemas_of
 from littlehorse.durable.deploying.job_workflow import DELAY, OPTIONS
 from littlehorse.model import (
     ThreadVarDef,
@@ -44,11 +49,6 @@ from littlehorse.model import (
     WfRunVariableAccessLevel,
     WfSpec,
 )
-from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_schema import NOT_FINITE_DECIMALS, WRAPPED, Schema, record_schema
-from littlehorse.values.converter.unions import WRAPPER
-from littlehorse.values.notes._senders import SenderKind, with_sender
-from littlehorse.values.readers.schema_values import json_types, screened, unwrapped, without_wrapper
 
 _TIME_WITHOUT_ZONE = re.compile(r'("[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{8,18})"')
 

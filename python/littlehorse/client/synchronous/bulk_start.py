@@ -9,9 +9,9 @@ import time
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from littlehorse.client._starts.start_options import run_with_key
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, Conflict, NotAllowed, NotFound, TimedOut, Unreachable, detached
+from littlehorse.client.starts.start_options import run_with_key
 from littlehorse.client.synchronous.prepared import CORRECTABLE, PreparedStart
 from littlehorse.client.synchronous.run import Run
 from littlehorse.model import RunWfRequest

@@ -15,6 +15,8 @@ from collections.abc import Iterator
 from itertools import groupby
 from operator import attrgetter
 
+from littlehorse._connection.admin.admin_pb2 import FollowWfRunRequest, TaskProgress
+from littlehorse._connection.reads import NOT_FOUND, UNIMPLEMENTED
 from littlehorse.client.connection import CALL_SECONDS, Connection
 from littlehorse.client.errors import ignoring_status
 from littlehorse.client.following import (
@@ -30,8 +32,6 @@ from littlehorse.client.following import (
     next_channel,
 )
 from littlehorse.client.waiting import ENDS, POLL_SECONDS_MAX, Wait
-from littlehorse.connection.admin.admin_pb2 import FollowWfRunRequest, TaskProgress
-from littlehorse.connection.reads import NOT_FOUND, UNIMPLEMENTED
 from littlehorse.model import ListNodeRunsRequest, NodeRun, WfRun, WfRunId
 
 

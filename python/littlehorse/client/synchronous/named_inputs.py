@@ -9,6 +9,12 @@ import copy
 from collections.abc import Mapping
 from typing import Any
 
+from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._runs.declared.schemas import fetch_input_schema, fetch_version
+from littlehorse._runs.declared.variables import declared_variables
+from littlehorse._values.converter.json_schema import Schema
+from littlehorse._values.converter.unions import WRAPPER
+from littlehorse._values.readers.schema_values import is_wrapper, looks_wrapped, unambiguous_input
 from littlehorse.client.connection import Connection
 from littlehorse.client.other_versions import (
     adapt_corrections,
@@ -17,13 +23,7 @@ from littlehorse.client.other_versions import (
     records_schema_of_values,
 )
 from littlehorse.client.values import to_request_value, to_sent_value
-from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.model import GetLatestWfSpecRequest, VariableDef, VariableValue, WfRunId, WfSpec
-from littlehorse.runs._declared.schemas import fetch_input_schema, fetch_version
-from littlehorse.runs._declared.variables import declared_variables
-from littlehorse.values.converter.json_schema import Schema
-from littlehorse.values.converter.unions import WRAPPER
-from littlehorse.values.readers.schema_values import is_wrapper, looks_wrapped, unambiguous_input
 
 
 def corrections(

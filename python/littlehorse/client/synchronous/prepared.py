@@ -15,26 +15,29 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from littlehorse.client._starts.job_call import JobCall
-from littlehorse.client._starts.job_registry import JobRegistry
-from littlehorse.client._starts.start_options import StartOptions, run_with_key, with_options
-from littlehorse.client._starts.workflow_call import inputs_of_call, inputs_with_aliases
-from littlehorse.client._unknown_fields import log_unknown_inputs
+from littlehorse._connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
+from littlehorse._connection.start_fields import with_key
+from littlehorse._definitions.calls import BINDING_INPUT
+from littlehorse._runs.fallback.names import is_job_workflow
+from littlehorse._runs.ignored_fields import ReceivedEvent
+from littlehorse._text.definition_names import definition_name, event_name
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, Unreachable
 from littlehorse.client.events import SentEvent
 from littlehorse.client.keys import Key, new_id, new_run_id
 from littlehorse.client.other_versions import Receiver, drop_needless_binding, has_records, record_type
+from littlehorse.client.starts.job_call import JobCall
+from littlehorse.client.starts.job_registry import JobRegistry
+from littlehorse.client.starts.start_options import StartOptions, run_with_key, with_options
+from littlehorse.client.starts.workflow_call import inputs_of_call, inputs_with_aliases
 from littlehorse.client.synchronous.named_inputs import unambiguous
 from littlehorse.client.synchronous.run import R, Run
 from littlehorse.client.synchronous.run_end import start_and_read_at_end
 from littlehorse.client.synchronous.run_of_key import find_after_outage, latest_of_key
 from littlehorse.client.synchronous.sending import follow_event, log_fields_ignored_by_runs, receiver_in, warn_if_lost
+from littlehorse.client.unknown_fields import log_unknown_inputs
 from littlehorse.client.values import inputs_as_declared, to_sent_value
 from littlehorse.client.waiting import ENDS, deadline
-from littlehorse.connection._start_fields import with_key
-from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
-from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.model import (
     ExternalEvent,
@@ -48,9 +51,6 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.runs._ignored_fields import ReceivedEvent
-from littlehorse.runs.fallback.names import is_job_workflow
-from littlehorse.text.definition_names import definition_name, event_name
 
 T = TypeVar("T")
 

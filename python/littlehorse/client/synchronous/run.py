@@ -12,6 +12,13 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, cast, overload
 
+from littlehorse._connection.admin.admin_pb2 import (
+    CancelWfRunRequest,
+    ExceptionDetails,
+    SetVariableRequest,
+)
+from littlehorse._connection.polling import delay_after
+from littlehorse._definitions.spec_extensions import MIGRATION_SECONDS, REPLY_PREFIX, REQUEST_PREFIX, is_resumable
 from littlehorse._operations import correct, rerun, stop
 from littlehorse._operations.correct.effects import report_correction, report_rerun
 from littlehorse._operations.delete import delete_run
@@ -20,8 +27,15 @@ from littlehorse._operations.migrate.planning import fetch_migration, version_te
 from littlehorse._operations.queues import retry_run_now
 from littlehorse._operations.rerun.find_step import find_step
 from littlehorse._operations.rescue.execution import is_being_rescued
-from littlehorse.client._outgoing_events import IfMissing, OutgoingEvent, Recipient
-from littlehorse.client._variables import require_shown
+from littlehorse._runs.declared.variables import declared_variables
+from littlehorse._runs.fallback.names import is_python, with_titles
+from littlehorse._runs.story import Story, WaitReason, describe_run, fetch_run_data, wait_reasons
+from littlehorse._runs.story.failure_trace import failure_traceback
+from littlehorse._runs.story.run_data import fetch_failed_steps, fetch_history
+from littlehorse._runs.story.wait_reasons import handled_events
+from littlehorse._text.definition_names import event_name
+from littlehorse._text.run_ids import run_name
+from littlehorse._values.notes.secrets import has_replaced_fields
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import (
     ClientError,
@@ -43,6 +57,7 @@ from littlehorse.client.failures import failure_of, failure_of_deleted, reasons
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
+from littlehorse.client.outgoing_events import IfMissing, OutgoingEvent, Recipient
 from littlehorse.client.repairs import cancel_run, report_version_of_rerun, rescue_run, start_rerun
 from littlehorse.client.synchronous.follower import RunFollower
 from littlehorse.client.synchronous.named_inputs import corrections
@@ -51,6 +66,7 @@ from littlehorse.client.synchronous.sending import has_closed_handler, post_to_r
 from littlehorse.client.synchronous.thrown_events import new_events
 from littlehorse.client.synchronous.user_task import Forms, UserTask
 from littlehorse.client.values import moment, read
+from littlehorse.client.variables import require_shown
 from littlehorse.client.waiting import (
     AWAIT_SECONDS_MAX,
     AWAIT_SECONDS_MIN,
@@ -63,13 +79,6 @@ from littlehorse.client.waiting import (
     deadline,
     poll_delay,
 )
-from littlehorse.connection._polling import delay_after
-from littlehorse.connection.admin.admin_pb2 import (
-    CancelWfRunRequest,
-    ExceptionDetails,
-    SetVariableRequest,
-)
-from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS, REPLY_PREFIX, REQUEST_PREFIX, is_resumable
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -88,15 +97,6 @@ from littlehorse.model import (
     WorkflowEventDefId,
     WorkflowEventId,
 )
-from littlehorse.runs._declared.variables import declared_variables
-from littlehorse.runs.fallback.names import is_python, with_titles
-from littlehorse.runs.story import Story, WaitReason, describe_run, fetch_run_data, wait_reasons
-from littlehorse.runs.story.failure_trace import failure_traceback
-from littlehorse.runs.story.run_data import fetch_failed_steps, fetch_history
-from littlehorse.runs.story.wait_reasons import handled_events
-from littlehorse.text.definition_names import event_name
-from littlehorse.text.run_ids import run_name
-from littlehorse.values.notes.secrets import has_replaced_fields
 
 T = TypeVar("T")
 

@@ -17,19 +17,19 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from littlehorse.client._foreign_results import may_be_foreign, read_foreign
+from littlehorse._connection.admin.admin_pb2 import AwaitWfRunRequest
+from littlehorse._connection.admin.run_start_pb2 import RunAndAwaitWfRequest
+from littlehorse._connection.reads import UNIMPLEMENTED
+from littlehorse._definitions.spec_schemas import schemas_of
+from littlehorse._runs.fallback.names import named_task
 from littlehorse.client.connection import CALL_SECONDS, Connection
 from littlehorse.client.errors import ClientError, NotAllowed, NotFound, ignoring_status
+from littlehorse.client.foreign_results import may_be_foreign, read_foreign
 from littlehorse.client.other_versions import may_have_other_names, rename_result, task_of_job
 from littlehorse.client.values import read
 from littlehorse.client.waiting import POLL_SECONDS_MAX
-from littlehorse.connection.admin.admin_pb2 import AwaitWfRunRequest
-from littlehorse.connection.admin.run_start_pb2 import RunAndAwaitWfRequest
-from littlehorse.connection.reads import UNIMPLEMENTED
-from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.durable.deploying.job_workflow import encodes_files
 from littlehorse.model import RunWfRequest, TaskDefId, VariableValue, WfRun, WfRunId
-from littlehorse.runs.fallback.names import named_task
 
 RESPONSE_SECONDS_MIN = 1.0
 """Time for a response when little or nothing of the caller's timeout is left."""

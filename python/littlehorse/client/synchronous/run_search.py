@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from littlehorse._connection.admin.run_query_pb2 import RunQuery, RunSummary
+from littlehorse._runs.search.query import EARLIER_SERVER, is_misunderstood, result_in, with_query
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import ClientError, InvalidRequest
 from littlehorse.client.run_lists import ROWS_MAX, RunPage, bookmark_of, cursor_of, row_of
-from littlehorse.connection.admin.run_query_pb2 import RunQuery, RunSummary
 from littlehorse.model import SearchWfRunRequest, WfRunId
-from littlehorse.runs.search.query import EARLIER_SERVER, is_misunderstood, result_in, with_query
 
 _IDS_PER_CALL = 100
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec
 
-from littlehorse.client._starts.job_call import JobCall, Task
-from littlehorse.client._starts.job_registry import JobRegistry
-from littlehorse.client._starts.start_options import check_options
 from littlehorse.client.connection import Connection
 from littlehorse.client.keys import Key
+from littlehorse.client.starts.job_call import JobCall, Task
+from littlehorse.client.starts.job_registry import JobRegistry
+from littlehorse.client.starts.start_options import check_options
 from littlehorse.client.synchronous.prepared import (
     FunctionStart,
     JobStart,

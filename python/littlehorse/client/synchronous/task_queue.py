@@ -5,10 +5,10 @@ Made of `asynchronous/task_queue.py` by `python -m tests.client.make_twin`: chan
 
 from __future__ import annotations
 
+from littlehorse._connection.admin.admin_pb2 import ListLimitsRequest
+from littlehorse._definitions.limit_numbers import is_pause
 from littlehorse._operations import queues
 from littlehorse.client.connection import Connection
-from littlehorse.connection.admin.admin_pb2 import ListLimitsRequest
-from littlehorse.definitions.limit_numbers import is_pause
 
 
 class TaskQueue:

@@ -10,8 +10,12 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from littlehorse._connection.admin.admin_pb2 import InboxTask
+from littlehorse._connection.inbox_calls import with_inbox
+from littlehorse._connection.reads import UNIMPLEMENTED, Call
 from littlehorse._operations import forms
 from littlehorse._operations.forms import as_for_signer, fetch_form, require_accepted, save_answers, submit_answers
+from littlehorse._text.run_ids import run_name
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import NotAllowed, NotFound, as_conflict, ignoring_status
 from littlehorse.client.forms import (
@@ -27,9 +31,6 @@ from littlehorse.client.forms import (
     needs_schema,
 )
 from littlehorse.client.values import moment, require_valid_model
-from littlehorse.connection.admin.admin_pb2 import InboxTask
-from littlehorse.connection.inbox_calls import with_inbox
-from littlehorse.connection.reads import UNIMPLEMENTED, Call
 from littlehorse.model import (
     AssignUserTaskRunRequest,
     SearchUserTaskRunRequest,
@@ -40,7 +41,6 @@ from littlehorse.model import (
     UserTaskRunStatus,
     VariableValue,
 )
-from littlehorse.text.run_ids import run_name
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance

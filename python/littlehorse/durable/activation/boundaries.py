@@ -11,14 +11,14 @@ import inspect
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NoReturn
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
-from littlehorse.definitions.calls import is_omitted
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationVariable
+from littlehorse._definitions.calls import is_omitted
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.passing.conditions import require_conditions
+from littlehorse._values.passing.losses import Unstorable
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.passing.conditions import require_conditions
-from littlehorse.values.passing.losses import Unstorable
 from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.task_definition import input_name
 

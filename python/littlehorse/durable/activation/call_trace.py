@@ -10,7 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from littlehorse.connection.admin.workflow_activation_pb2 import CallTrace
+from littlehorse._connection.admin.workflow_activation_pb2 import CallTrace
+from littlehorse._values.raised.writer import text_of
 from littlehorse.durable.activation.failures import is_own
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.program import Program
@@ -20,7 +21,6 @@ from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.scope import scope
 from littlehorse.durable.machine.starts import FailedCall, is_library
 from littlehorse.durable.state import tracebacks
-from littlehorse.values.raised.writer import text_of
 
 _FAILED_CALLS_MAX = 500
 """Number of failed calls that one activation reports. With their texts, they fit into the trace that is stored."""

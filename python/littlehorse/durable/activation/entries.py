@@ -42,10 +42,11 @@ from collections.abc import Mapping
 from types import CodeType, FunctionType, MappingProxyType, ModuleType
 from typing import Any, NamedTuple, cast
 
-from littlehorse.connection.debugger import is_debugged
-from littlehorse.definitions.spec_extensions import FROZEN_MODULE
-from littlehorse.durable._services.copies import ServiceCopies
-from littlehorse.durable._services.names import SEPARATOR, keys_of, names_in
+from littlehorse._connection.debugger import is_debugged
+from littlehorse._definitions.spec_extensions import FROZEN_MODULE
+from littlehorse._values.errors import stand_in_class
+from littlehorse._values.libraries import LATER_EXCEPTIONS
+from littlehorse._values.notes.constants import VersionConstants
 from littlehorse.durable.activation.new_members import add_new_members
 from littlehorse.durable.activation.worker_supplied import (
     WORKER_PATH_PREFIX,
@@ -72,13 +73,12 @@ from littlehorse.durable.machine import corrections, recorded_values, runtime
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.policies import renew_strategies
+from littlehorse.durable.services.copies import ServiceCopies
+from littlehorse.durable.services.names import SEPARATOR, keys_of, names_in
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.table import Table
 from littlehorse.durable.values.user_tasks import accepting_timedeltas
-from littlehorse.integrations import LATER_EXCEPTIONS
-from littlehorse.values.errors import stand_in_class
-from littlehorse.values.notes.constants import VersionConstants
 from littlehorse.worker.calling.activations import CannotExecute
 
 Namespace = dict[str, object]
@@ -408,7 +408,7 @@ class Entries(Table):
     def _service(self, entry: Entry, original: object, frozen: Mapping[str | None, object]) -> object:
         """Returns a copy of a worker's object, such as an agent, in which the project's functions are the frozen ones.
 
-        `durable/_services/copies.py` calls such an object a *service*, and explains the copy.
+        `durable/services/copies.py` calls such an object a *service*, and explains the copy.
         """
         by_position = self.services.copy(original, entry, frozen)
         if by_position[entry] is not original:

@@ -30,7 +30,25 @@ from typing import Any
 
 from google.protobuf.json_format import ParseDict
 
-from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name
+from littlehorse._definitions.spec_extensions import EXCEPTION_DATA, class_name
+from littlehorse._text.class_names import loaded_class
+from littlehorse._values.classes import (
+    former_names,
+    is_installed,
+    is_library_module,
+    is_record_type,
+    record_fields,
+)
+from littlehorse._values.compat.contents import caught_content
+from littlehorse._values.errors import LINKS, RECEIVED, TEXT, has_text, new_exception, run_enders, set_attributes
+from littlehorse._values.libraries import LIBRARIES
+from littlehorse._values.notes.exceptions import exception_builders
+from littlehorse._values.notes.responses import WITHHELD_PATH, url_text
+from littlehorse._values.notes.stand_ins import BASES, stand_in
+from littlehorse._values.raised.library_objects import RESPONSE_MARK
+from littlehorse._values.raised.writer import CONTAINERS, MISSING, SELF, TEXT_ENCODINGS
+from littlehorse._values.registry import encoding_named
+from littlehorse._values.registry.hooks import UnsupportedLibrary, load_library
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.responses import Url, response_copy
 from littlehorse.durable.applications import application_of
@@ -41,25 +59,7 @@ from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.state.instances import INSTANCE
 from littlehorse.durable.state.shapes import flat, pairs
 from littlehorse.exceptions import LHTaskException
-from littlehorse.integrations import LIBRARIES
 from littlehorse.model import VariableValue
-from littlehorse.text.class_names import loaded_class
-from littlehorse.values.classes import (
-    former_names,
-    is_installed,
-    is_library_module,
-    is_record_type,
-    record_fields,
-)
-from littlehorse.values.compat.contents import caught_content
-from littlehorse.values.errors import LINKS, RECEIVED, TEXT, has_text, new_exception, run_enders, set_attributes
-from littlehorse.values.notes.exceptions import exception_builders
-from littlehorse.values.notes.responses import WITHHELD_PATH, url_text
-from littlehorse.values.notes.stand_ins import BASES, stand_in
-from littlehorse.values.raised.library_objects import RESPONSE_MARK
-from littlehorse.values.raised.writer import CONTAINERS, MISSING, SELF, TEXT_ENCODINGS
-from littlehorse.values.registry import encoding_named
-from littlehorse.values.registry.hooks import UnsupportedLibrary, load_library
 
 _ALWAYS_KNOWN = {
     class_name(cls): cls for cls in (*vars(builtins).values(), LHTaskException, CancelledError) if isinstance(cls, type)
@@ -164,7 +164,7 @@ def _most_specific(classes: list[type]) -> tuple[type, ...]:
 
 
 class ExceptionReader:
-    """Rebuilds exceptions from the data that `values/raised/writer.py` has written. No constructor runs."""
+    """Rebuilds exceptions from the data that `_values/raised/writer.py` has written. No constructor runs."""
 
     def __init__(self, program: Program) -> None:
         self._program = program

@@ -34,17 +34,16 @@ from collections.abc import Callable, Sequence
 from inspect import Parameter
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,
     ActivationVariable,
     OperationOutcome,
 )
-from littlehorse.definitions.calls import PLAIN_CALLS
-from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
+from littlehorse._definitions.calls import PLAIN_CALLS
+from littlehorse._definitions.spec_extensions import RAISE, RETURN_NODE
+from littlehorse._values.passing.contents import message_of
 from littlehorse.durable.activation import failures
-from littlehorse.durable.activation._open_contexts import note_open_contexts, require_own_contexts
-from littlehorse.durable.activation._unstarted_calls import check_unstarted_calls, recall_unstarted_calls
 from littlehorse.durable.activation.arguments.inputs import take_call_input
 from littlehorse.durable.activation.boundaries import raise_conversion_fault, validate_inputs
 from littlehorse.durable.activation.call_trace import call_trace, has_failed_call
@@ -53,11 +52,13 @@ from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.joins import add_joins
 from littlehorse.durable.activation.log import WorkflowLogger
 from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.open_contexts import note_open_contexts, require_own_contexts
 from littlehorse.durable.activation.outcomes import Delivery
 from littlehorse.durable.activation.repairs import may_fail_later
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
 from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, call_path, frames_of
+from littlehorse.durable.activation.unstarted_calls import check_unstarted_calls, recall_unstarted_calls
 from littlehorse.durable.activation.unstorable import require_present, require_storable
 from littlehorse.durable.activation.variables import Variables
 from littlehorse.durable.activation.worker_supplied import MissingVariable
@@ -73,7 +74,6 @@ from littlehorse.durable.values.assignments import argument
 from littlehorse.logs import fields_of, log_failure
 from littlehorse.model import VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
-from littlehorse.values.passing.contents import message_of
 from littlehorse.worker.calling.activations import CannotExecute, Stages
 
 COMPARED_ROWS_MAX = 200

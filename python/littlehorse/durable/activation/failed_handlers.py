@@ -20,7 +20,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, HandlerFailure, OperationOutcome
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, HandlerFailure, OperationOutcome
+from littlehorse._values.raised.writer import text_of
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
@@ -29,7 +30,6 @@ from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.operations import CHILD, TASK
 from littlehorse.durable.machine.scope import scope
 from littlehorse.utils import sendable
-from littlehorse.values.raised.writer import text_of
 
 Holds = Mapping[int, HandlerFailure]
 """The failures that an activation must keep from its handlers, by the failed operation or the paused branch."""

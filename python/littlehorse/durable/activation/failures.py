@@ -6,8 +6,9 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
-from littlehorse.definitions.spec_extensions import TASK_FRAMES, WORKFLOW_FRAMES
+from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome
+from littlehorse._definitions.spec_extensions import TASK_FRAMES, WORKFLOW_FRAMES
+from littlehorse._values.libraries import EXPIRED_ROW_ADVICE, EXPIRED_ROW_ERROR
 from littlehorse.durable.activation.exceptions import ExceptionReader
 from littlehorse.durable.activation.masks import MASKED_FAILURE, Masks
 from littlehorse.durable.activation.program import Program
@@ -15,7 +16,6 @@ from littlehorse.durable.machine.failures import SOURCE, is_rescuable, own_failu
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.primitives import UserTaskCancelled
 from littlehorse.durable.state import tracebacks
-from littlehorse.integrations import EXPIRED_ROW_ADVICE, EXPIRED_ROW_ERROR
 from littlehorse.worker.calling.exception_details import fields_of
 
 

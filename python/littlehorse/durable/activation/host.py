@@ -10,9 +10,22 @@ from datetime import datetime
 from types import CodeType, TracebackType
 from typing import Any
 
-from littlehorse.connection.admin.inbox_pb2 import AnswerAuthor
-from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest
+from littlehorse._connection.admin.inbox_pb2 import AnswerAuthor
+from littlehorse._connection.admin.schedule_options_pb2 import ScheduledTime
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest
+from littlehorse._runs.ignored_fields import dropped_fields
+from littlehorse._text.ignored_fields import ignored_field_text
+from littlehorse._values.converter import ValueMismatch
+from littlehorse._values.converter.reflection import field_annotations
+from littlehorse._values.notes.classes import class_sources
+from littlehorse._values.notes.constants import VersionConstants, version_sources
+from littlehorse._values.passing.annotations import plain_annotation
+from littlehorse._values.passing.conditions import require_conditions
+from littlehorse._values.passing.contents import NotedContent, read_data
+from littlehorse._values.passing.saved_rows import SentChanges
+from littlehorse._values.readers.form_files import with_files
+from littlehorse._values.readers.schema_values import screened
+from littlehorse._values.schemas import schema_of
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.program import Program
@@ -23,19 +36,6 @@ from littlehorse.durable.machine.scope import Request, scope
 from littlehorse.durable.state import tracebacks
 from littlehorse.exceptions import SerdeException
 from littlehorse.logs import Log
-from littlehorse.runs._ignored_fields import dropped_fields
-from littlehorse.text._ignored_fields import ignored_field_text
-from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.reflection import field_annotations
-from littlehorse.values.notes.classes import class_sources
-from littlehorse.values.notes.constants import VersionConstants, version_sources
-from littlehorse.values.passing.annotations import plain_annotation
-from littlehorse.values.passing.conditions import require_conditions
-from littlehorse.values.passing.contents import NotedContent, read_data
-from littlehorse.values.passing.saved_rows import SentChanges
-from littlehorse.values.readers.form_files import with_files
-from littlehorse.values.readers.schema_values import screened
-from littlehorse.values.schemas import schema_of
 from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.calling.task_log import TaskLog
 

@@ -11,11 +11,11 @@ import json
 import sys
 from typing import Any
 
-from littlehorse.definitions.spec_extensions import stable_module_name
+from littlehorse._definitions.spec_extensions import stable_module_name
+from littlehorse._values.converter.json_schema import UNCHECKED
+from littlehorse._values.schemas import schema_of
 from littlehorse.durable.activation.worker_supplied import MissingVariable
-from littlehorse.values.converter.json_schema import UNCHECKED
-from littlehorse.values.schemas import schema_of
-from littlehorse.worker._compatibility.unknown_members import lacks_member
+from littlehorse.worker.compatibility.unknown_members import lacks_member
 
 
 def add_new_members(frozen: type[enum.Enum], module: str) -> None:

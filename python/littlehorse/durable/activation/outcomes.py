@@ -26,9 +26,14 @@ import inspect
 from collections.abc import Sequence
 from typing import NoReturn
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
-from littlehorse.definitions.calls import PLAIN_CALLS
-from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, REQUEST_PREFIX
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
+from littlehorse._definitions.calls import PLAIN_CALLS
+from littlehorse._definitions.spec_extensions import EXCEPTION_DATA, REQUEST_PREFIX
+from littlehorse._text.run_ids import run_id_of
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.notes.messages import data_of_message
+from littlehorse._values.passing.contents import content_of, form_name
+from littlehorse._values.passing.saved_rows import after_failure, after_result
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.arguments.inputs import workflow_arguments
 from littlehorse.durable.activation.boundaries import raise_reading_fault, read_value
@@ -56,11 +61,6 @@ from littlehorse.durable.machine.shields import unprotected
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.durable.values.user_tasks import signed_result, signing_rules
 from littlehorse.model import VariableValue
-from littlehorse.text.run_ids import run_id_of
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.notes.messages import data_of_message
-from littlehorse.values.passing.contents import content_of, form_name
-from littlehorse.values.passing.saved_rows import after_failure, after_result
 
 # Each lookup in the class of a message is slow.
 _FINISHED = OperationOutcome.FINISHED

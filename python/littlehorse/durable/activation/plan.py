@@ -14,14 +14,14 @@ from dataclasses import dataclass
 from types import NoneType
 from typing import Any
 
-from littlehorse.definitions.calls import BINDING_ANNOTATION, PLAIN_CALLS, CallRules
+from littlehorse._definitions.calls import BINDING_ANNOTATION, PLAIN_CALLS, CallRules
+from littlehorse._values.compiled import Reader, Writer, converter_for
+from littlehorse._values.compiled.converters import Converter
+from littlehorse._values.passing.saved_rows import may_have_rows
 from littlehorse.durable.format.bundle import call_key
 from littlehorse.durable.machine.operations import CHILD, HANDLE, RECEIVE, TASK, Definition
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.model import TaskNode
-from littlehorse.values.compiled import Reader, Writer, converter_for
-from littlehorse.values.compiled.converters import Converter
-from littlehorse.values.passing.saved_rows import may_have_rows
 
 _ANY_CALL_SITE = -1
 """Takes the place of a call site in the key of the fallback node for a kind and a target."""

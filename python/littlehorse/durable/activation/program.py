@@ -24,7 +24,11 @@ from contextvars import ContextVar
 from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Any
 
-from littlehorse.definitions.spec_extensions import class_name
+from littlehorse._definitions.spec_extensions import class_name
+from littlehorse._values.classes import is_row_class
+from littlehorse._values.passing.differences import differences
+from littlehorse._values.registry.contexts import load_context_variables
+from littlehorse._values.registry.hooks import orm
 from littlehorse.durable.activation.entries import ATOMS, Entries
 from littlehorse.durable.activation.plan import VersionPlan
 from littlehorse.durable.activation.worker_supplied import is_settings_class
@@ -35,10 +39,6 @@ from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.inner_variables import INNER, inner_variables
 from littlehorse.durable.state.instances import is_local_class
-from littlehorse.values.classes import is_row_class
-from littlehorse.values.passing.differences import differences
-from littlehorse.values.registry.contexts import load_context_variables
-from littlehorse.values.registry.hooks import orm
 
 _VARIANTS_MAX = 32
 """Number of the sets of settings for which a version stays loaded. Each change of the workers' environment adds one."""

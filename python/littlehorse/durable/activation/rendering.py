@@ -16,19 +16,19 @@ import sys
 from types import FunctionType, ModuleType
 from typing import Any
 
-from littlehorse.definitions.spec_extensions import FROZEN_MODULE
+from littlehorse._definitions.spec_extensions import FROZEN_MODULE
+from littlehorse._values.classes import config_of, declared_fields, is_installed, is_record_type, is_root_model
+from littlehorse._values.converter.json_values import is_pydantic_model, to_json_step
+from littlehorse._values.converter.type_hints import json_value
+from littlehorse._values.notes.messages import passed_encoding
+from littlehorse._values.notes.records import fields_of, is_record_class
+from littlehorse._values.notes.stand_ins import StandIn, base_value, object_stand_in
+from littlehorse._values.raised.writer import text_of
 from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.placeholders import Lost
 from littlehorse.model import VariableValue
-from littlehorse.values.classes import config_of, declared_fields, is_installed, is_record_type, is_root_model
-from littlehorse.values.converter.json_values import is_pydantic_model, to_json_step
-from littlehorse.values.converter.type_hints import json_value
-from littlehorse.values.notes.messages import passed_encoding
-from littlehorse.values.notes.records import fields_of, is_record_class
-from littlehorse.values.notes.stand_ins import StandIn, base_value, object_stand_in
-from littlehorse.values.raised.writer import text_of
 
 _DEPTH_MAX = 32
 _COLLECTIONS = (list, tuple, collections.deque, set, frozenset)

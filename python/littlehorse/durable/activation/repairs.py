@@ -42,7 +42,7 @@ from pathlib import PurePath
 from types import MethodType, NoneType
 from typing import Any, NamedTuple
 
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationFailure,
     ActivationRequest,
     BranchStep,

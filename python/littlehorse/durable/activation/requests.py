@@ -9,16 +9,26 @@ import math
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol
 
-from littlehorse.connection.admin.inbox_pb2 import AnswerAuthor
-from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
-from littlehorse.definitions.calls import BINDING_INPUT, PLAIN_CALLS
-from littlehorse.definitions.spec_extensions import REPLY_PREFIX
-from littlehorse.durable._declared_keys import declared_key
-from littlehorse.durable.activation._shown_values import declared_values
+from littlehorse._connection.admin.inbox_pb2 import AnswerAuthor
+from littlehorse._connection.admin.workflow_activation_pb2 import UserTaskPrefill
+from littlehorse._definitions.calls import BINDING_INPUT, PLAIN_CALLS
+from littlehorse._definitions.spec_extensions import REPLY_PREFIX
+from littlehorse._text.keys import id_of_key, key_text
+from littlehorse._text.run_ids import run_id_of
+from littlehorse._values.compiled.wire import VARINTS, tag
+from littlehorse._values.converter.type_hints import json_value
+from littlehorse._values.notes.format import Kind, encode_notes, with_notes
+from littlehorse._values.passing.booleans import written_with_numbers
+from littlehorse._values.passing.contents import form_name, recipient
+from littlehorse._values.passing.saved_rows import SentChanges, SentRows, write_for_other_run
+from littlehorse._values.passing.sending import send_from_workflow
+from littlehorse._values.schemas.own_classes import sent_by_workflow
 from littlehorse.durable.activation.arguments.bound_calls import inputs_by_rules
 from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS, converting, raise_conversion_fault
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.plan import CallPlan, VersionPlan
+from littlehorse.durable.activation.shown_values import declared_values
+from littlehorse.durable.declared_keys import declared_key
 from littlehorse.durable.format.flows import OPTIONS
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.operations import Call
@@ -31,16 +41,6 @@ from littlehorse.durable.values.prefill import prefilled_results
 from littlehorse.durable.values.user_tasks import signing_rules, user_task_node
 from littlehorse.model import TaskNode, VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
-from littlehorse.text.keys import id_of_key, key_text
-from littlehorse.text.run_ids import run_id_of
-from littlehorse.values.compiled.wire import VARINTS, tag
-from littlehorse.values.converter.type_hints import json_value
-from littlehorse.values.notes.format import Kind, encode_notes, with_notes
-from littlehorse.values.passing.booleans import written_with_numbers
-from littlehorse.values.passing.contents import form_name, recipient
-from littlehorse.values.passing.saved_rows import SentChanges, SentRows, write_for_other_run
-from littlehorse.values.passing.sending import send_from_workflow
-from littlehorse.values.schemas._own_classes import sent_by_workflow
 from littlehorse.worker.calling.masked_texts import MASK
 
 _LAST_MILLISECOND = 253_402_300_799_000

@@ -6,11 +6,11 @@ import json
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
+from littlehorse._values.notes.responses import URL_REST, WITHHELD_PATH, readable_header
+from littlehorse._values.notes.stand_ins import add_plain_subclass, refuse_withheld
+from littlehorse._values.registry.encodings import add_state_encoding
 from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.scope import Fault
-from littlehorse.values.notes.responses import URL_REST, WITHHELD_PATH, readable_header
-from littlehorse.values.notes.stand_ins import add_plain_subclass, refuse_withheld
-from littlehorse.values.registry.encodings import add_state_encoding
 
 
 class Headers(dict[str, str]):
@@ -24,7 +24,7 @@ class Headers(dict[str, str]):
 
     def get(self, name: str, default: Any = None) -> Any:
         """Returns a header by its name in any case."""
-        return self[name] if name in self else default  # noqa: SIM401
+        return self[name] if name in self else default
 
 
 class Url(str):

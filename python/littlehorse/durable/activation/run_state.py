@@ -19,7 +19,8 @@ from dataclasses import dataclass
 from types import CellType, FunctionType
 from typing import NamedTuple, cast
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
+from littlehorse._values.notes.records import add_missing_defaults
 from littlehorse.durable.activation.plan import VariablePlan
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.notes import Notes
@@ -28,12 +29,11 @@ from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import mark_changed, reads
 from littlehorse.durable.policies import renew_strategies
-from littlehorse.durable.state._long_texts import LongTexts, rows_of_texts
 from littlehorse.durable.state.aliases import RECORDS, Aliases, GlobalsByRow
 from littlehorse.durable.state.heaps import new_heap
 from littlehorse.durable.state.loading import DamagedRows, merge, reading_rows
+from littlehorse.durable.state.long_texts import LongTexts, rows_of_texts
 from littlehorse.durable.state.parts import Rows
-from littlehorse.values.notes.records import add_missing_defaults
 from littlehorse.worker.calling.activations import CannotExecute
 
 STATE_VERSION = 4
@@ -142,7 +142,7 @@ def content_after(base: Rows, change: StateChange) -> tuple[tuple[int, Notes, Se
 
 @dataclass(slots=True)
 class SentText:
-    """The text or JSON that the pieces of a Variable make up (`_pieces.py`)."""
+    """The text or JSON that the pieces of a Variable make up (`pieces.py`)."""
 
     mark: int
     """The mark of its latest piece."""

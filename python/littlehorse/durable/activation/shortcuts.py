@@ -33,13 +33,17 @@ from collections.abc import Callable, Sequence
 from types import CellType, NoneType
 from typing import Any, cast
 
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,
     ActivationVariable,
     OperationOutcome,
 )
-from littlehorse.definitions.spec_extensions import ACTION_VARIABLE, CANCELLING, ERROR_VARIABLE, OPERAND_VARIABLE
+from littlehorse._definitions.spec_extensions import ACTION_VARIABLE, CANCELLING, ERROR_VARIABLE, OPERAND_VARIABLE
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.converter.reflection import members_of
+from littlehorse._values.converter.type_hints import json_value
+from littlehorse._values.passing.differences import differences
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.boundaries import read_value
 from littlehorse.durable.activation.masks import Masks
@@ -65,10 +69,6 @@ from littlehorse.durable.machine.operations import (
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import mark_changed, touch
 from littlehorse.model import VariableValue
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.converter.reflection import members_of
-from littlehorse.values.converter.type_hints import json_value
-from littlehorse.values.passing.differences import differences
 
 HIDDEN = "_@"
 """Prefix of the *hidden* variables of the WfSpec, which hold the positions of loops and other temporary values."""

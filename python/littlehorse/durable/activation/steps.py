@@ -29,8 +29,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import Any
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, BranchStep
-from littlehorse.definitions.spec_extensions import END_NODE, EXCEPTION_TAG, WORKFLOW_FRAMES
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationResult, BranchStep
+from littlehorse._definitions.spec_extensions import END_NODE, EXCEPTION_TAG, WORKFLOW_FRAMES
 from littlehorse.durable.activation.failures import failure_data
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.program import Program

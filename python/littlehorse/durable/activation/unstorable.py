@@ -14,12 +14,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 
+from littlehorse._values.notes.stand_ins import advice_for
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.worker_supplied import MissingVariable
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.state.placeholders import Absent
-from littlehorse.values.notes.stand_ins import advice_for
 
 _ADVICE = "take what you need from it before, use it in a task, or describe its class with register_type()"
 

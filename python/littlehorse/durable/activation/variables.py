@@ -4,7 +4,7 @@ The rows are the run's state, and the Variables only show it to people, searches
 Variables whose data has a changed row. Writing a large value after each step would take quadratic time, which two rules
 prevent:
 
-* A long value that changes in place or *grows*, as with `report += line`, is sent as pieces (`_pieces.py`).
+* A long value that changes in place or *grows*, as with `report += line`, is sent as pieces (`pieces.py`).
 * A value with many items that changes in place is *withheld*: it is only described until the run rests or ends.
 
 A run *rests* when it waits for no task, for example during a sleep. A loop may rest in every round, so showing a value
@@ -21,24 +21,28 @@ from datetime import datetime
 from types import CellType
 from typing import Any
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, ActivationVariable
-from littlehorse.durable.activation._pieces import VALUE_BYTES_MAX, Pieces
+from littlehorse._connection.admin.workflow_activation_pb2 import (
+    ActivationRequest,
+    ActivationResult,
+    ActivationVariable,
+)
+from littlehorse._text.described_values import IN_PIECES, TOO_LARGE, WITHHELD, description
+from littlehorse._values.compiled import variable_encoder
+from littlehorse._values.converter import UnsupportedAnnotation
+from littlehorse._values.passing.annotations import annotation_of, type_of_value
+from littlehorse._values.passing.passage import is_checked
 from littlehorse.durable.activation.arguments.inputs import has_worker_default
 from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS, raise_reading_fault, read_value
 from littlehorse.durable.activation.masks import Masks
-from littlehorse.durable.activation.masks._worker_objects import WorkerObjects
+from littlehorse.durable.activation.masks.worker_objects import WorkerObjects
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
+from littlehorse.durable.activation.pieces import VALUE_BYTES_MAX, Pieces
 from littlehorse.durable.activation.plan import VariablePlan
 from littlehorse.durable.activation.rendering import rendered
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.operations import TASK
 from littlehorse.durable.machine.scope import scope
 from littlehorse.model import VariableValue
-from littlehorse.text._described_values import IN_PIECES, TOO_LARGE, WITHHELD, description
-from littlehorse.values.compiled import variable_encoder
-from littlehorse.values.converter import UnsupportedAnnotation
-from littlehorse.values.passing.annotations import annotation_of, type_of_value
-from littlehorse.values.passing.passage import is_checked
 
 SMALL_PARTS_MAX = 1_000
 """Number of items and fields up to which a variable is shown after every change."""

@@ -14,7 +14,7 @@ value instead:
 A path is `live:` and a JSON list: the class, a digest or null, the entry of the variable, and the steps from there.
 The client in `SERVICES["bank"].client` may have the path `live:["Client", null, "u:7", "['bank']", ".client"]`.
 The next worker follows these steps from its own variable, and so finds its own client. A step into a list has the
-position and the traits of the member, as in `#1 0c5e7a41` (`state/_list_members.py`). *Traits* are digests of the texts
+position and the traits of the member, as in `#1 0c5e7a41` (`state/list_members.py`). *Traits* are digests of the texts
 that distinguish the member from the rest of the list. A variable is *fixed* if no function assigns it.
 
 When the heap writes a row, it asks `name_of` whether to store a path instead of the object, and `original_of` for the
@@ -41,15 +41,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple, TypeVar, cast
 
-from littlehorse.definitions.spec_extensions import FROZEN_MODULE, stable_module_name
+from littlehorse._definitions.spec_extensions import FROZEN_MODULE, stable_module_name
+from littlehorse._text.stored_modules import present_module
+from littlehorse._values.converter.json_values import is_pydantic_model
 from littlehorse.durable.format.bundle import LIBRARY_FILE, WORKER_SUPPLIED_PARAMETERS, Bundle
 from littlehorse.durable.format.units import StoredUnit, unit_entry
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.state._list_members import REQUIRED, MemberIndex, Traits, traits_of
 from littlehorse.durable.state.instances import described, is_plain_instance
+from littlehorse.durable.state.list_members import REQUIRED, MemberIndex, Traits, traits_of
 from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable
-from littlehorse.values.converter.json_values import is_pydantic_model
 
 T = TypeVar("T")
 
@@ -94,7 +95,7 @@ class MissingVariable(Fault):
 
 def module_named(name: str) -> ModuleType:
     """Returns a module by its stable name, which it may not have in this process."""
-    return importlib.import_module(local_module_name(name))
+    return importlib.import_module(local_module_name(present_module(name)))
 
 
 def local_module_name(name: str) -> str:
@@ -485,7 +486,7 @@ class WorkerSuppliedVariables:
         if steps == [_CALL]:
             return self._supplied(place, kind, entry)
         namespace, name = self._find(entry) or ({}, "")
-        value = namespace[name] if name in namespace else None  # noqa: SIM401  # a closure has only `[]`
+        value = namespace[name] if name in namespace else None  # a closure has only `[]`
         for step in steps:
             value = self._member(value, step)
         if type(value).__name__ == kind and (digest is None or digest == _digest(value)):

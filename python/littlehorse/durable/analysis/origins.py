@@ -21,6 +21,7 @@ import enum
 from dataclasses import dataclass
 from types import ModuleType
 
+from littlehorse._values.schemas.settings import stores_settings
 from littlehorse.durable.analysis.names import Function
 from littlehorse.durable.analysis.replaced import exposes_globals, gives_other_value, selectors_of
 from littlehorse.durable.analysis.sources import Namespace, Project
@@ -33,7 +34,6 @@ from littlehorse.durable.analysis.variables import (
     variable_at,
 )
 from littlehorse.durable.policies import RETRY_FACTORIES
-from littlehorse.values.schemas.settings import stores_settings
 
 PURE_MODULES = frozenset((
     "abc", "annotated_types", "attr", "attrs", "builtins", "collections", "dataclasses", "datetime", "decimal", "enum",

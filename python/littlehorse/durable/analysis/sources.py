@@ -15,11 +15,11 @@ from collections.abc import Collection, Iterator, Mapping
 from types import FunctionType
 from typing import NamedTuple, TypeGuard
 
+from littlehorse._text.installed import installed_with, is_in_library_folder
+from littlehorse._text.python_syntax import parse_module
+from littlehorse._values.notes.program_source import MUTATING_METHODS
 from littlehorse.durable.analysis.names import Function, first_line, imported_name
 from littlehorse.durable.analysis.trees import children, path_of, walk
-from littlehorse.text.installed import installed_with, is_in_library_folder
-from littlehorse.text.python_syntax import parse_module
-from littlehorse.values.notes.program_source import MUTATING_METHODS
 
 Namespace = Mapping[str, object]
 """The globals of a module, or the variables of a closure."""

@@ -8,16 +8,16 @@ from __future__ import annotations
 
 from typing import Any, cast
 
-from littlehorse.values.compat.losses import require_no_loss
-from littlehorse.values.converter import codec_for
-from littlehorse.values.converter.codec import item_from_json
-from littlehorse.values.converter.json_values import is_record, to_json_value
-from littlehorse.values.converter.records import ObjectCodec
-from littlehorse.values.converter.reflection import field_annotations
-from littlehorse.values.passing.annotations import known_fields
-from littlehorse.values.passing.losses import Unstorable
-from littlehorse.values.passing.passage import classes_with_validators
-from littlehorse.values.passing.types import ANY
+from littlehorse._values.compat.losses import require_no_loss
+from littlehorse._values.converter import codec_for
+from littlehorse._values.converter.codec import item_from_json
+from littlehorse._values.converter.json_values import is_record, to_json_value
+from littlehorse._values.converter.records import ObjectCodec
+from littlehorse._values.converter.reflection import field_annotations
+from littlehorse._values.passing.annotations import known_fields
+from littlehorse._values.passing.losses import Unstorable
+from littlehorse._values.passing.passage import classes_with_validators
+from littlehorse._values.passing.types import ANY
 
 _CONTAINERS = (list, tuple, set, frozenset)
 

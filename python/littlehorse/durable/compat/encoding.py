@@ -17,13 +17,11 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, Protocol
 from zoneinfo import ZoneInfo
 
-from littlehorse.definitions.spec_extensions import TYPE_TAG
-from littlehorse.durable.compat.checks import checked_json
-from littlehorse.exceptions import SerdeException
-from littlehorse.values.compat.losses import lost_in_text, not_json
-from littlehorse.values.converter import UnsupportedAnnotation, codec_for
-from littlehorse.values.converter.json_values import is_pydantic_model, to_json_value
-from littlehorse.values.passing.annotations import (
+from littlehorse._definitions.spec_extensions import TYPE_TAG
+from littlehorse._values.compat.losses import lost_in_text, not_json
+from littlehorse._values.converter import UnsupportedAnnotation, codec_for
+from littlehorse._values.converter.json_values import is_pydantic_model, to_json_value
+from littlehorse._values.passing.annotations import (
     TEXT_CLASSES,
     annotation_of,
     class_of,
@@ -31,10 +29,12 @@ from littlehorse.values.passing.annotations import (
     type_of,
     type_of_value,
 )
-from littlehorse.values.passing.contents import read_data
-from littlehorse.values.passing.differences import differences
-from littlehorse.values.passing.losses import Unstorable
-from littlehorse.values.passing.types import ANY, JSON, NUMBERS, SETS, Kind, Type
+from littlehorse._values.passing.contents import read_data
+from littlehorse._values.passing.differences import differences
+from littlehorse._values.passing.losses import Unstorable
+from littlehorse._values.passing.types import ANY, JSON, NUMBERS, SETS, Kind, Type
+from littlehorse.durable.compat.checks import checked_json
+from littlehorse.exceptions import SerdeException
 
 TAG = TYPE_TAG
 

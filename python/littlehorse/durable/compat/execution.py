@@ -24,18 +24,18 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from littlehorse.definitions.spec_extensions import COMPUTING_TASK
+from littlehorse._definitions.spec_extensions import COMPUTING_TASK
+from littlehorse._values.converter import UnsupportedAnnotation
+from littlehorse._values.converter.json_values import json_text
+from littlehorse._values.passing.annotations import type_of
+from littlehorse._values.passing.losses import Unstorable
+from littlehorse._values.passing.types import Kind
 from littlehorse.durable.compat.attributes import require_public, require_public_fields
 from littlehorse.durable.compat.encoding import ContentReader, Encoding, only_one
 from littlehorse.durable.compat.operations import OPERATIONS
 from littlehorse.durable.compat.user_code import UserCode
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.durable.values.failures import failure_of
-from littlehorse.values.converter import UnsupportedAnnotation
-from littlehorse.values.converter.json_values import json_text
-from littlehorse.values.passing.annotations import type_of
-from littlehorse.values.passing.losses import Unstorable
-from littlehorse.values.passing.types import Kind
 
 BUILT_IN_TASK = COMPUTING_TASK
 """Name of the TaskDef for operations that need nothing but the standard library."""

@@ -28,15 +28,15 @@ import sysconfig
 from collections.abc import Iterator, Sequence
 from typing import Any, get_args
 
+from littlehorse._text.python_syntax import parse_module
+from littlehorse._values.converter import UnsupportedAnnotation
+from littlehorse._values.passing.annotations import known_fields, type_of
+from littlehorse._values.passing.contents import form_name
+from littlehorse._values.passing.types import JSON, Kind, Type
 from littlehorse.durable import primitives
 from littlehorse.durable.compat.encoding import ContentReader
 from littlehorse.durable.compat.scopes import Scope
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.text.python_syntax import parse_module
-from littlehorse.values.converter import UnsupportedAnnotation
-from littlehorse.values.passing.annotations import known_fields, type_of
-from littlehorse.values.passing.contents import form_name
-from littlehorse.values.passing.types import JSON, Kind, Type
 from littlehorse.worker.task_definition import resolved_signature
 
 _LIBRARIES = tuple(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))

@@ -12,7 +12,7 @@ import contextlib
 from collections.abc import Mapping
 from typing import Any
 
-from littlehorse.text.python_syntax import parse_expression
+from littlehorse._text.python_syntax import parse_expression
 
 
 class Scope:

@@ -5,9 +5,9 @@
 | Part | Job |
 |---|---|
 | `variants.py` | applies the passes as today's release does |
-| `_standalone.py` | decides whether the server executes a workflow without a worker |
-| `_releases.py` | applies them as earlier releases did, for the runs that those releases have started |
-| `_worker_supplied_settings.py` | applies them again with the settings left to the worker |
+| `standalone.py` | decides whether the server executes a workflow without a worker |
+| `releases.py` | applies them as earlier releases did, for the runs that those releases have started |
+| `worker_supplied_settings.py` | applies them again with the settings left to the worker |
 | `bundling.py` | writes the frozen code as a bundle |
 | `shortcuts/` | adds the edges by which the server continues without a worker |
 | `masking/` | finds which values derive from which, so that masks follow them |
@@ -16,7 +16,7 @@
 | `frozen_workflow.py` | freezes a workflow function, and describes its interface |
 | `freezing/` | collects what the workflow reaches, and decides what stays the worker's own |
 | `syntax/` | builds syntax trees, and rewrites them scope by scope |
-| `_failures.py` | turns a bug of the compiler into a safe answer or a refusal |
+| `failures.py` | turns a bug of the compiler into a safe answer or a refusal |
 | `refusal.py` | the error for a workflow that cannot be deployed |
 
 What the compiler writes is declared in `format/`. A worker without a key for signed code executes only code with the

@@ -18,7 +18,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from littlehorse.definitions.workflow_source import shown_path
+from littlehorse._definitions.workflow_source import shown_path
+from littlehorse._values.passing.contents import form_name
 from littlehorse.durable.analysis.names import Function, is_lowered
 from littlehorse.durable.analysis.trees import Replacement, Transformer, children, copied, walk
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
@@ -35,7 +36,6 @@ from littlehorse.durable.format.functions import FUNCTION_LINE, StoredAwait, Sto
 from littlehorse.durable.format.nodes import StoredNode
 from littlehorse.durable.format.trees import MovableTree, tree_data
 from littlehorse.durable.format.units import Entry, StoredUnit
-from littlehorse.values.passing.contents import form_name
 
 
 @dataclass

@@ -13,6 +13,7 @@ import inspect
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from littlehorse._values.passing.annotations import is_optional
 from littlehorse.durable.analysis.names import NamedFunction
 from littlehorse.durable.analysis.sources import Project
 from littlehorse.durable.analysis.variables import VariableKey
@@ -28,13 +29,12 @@ from littlehorse.durable.compiler.spec.variables import assigned_results, local_
 from littlehorse.durable.definitions import AnyTask, AnyWorkflow
 from littlehorse.durable.format.bundle import Interface
 from littlehorse.durable.format.rows import ConstantRows
-from littlehorse.values.passing.annotations import is_optional
 from littlehorse.worker.task_definition import input_name
 
 
 @dataclass(frozen=True)
 class FreezingChoices:
-    """The switches that select a variant. `variants.py` has today's values, and `_releases.py` the earlier ones."""
+    """The switches that select a variant. `variants.py` has today's values, and `releases.py` the earlier ones."""
 
     worker_supplied_settings: frozenset[VariableKey] = frozenset()
     """The variables that a run reads from its worker, instead of from the bundle."""
@@ -50,7 +50,7 @@ class FreezingChoices:
     worker_supplied_choices: frozenset[VariableKey] = frozenset()
     """Like `worker_supplied_settings`, for the variables that `freezing/settings/choices.py` finds."""
     has_services: bool = False
-    """Whether workers supply the settings that hold code in which a run waits (`durable/_services/copies.py`)."""
+    """Whether workers supply the settings that hold code in which a run waits (`durable/services/copies.py`)."""
     follows_holders: bool = False
     """Whether the records and services in closures, and registries of services, count as settings (decision 102)."""
     reads_untyped_events: bool = False

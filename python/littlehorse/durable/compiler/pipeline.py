@@ -35,18 +35,23 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
 
-from littlehorse.connection.admin.admin_pb2 import WfSpecSource
-from littlehorse.definitions.calls import PLAIN_CALLS, binding_variable
-from littlehorse.definitions.spec_extensions import class_name, other_class_names
-from littlehorse.definitions.spec_schemas import set_schemas
-from littlehorse.durable.compiler._failures import optional_analysis
+from littlehorse._connection.admin.admin_pb2 import WfSpecSource
+from littlehorse._definitions.calls import PLAIN_CALLS, binding_variable
+from littlehorse._definitions.spec_extensions import class_name, other_class_names
+from littlehorse._definitions.spec_schemas import set_schemas
+from littlehorse._values.converter.json_schema import Schema
+from littlehorse._values.passing.annotations import has_plain_type
+from littlehorse._values.passing.conditions import has_own_code
+from littlehorse._values.schemas import schema_of
+from littlehorse._values.schemas.settings import stores_settings
 from littlehorse.durable.compiler.bundling import shared_caches, shared_classes, store_code, stored_nodes, uses_context
-from littlehorse.durable.compiler.freezing._task_methods import indirect_tasks
+from littlehorse.durable.compiler.failures import optional_analysis
 from littlehorse.durable.compiler.freezing.constants import call_rules, compiled_application
-from littlehorse.durable.compiler.freezing.settings._stored import Setting, stored_settings, varying_data
 from littlehorse.durable.compiler.freezing.settings.choices import Choice, frozen_choices, settings_in_definitions
 from littlehorse.durable.compiler.freezing.settings.provenance import provenance_of, replaced_globals
 from littlehorse.durable.compiler.freezing.settings.services import find_services
+from littlehorse.durable.compiler.freezing.settings.stored import Setting, stored_settings, varying_data
+from littlehorse.durable.compiler.freezing.task_methods import indirect_tasks
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.frozen_workflow import (
     FreezingChoices,
@@ -57,7 +62,7 @@ from littlehorse.durable.compiler.frozen_workflow import (
 )
 from littlehorse.durable.compiler.lowering.blocks import LoweringOptions
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lower_functions
-from littlehorse.durable.compiler.masking._budget import Derivation, declares_masks, derive
+from littlehorse.durable.compiler.masking.budget import Derivation, declares_masks, derive
 from littlehorse.durable.compiler.masking.masked_sources import (
     MaskedSources,
     asks_for_secret,
@@ -71,13 +76,10 @@ from littlehorse.durable.compiler.shortcuts.annotations import executes_code
 from littlehorse.durable.compiler.shortcuts.expansion import Expansion, expand
 from littlehorse.durable.compiler.shortcuts.search import NeedsWorker, ShortcutsResult, add_shortcuts, may_stand_alone
 from littlehorse.durable.compiler.shortcuts.survey import Survey, survey
-from littlehorse.durable.compiler.spec._closed_handlers import early_closings
-from littlehorse.durable.compiler.spec._first_attempts import first_attempts
-from littlehorse.durable.compiler.spec._shown_names import unknown_names
-from littlehorse.durable.compiler.spec._undeployed import undeployed_calls
-from littlehorse.durable.compiler.spec._untyped_events import annotate_as_any, untyped_receives
 from littlehorse.durable.compiler.spec.annotations import Annotation, helper_types
 from littlehorse.durable.compiler.spec.call_sites import CallSites
+from littlehorse.durable.compiler.spec.closed_handlers import early_closings
+from littlehorse.durable.compiler.spec.first_attempts import first_attempts
 from littlehorse.durable.compiler.spec.flow import Stop, find_flow
 from littlehorse.durable.compiler.spec.graph import Graph
 from littlehorse.durable.compiler.spec.guessed_types import guess_types
@@ -90,8 +92,11 @@ from littlehorse.durable.compiler.spec.mistakes import (
     waits_in_transactions,
 )
 from littlehorse.durable.compiler.spec.searchable_fields import add_index
+from littlehorse.durable.compiler.spec.shown_names import unknown_names
 from littlehorse.durable.compiler.spec.signatures import require_signature
 from littlehorse.durable.compiler.spec.source_map import map_source
+from littlehorse.durable.compiler.spec.undeployed import undeployed_calls
+from littlehorse.durable.compiler.spec.untyped_events import annotate_as_any, untyped_receives
 from littlehorse.durable.compiler.spec.variables import (
     input_definition,
     local_annotations,
@@ -114,11 +119,6 @@ from littlehorse.durable.format.units import Entry
 from littlehorse.durable.machine import runtime
 from littlehorse.durable.options import RESULT
 from littlehorse.model.service_pb2 import PutWfSpecRequest
-from littlehorse.values.converter.json_schema import Schema
-from littlehorse.values.passing.annotations import has_plain_type
-from littlehorse.values.passing.conditions import has_own_code
-from littlehorse.values.schemas import schema_of
-from littlehorse.values.schemas.settings import stores_settings
 
 
 @dataclass(frozen=True)
@@ -142,7 +142,7 @@ class CompiledWorkflow:
     stored_settings: tuple[Setting, ...] = ()
     """The variables whose values it stores, although they may differ between machines."""
     awaits_services: bool = False
-    """Whether the workflow waits inside the code of a setting. Such a setting is a service (`durable/_services/`)."""
+    """Whether the workflow waits inside the code of a setting. Such a setting is a service (`durable/services/`)."""
     stored_choices: tuple[Choice, ...] = ()
     stored_defaults: tuple[str, ...] = ()
     """The defaults and enum values that it stores, although they may differ between machines."""

@@ -14,16 +14,16 @@ import contextvars
 from dataclasses import replace
 from functools import partial
 
-from littlehorse.durable.compiler._failures import refusing_on_failure
-from littlehorse.durable.compiler._releases import released_code, released_variants
-from littlehorse.durable.compiler._standalone import standalone_if_possible
-from littlehorse.durable.compiler._worker_supplied_settings import with_worker_supplied_settings
+from littlehorse._values.schemas.files import takes_files
+from littlehorse.durable.compiler.failures import refusing_on_failure
 from littlehorse.durable.compiler.frozen_workflow import FreezingChoices, location_of
 from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
 from littlehorse.durable.compiler.refusal import CompileError
+from littlehorse.durable.compiler.releases import released_code, released_variants
+from littlehorse.durable.compiler.standalone import standalone_if_possible
+from littlehorse.durable.compiler.worker_supplied_settings import with_worker_supplied_settings
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format.own_code import EarlierVariants
-from littlehorse.values.schemas._files import takes_files
 
 _TODAY = FreezingChoices(
     follows_worker=True, has_services=True, follows_holders=True, masks_secret_answers=True, may_stand_alone=False
@@ -73,7 +73,7 @@ def _corrected(definition: AnyWorkflow, released: CompiledWorkflow) -> CompiledW
 
 
 def _deployed_variant(definition: AnyWorkflow) -> CompiledWorkflow:
-    """Compiles today's variant. Only a workflow that it refuses gets the newest variant of `_releases.py`."""
+    """Compiles today's variant. Only a workflow that it refuses gets the newest variant of `releases.py`."""
     try:
         served = with_worker_supplied_settings(definition, apply_passes(definition, _TODAY))
     except CompileError:

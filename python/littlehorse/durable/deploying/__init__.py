@@ -6,7 +6,7 @@
 | `plan.py` | compares a deployment with the server, and applies its changes to owners, schedules and limits |
 | `releases.py`, `digest.py` | keep an older release from replacing a newer one |
 | `registration.py`, `stored_code.py` | register one workflow with its bundle |
-| `_stored_definitions.py` | reads what the server has of all functions in a few calls |
+| `stored_definitions.py` | reads what the server has of all functions in a few calls |
 | `events.py` | registers the events and forms of a workflow |
 | `task_schemas.py` | registers one task with its schemas |
 | `job_workflow.py`, `job_options.py` | the workflow that executes a task as a job |

@@ -20,10 +20,14 @@ from functools import cached_property
 from inspect import Parameter
 from typing import TYPE_CHECKING
 
-from littlehorse.connection.admin.owners import Owners
-from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find
-from littlehorse.definitions.compatibility import unadapted
-from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse._connection.admin.owners import Owners
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find
+from littlehorse._definitions.compatibility import unadapted
+from littlehorse._definitions.spec_schemas import schemas_of
+from littlehorse._runs.versions import Version
+from littlehorse._text.definition_names import folded_name
+from littlehorse._values.notes.annotations import models_without_written_aliases
+from littlehorse._values.schemas.comparison import Difference, Kind, differences
 from littlehorse.durable.applications import application_of
 from littlehorse.durable.definitions import AnyDefinition, AnyTask, AnyWorkflow
 from littlehorse.durable.deploying.check import boundaries
@@ -34,11 +38,7 @@ from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS
 from littlehorse.durable.options import RESULT
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import GetLatestWfSpecRequest, TaskDef, TaskDefId, WfSpec
-from littlehorse.runs.versions import Version
-from littlehorse.text.definition_names import folded_name
-from littlehorse.values.notes.annotations import models_without_written_aliases
-from littlehorse.values.schemas.comparison import Difference, Kind, differences
-from littlehorse.worker._compatibility.expected_schemas import result_differences
+from littlehorse.worker.compatibility.expected_schemas import result_differences
 from littlehorse.worker.task import check_declaration
 from littlehorse.worker.task_arguments import misplaced_parameters
 from littlehorse.worker.task_definition import input_name

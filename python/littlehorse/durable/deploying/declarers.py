@@ -11,8 +11,8 @@ import sys
 from collections.abc import Iterable
 from importlib.machinery import PathFinder
 
+from littlehorse._text.class_names import stable_module_name
 from littlehorse.durable.definitions import AnyDefinition, TaskDefinition
-from littlehorse.text.class_names import stable_module_name
 
 _OF_CALLER = " (external)"
 """The suffix of `declared_by` if the declaration is on an external task or workflow.

@@ -19,12 +19,12 @@ from contextvars import ContextVar
 
 import grpc
 
+from littlehorse._connection.admin.client import calls_on
+from littlehorse._connection.trouble import is_connection_failure
+from littlehorse._definitions.spec_extensions import PYTHON_RULES
+from littlehorse._definitions.workflow_release import release_of_environment
+from littlehorse._text.definition_names import event_name
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.trouble import is_connection_failure
-from littlehorse.definitions.spec_extensions import PYTHON_RULES
-from littlehorse.definitions.workflow_release import release_of_environment
-from littlehorse.durable._mocks.replacements import as_mocked
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import (
@@ -36,12 +36,11 @@ from littlehorse.durable.definitions import (
     WorkflowDefinition,
 )
 from littlehorse.durable.deploying import CALL_SECONDS
-from littlehorse.durable.deploying._stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.callees import is_foreign
-from littlehorse.durable.deploying.check._worker_supplied_data import record_worker_supplied_data
 from littlehorse.durable.deploying.check.exceptions import raised_by
 from littlehorse.durable.deploying.check.findings import Findings
 from littlehorse.durable.deploying.check.names import needed_of_task, record_raised, record_worker_supplied
+from littlehorse.durable.deploying.check.worker_supplied_data import record_worker_supplied_data
 from littlehorse.durable.deploying.events import choose_event_types, register_events_and_forms
 from littlehorse.durable.deploying.job_options import update_jobs
 from littlehorse.durable.deploying.limits import DeclaredLimits, SourceModule
@@ -49,16 +48,17 @@ from littlehorse.durable.deploying.plan import Plan
 from littlehorse.durable.deploying.registration import DeploymentError, Registration
 from littlehorse.durable.deploying.schedules import DeclaredSchedules
 from littlehorse.durable.deploying.stored_code import is_far_from_workers
+from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.task_schemas import is_unchanged, put_with_schemas
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.own_code import OwnCode
+from littlehorse.durable.mocks.replacements import as_mocked
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.model import (
     PutWfSpecRequest,
     PutWorkflowEventDefRequest,
     VariableValue,
 )
-from littlehorse.text.definition_names import event_name
 from littlehorse.worker.step_workers import TaskFunctions
 from littlehorse.worker.task_definition import task_methods
 
@@ -241,8 +241,8 @@ class Deployment:
         note that the runs were not checked. The grpc.RpcError is raised instead if the check `is_required`, if the
         deployment `prunes`, if the server cannot be reached, or if it refuses the request of an application.
         """
-        from littlehorse.durable.deploying.check._task_bodies import misplaced_calls  # workers need neither
         from littlehorse.durable.deploying.check.comparison import DeploymentCheck
+        from littlehorse.durable.deploying.check.task_bodies import misplaced_calls  # workers need neither
 
         self._describe_exceptions()
         findings = Findings()

@@ -9,10 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from littlehorse.connection.reads import PERMISSION_DENIED, find
-from littlehorse.definitions._event_types import EventTypes, event_types, own_event_types
-from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.definitions.workflow_source import shown_path
+from littlehorse._connection.reads import PERMISSION_DENIED, find
+from littlehorse._definitions.event_types import EventTypes, event_types, own_event_types
+from littlehorse._definitions.spec_schemas import schemas_of
+from littlehorse._definitions.workflow_source import shown_path
+from littlehorse._runs.story.run_data import Call
+from littlehorse._runs.versions import Version
 from littlehorse.durable.deploying.stored_code import has_source
 from littlehorse.model import (
     ExternalEventDef,
@@ -26,8 +28,6 @@ from littlehorse.model import (
     WfSpec,
     WorkflowEventDefId,
 )
-from littlehorse.runs.story.run_data import Call
-from littlehorse.runs.versions import Version
 
 if TYPE_CHECKING:
     from littlehorse.durable.compiler import CompiledWorkflow

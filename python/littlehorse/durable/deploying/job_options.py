@@ -13,18 +13,18 @@ import threading
 
 import grpc
 
+from littlehorse._connection.admin.admin_pb2 import ListLimitsRequest
+from littlehorse._connection.admin.client import calls_on
+from littlehorse._connection.admin.owners import taken_text
+from littlehorse._definitions.limit_numbers import have_same_rules, set_subjects, subjects_of
+from littlehorse._runs.story.run_data import Call
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import ListLimitsRequest
-from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.admin.owners import taken_text
-from littlehorse.definitions.limit_numbers import have_same_rules, set_subjects, subjects_of
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.job_workflow import register_if_missing, set_task_options
 from littlehorse.durable.deploying.task_schemas import stored_schemas
 from littlehorse.durable.limit import Limit
 from littlehorse.exceptions import TaskSchemaMismatchException
-from littlehorse.runs.story.run_data import Call
 
 _log = logging.getLogger("littlehorse.workflow")
 _limits_lock = threading.Lock()

@@ -26,8 +26,8 @@ from typing import NamedTuple
 
 import grpc
 
-from littlehorse.connection.reads import NOT_FOUND, PERMISSION_DENIED, ignoring
-from littlehorse.definitions.calls import (
+from littlehorse._connection.reads import NOT_FOUND, PERMISSION_DENIED, ignoring
+from littlehorse._definitions.calls import (
     BINDING_INPUT,
     PLAIN_CALLS,
     USUAL_BINDING,
@@ -36,11 +36,14 @@ from littlehorse.definitions.calls import (
     is_omitted,
     rules_by_name,
 )
-from littlehorse.definitions.retention import failed_retention_of, require_failed_retention, set_failed_retention
-from littlehorse.definitions.retry_policy import NEEDS_UPGRADE
-from littlehorse.definitions.spec_extensions import EXPIRES
-from littlehorse.definitions.spec_schemas import task_of_jobs
-from littlehorse.definitions.workflow_release import set_release
+from littlehorse._definitions.retention import failed_retention_of, require_failed_retention, set_failed_retention
+from littlehorse._definitions.retry_policy import NEEDS_UPGRADE
+from littlehorse._definitions.spec_extensions import EXPIRES
+from littlehorse._definitions.spec_schemas import task_of_jobs
+from littlehorse._definitions.workflow_release import set_release
+from littlehorse._runs.fallback.names import named_task
+from littlehorse._runs.fallback.refusals import refusal_reason
+from littlehorse._runs.story.run_data import Call
 from littlehorse.durable.options import DEFAULT_BACKOFF, OPTION_MAX, Backoff, TaskOptions, check_attempts
 from littlehorse.durable.values.assignments import argument_binding, literal
 from littlehorse.model import (
@@ -56,9 +59,6 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.runs.fallback.names import named_task
-from littlehorse.runs.fallback.refusals import refusal_reason
-from littlehorse.runs.story.run_data import Call
 from littlehorse.worker.task_registration import TaskDefDiffers
 from littlehorse.workflow.thread import WorkflowThread
 from littlehorse.workflow.variables import WfRunVariable

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass
 
-from littlehorse.connection.admin import admin_pb2 as admin
-from littlehorse.connection.admin.owners import Owners
-from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
-from littlehorse.definitions.limit_numbers import have_same_rules, rules_text, set_subjects, subjects_of
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._connection.admin.owners import Owners
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
+from littlehorse._definitions.limit_numbers import have_same_rules, rules_text, set_subjects, subjects_of
 from littlehorse.durable.definitions import AnyDefinition
 from littlehorse.durable.deploying.check.findings import Problem
 from littlehorse.durable.deploying.declarers import declarer, has_declared, kind_of

@@ -11,11 +11,11 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import grpc
 
-from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest
-from littlehorse.connection.admin.definition_owners_pb2 import ClaimDefinitionsRequest, Ownership
-from littlehorse.connection.admin.owners import Owners, companions, taken_text
-from littlehorse.connection.reads import Call, all_results, find, ignoring
-from littlehorse.definitions.limit_numbers import subjects_of
+from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest
+from littlehorse._connection.admin.definition_owners_pb2 import ClaimDefinitionsRequest, Ownership
+from littlehorse._connection.admin.owners import Owners, companions, taken_text
+from littlehorse._connection.reads import Call, all_results, find, ignoring
+from littlehorse._definitions.limit_numbers import subjects_of
 from littlehorse.durable.deploying.limits import exists, remove_subjects, stored_limits
 from littlehorse.model import (
     DeleteScheduledWfRunRequest,

@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING
 
 import grpc
 
+from littlehorse._connection.admin.admin_pb2 import Limit, Schedule
+from littlehorse._connection.admin.client import calls_on
+from littlehorse._connection.admin.definition_owners_pb2 import Ownership
+from littlehorse._connection.admin.key_proofs import key_proofs
+from littlehorse._connection.admin.owners import Owners, origin_of
+from littlehorse._connection.reads import find
+from littlehorse._definitions.limit_numbers import subjects_of
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import Limit, Schedule
-from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.admin.definition_owners_pb2 import Ownership
-from littlehorse.connection.admin.key_proofs import key_proofs
-from littlehorse.connection.admin.owners import Owners, origin_of
-from littlehorse.connection.reads import find
-from littlehorse.definitions.limit_numbers import subjects_of
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.callees import Binding, Callees, missing_masks, task_def_conflict
 from littlehorse.durable.deploying.check.deadlocks import WaitGraph

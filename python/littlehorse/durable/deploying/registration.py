@@ -12,14 +12,18 @@ from functools import cached_property, partial
 
 import grpc
 
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
+from littlehorse._definitions.event_types import EVENT_TYPES, EventTypes
+from littlehorse._definitions.retention import set_failed_retention
+from littlehorse._definitions.spec_extensions import activation_header, class_name, is_resumable, needs_worker
+from littlehorse._definitions.spec_schemas import COMPILER_KEY, schemas_of, set_schemas
+from littlehorse._definitions.workflow_release import set_release
+from littlehorse._definitions.workflow_source import shown_path
+from littlehorse._runs.fallback.refusals import refusal_reason
+from littlehorse._values.converter.json_schema import FORMAT_BOUNDS, Schema
+from littlehorse._values.raised.writer import attributes_of
+from littlehorse._values.schemas.files import without_files
 from littlehorse.config import LHConfig
-from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
-from littlehorse.definitions._event_types import EVENT_TYPES, EventTypes
-from littlehorse.definitions.retention import set_failed_retention
-from littlehorse.definitions.spec_extensions import activation_header, class_name, is_resumable, needs_worker
-from littlehorse.definitions.spec_schemas import COMPILER_KEY, schemas_of, set_schemas
-from littlehorse.definitions.workflow_release import set_release
-from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.applications import application_of
@@ -28,7 +32,6 @@ from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.deploying import CALL_SECONDS
-from littlehorse.durable.deploying._stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.callees import Binding
 from littlehorse.durable.deploying.check.exceptions import Caught, Raised
 from littlehorse.durable.deploying.check.names import words_of_bundle
@@ -39,12 +42,9 @@ from littlehorse.durable.deploying.stored_code import (
     put_with_code,
     put_without_code,
 )
+from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS, has_task_def
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
-from littlehorse.runs.fallback.refusals import refusal_reason
-from littlehorse.values.converter.json_schema import FORMAT_BOUNDS, Schema
-from littlehorse.values.raised.writer import attributes_of
-from littlehorse.values.schemas._files import without_files
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_registration import ExplainedRefusal
 from littlehorse.workflow import Workflow, create_task_def

@@ -14,18 +14,18 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.admin.definition_owners_pb2 import ClaimReleasesRequest, Release
-from littlehorse.connection.admin.key_proofs import key_proofs
-from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
-from littlehorse.definitions.workflow_release import (
+from littlehorse._connection.admin.client import calls_on
+from littlehorse._connection.admin.definition_owners_pb2 import ClaimReleasesRequest, Release
+from littlehorse._connection.admin.key_proofs import key_proofs
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse._definitions.workflow_release import (
     RELEASE_SETTING,
     is_transferred,
     release_of,
     release_of_environment,
     release_of_task,
 )
+from littlehorse.config import LHConfig
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.digest import digest_of
 from littlehorse.durable.deploying.registration import DeploymentError

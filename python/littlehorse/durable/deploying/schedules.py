@@ -7,12 +7,16 @@ from typing import NamedTuple
 
 import grpc
 
-from littlehorse.connection.admin import admin_pb2 as admin
-from littlehorse.connection.admin.definition_owners_pb2 import Ownership
-from littlehorse.connection.admin.owners import Owners
-from littlehorse.connection.admin.schedules import find_schedule_id
-from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, ignoring
-from littlehorse.definitions.calls import keywords_as_inputs
+from littlehorse._connection.admin import admin_pb2 as admin
+from littlehorse._connection.admin.definition_owners_pb2 import Ownership
+from littlehorse._connection.admin.owners import Owners
+from littlehorse._connection.admin.schedules import find_schedule_id
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, ignoring
+from littlehorse._definitions.calls import keywords_as_inputs
+from littlehorse._runs.declared.schemas import fetch_input_schema
+from littlehorse._text.keys import id_of_key
+from littlehorse._values.passing.sending import send_content
+from littlehorse._values.readers.schema_values import unambiguous_input
 from littlehorse.durable.definitions import AnyDefinition, TaskDefinition
 from littlehorse.durable.deploying.check.findings import Problem
 from littlehorse.durable.deploying.declarers import declarer, has_declared, is_own_module
@@ -22,11 +26,7 @@ from littlehorse.durable.discovery import module_level_definitions
 from littlehorse.durable.schedule import Schedule
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import GetLatestWfSpecRequest, TypeDefinition, VariableValue, WfSpec
-from littlehorse.runs._declared.schemas import fetch_input_schema
-from littlehorse.text.keys import id_of_key
 from littlehorse.utils import with_escaped_json
-from littlehorse.values.passing.sending import send_content
-from littlehorse.values.readers.schema_values import unambiguous_input
 from littlehorse.worker.task_definition import input_name
 
 

@@ -17,20 +17,20 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
-from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import calls_on, rpc_on
-from littlehorse.connection.admin.key_proofs import key_proofs
-from littlehorse.connection.admin.workflow_code_pb2 import (
+from littlehorse._connection.admin.client import calls_on, rpc_on
+from littlehorse._connection.admin.key_proofs import key_proofs
+from littlehorse._connection.admin.workflow_code_pb2 import (
     CodeSignature,
     ListWfSpecCodeRequest,
     ListWfSpecCodeResponse,
     PutWfSpecWithCodeRequest,
     WorkerTrust,
 )
-from littlehorse.connection.client_settings import CODE_KEY
-from littlehorse.connection.loopback import is_loopback
-from littlehorse.connection.reads import Call
-from littlehorse.definitions.spec_extensions import activation_header, is_resumable
+from littlehorse._connection.client_settings import CODE_KEY
+from littlehorse._connection.loopback import is_loopback
+from littlehorse._connection.reads import Call
+from littlehorse._definitions.spec_extensions import activation_header, is_resumable
+from littlehorse.config import LHConfig
 from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.model import PutWfSpecRequest, WfSpec, WfSpecId

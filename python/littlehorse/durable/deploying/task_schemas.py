@@ -6,21 +6,21 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from littlehorse._connection.admin.client import calls_on, rpc_on
+from littlehorse._connection.admin.key_proofs import key_proofs
+from littlehorse._connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
+from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, ignoring
+from littlehorse._definitions.spec_extensions import stable_module_name
+from littlehorse._definitions.spec_schemas import REFUSES_LOSSES
+from littlehorse._values.converter.json_schema import Schema
+from littlehorse._values.schemas.comparison import Kind, differences
+from littlehorse._values.schemas.files import has_files, without_files
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import calls_on, rpc_on
-from littlehorse.connection.admin.key_proofs import key_proofs
-from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
-from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, ignoring
-from littlehorse.definitions.spec_extensions import stable_module_name
-from littlehorse.definitions.spec_schemas import REFUSES_LOSSES
 from littlehorse.durable.definitions import AnyTask
-from littlehorse.durable.deploying._stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.check.exceptions import current_names, raised_by
 from littlehorse.durable.deploying.job_workflow import stored_options
+from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
 from littlehorse.model import TaskDef, TaskDefId
-from littlehorse.values.converter.json_schema import Schema
-from littlehorse.values.schemas._files import has_files, without_files
-from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.worker.task_definition import put_task_def_request, request_with_defaults
 from littlehorse.worker.task_registration import TaskDefDiffers, put_task_def
 

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NotRequired, TypedDict
 
-from littlehorse.definitions.calls import StoredCallRules
+from littlehorse._definitions.calls import StoredCallRules
 from littlehorse.durable.format.flows import Flows
 from littlehorse.durable.format.functions import StoredAwait, StoredFunction
 from littlehorse.durable.format.nodes import StoredNode
@@ -131,7 +131,7 @@ class Provenance(TypedDict):
     compiler: NotRequired[int]
     """The `COMPILER` with which the code was first deployed. The releases up to 0.2.0 did not record it."""
     services: NotRequired[dict[str, list[str]]]
-    """The names of the frozen code for each service: a worker's object that holds such code (`../_services/`)."""
+    """The names of the frozen code for each service: a worker's object that holds such code (`../services/`)."""
 
 
 class Lines(TypedDict):

@@ -21,11 +21,11 @@ import logging
 from collections import deque
 from collections.abc import Iterator
 
+from littlehorse._text.forgotten_awaits import unawaited_calls
+from littlehorse._text.python_syntax import parse_expression
 from littlehorse.durable.format.functions import STEP_NAME
 from littlehorse.durable.format.handlers import blocks_of, catchers_of, except_handlers
 from littlehorse.durable.format.host import RUNTIME
-from littlehorse.text.forgotten_awaits import unawaited_calls
-from littlehorse.text.python_syntax import parse_expression
 
 CORRECTIONS = "_fix_"
 

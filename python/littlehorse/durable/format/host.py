@@ -42,7 +42,7 @@ IMPORTED: Final = {
     "littlehorse.durable.values.signed": ("checked_rules", "signed_answer"),
     "littlehorse.exceptions": ("SerdeException",),
 }
-"""What the parts of `library/` in a bundle import by path."""
+"""What the parts of `library/` in a bundle import by path. `_text/stored_modules.py` lets other modules move."""
 
 LIBRARY_NAMES: Final = {
     "_pool_": "the variable of `each` with its busy tasks and its postponed operations",

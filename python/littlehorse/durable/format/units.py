@@ -62,7 +62,7 @@ class ValueUnit(_Unit):
     rows: NotRequired[ConstantRows]
     """The rows of the value. Those of a computed constant are in the bundle's `data` instead."""
     service: NotRequired[Entry]
-    """For a service (`durable/_services/`): its worker-supplied variable. The rows have its frozen code, by name."""
+    """For a service (`durable/services/`): its worker-supplied variable. The rows have its frozen code, by name."""
     name: NotRequired[str]
     """The name of that variable, by which a migration tells services apart."""
 

@@ -13,7 +13,7 @@ plain objects, which `state/` can write as rows at any `await`. It is unrelated 
 | `futures.py`, `loop.py` | asyncio's futures, tasks and event loop |
 | `catchers.py`, `shields.py` | decide where a postponed cancellation is raised |
 | `operations.py` | calls that the server executes |
-| `_unstarted.py` | records the calls that were made but never awaited |
+| `unstarted.py` | records the calls that were made but never awaited |
 | `failures.py` | describes an exception as the failure that ends a run |
 | `starts.py` | notes where branches start, for the tree of calls |
 | `copies.py` | the stand-in for an attribute of a task's exception that the workflow cannot rebuild |

@@ -13,13 +13,13 @@ from collections.abc import Callable
 from types import CoroutineType
 from typing import Any
 
-from littlehorse.durable.machine._unstarted import UnstartedCall
+from littlehorse._text.forgotten_awaits import explanation
 from littlehorse.durable.machine.catchers import QUESTION as QUESTION
 from littlehorse.durable.machine.frames import Coroutine
 from littlehorse.durable.machine.futures import Future
 from littlehorse.durable.machine.operations import Call
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.text.forgotten_awaits import explanation
+from littlehorse.durable.machine.unstarted import UnstartedCall
 
 _LAZY_CALLS = frozenset((Call, Coroutine))
 

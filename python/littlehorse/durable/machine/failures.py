@@ -10,13 +10,13 @@ import json
 from asyncio import CancelledError
 from typing import Any
 
+from littlehorse._values.notes.messages import data_of_message
+from littlehorse._values.passing.sending import send_for_display
+from littlehorse._values.raised.writer import classes_of, text_of
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.values.failures import failure_of_class
 from littlehorse.exceptions import LHTaskException
 from littlehorse.utils import sendable
-from littlehorse.values.notes.messages import data_of_message
-from littlehorse.values.passing.sending import send_for_display
-from littlehorse.values.raised.writer import classes_of, text_of
 
 UNREADABLE = "_lh_unreadable"
 """Attribute of an exception that was raised while reading an event or a result. It has the number of that operation,

@@ -28,13 +28,13 @@ from collections import abc
 from types import CellType, CoroutineType, FunctionType, GeneratorType
 from typing import Any, NoReturn, Self
 
-from littlehorse.durable.machine._unstarted import LazyCall
+from littlehorse._text.forgotten_awaits import task_line
+from littlehorse._values.classes import is_installed
 from littlehorse.durable.machine.catchers import could_handle_cancellation
 from littlehorse.durable.machine.scope import Fault, ScopeState, scope
 from littlehorse.durable.machine.starts import note_failure
 from littlehorse.durable.machine.tracking import Tracked, touch
-from littlehorse.text.forgotten_awaits import task_line
-from littlehorse.values.classes import is_installed
+from littlehorse.durable.machine.unstarted import LazyCall
 
 Action = tuple[Any, ...]
 

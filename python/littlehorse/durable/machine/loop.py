@@ -17,6 +17,7 @@ import logging
 import random
 from typing import Any
 
+from littlehorse._text.keys import Key, optional_key_text
 from littlehorse.durable.machine import clock
 from littlehorse.durable.machine.frames import Frame, Resumable, throw
 from littlehorse.durable.machine.futures import Future, Task
@@ -38,7 +39,6 @@ from littlehorse.durable.machine.operations import (
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.shields import unprotected
 from littlehorse.durable.machine.tracking import Tracked, mark_changed, touch
-from littlehorse.text.keys import Key, optional_key_text
 
 YIELDS_MAX = 10_000
 """Number of calls of `sleep(0)` in one activation after which the next call becomes a short timer on the server.

@@ -14,15 +14,15 @@ from asyncio import CancelledError
 from inspect import Parameter, Signature
 from typing import Any, NoReturn
 
+from littlehorse._text.keys import key_text
 from littlehorse.durable.declarations import TASK_START
-from littlehorse.durable.machine._unstarted import LazyCall
 from littlehorse.durable.machine.frames import Awaiting, Resumable, throw
 from littlehorse.durable.machine.futures import CANCELLED, FINISHED, PENDING, Future
 from littlehorse.durable.machine.scope import UNFINISHED_HANDLER, Fault, Request, scope
 from littlehorse.durable.machine.starts import note_start
 from littlehorse.durable.machine.tracking import T, Tracked, mark_changed, touch
+from littlehorse.durable.machine.unstarted import LazyCall
 from littlehorse.durable.options import task_overrides, workflow_overrides
-from littlehorse.text.keys import key_text
 
 TASK, CHILD, SLEEP, DEADLINE = "task", "child", "sleep", "deadline"
 RECEIVE, HANDLE, ASK, EMIT = "receive", "handle", "ask", "emit"

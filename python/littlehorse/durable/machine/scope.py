@@ -19,15 +19,15 @@ from typing import TYPE_CHECKING, Any, Protocol
 if TYPE_CHECKING:
     from types import CodeType, TracebackType
 
-    from littlehorse.connection.admin.inbox_pb2 import AnswerAuthor
-    from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime
-    from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
-    from littlehorse.durable.machine._unstarted import UnstartedCall
+    from littlehorse._connection.admin.inbox_pb2 import AnswerAuthor
+    from littlehorse._connection.admin.schedule_options_pb2 import ScheduledTime
+    from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome
     from littlehorse.durable.machine.frames import Frame
     from littlehorse.durable.machine.futures import Task
     from littlehorse.durable.machine.loop import Loop
     from littlehorse.durable.machine.operations import Call, Definition, Operation
     from littlehorse.durable.machine.starts import FailedCall, Start
+    from littlehorse.durable.machine.unstarted import UnstartedCall
     from littlehorse.worker.calling.task_log import RecordTaker
 
 UNFINISHED_HANDLER = (

@@ -7,11 +7,11 @@ import logging
 import sys
 from typing import Any, NoReturn
 
-from littlehorse.definitions.spec_extensions import class_name
+from littlehorse._definitions.spec_extensions import class_name
+from littlehorse._values.libraries import PROCESS_BOUND_CONTEXTS, THREAD_BOUND_CONTEXTS
+from littlehorse._values.registry.contexts import storable_scope
+from littlehorse._values.registry.encodings import encoding_of
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.integrations import PROCESS_BOUND_CONTEXTS, THREAD_BOUND_CONTEXTS
-from littlehorse.values.registry.contexts import storable_scope
-from littlehorse.values.registry.encodings import encoding_of
 
 _GENERATOR_MANAGER = contextlib._GeneratorContextManager
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, BranchStep
-from littlehorse.definitions.calls import BINDING_INPUT, is_binding, is_omitted
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationVariable, BranchStep
+from littlehorse._definitions.calls import BINDING_INPUT, is_binding, is_omitted
 from littlehorse.durable.format.nodes import NodeKind
 from littlehorse.model import Node, TaskDef, VariableAssignment, VariableValue, VarNameAndVal
 

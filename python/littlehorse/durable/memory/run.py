@@ -23,7 +23,7 @@ from collections.abc import Iterable, Sequence
 from inspect import Parameter
 from typing import Any
 
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationFailure,
     ActivationRequest,
     ActivationResult,

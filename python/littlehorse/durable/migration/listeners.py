@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from types import CellType, FunctionType
 from typing import Any
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest
 from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState

@@ -21,14 +21,14 @@ from collections.abc import Callable, Iterator
 from types import FunctionType, MemberDescriptorType
 from typing import Any, NamedTuple
 
+from littlehorse._values.classes import aliases_of
+from littlehorse._values.errors import RECEIVED
+from littlehorse._values.schemas.comparison import reused_names
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.migration.annotations import field_annotations, fits
 from littlehorse.durable.migration.versions import Version
 from littlehorse.durable.state.instances import INSTANCE
 from littlehorse.durable.state.shapes import flat, pairs
-from littlehorse.values.classes import aliases_of
-from littlehorse.values.errors import RECEIVED
-from littlehorse.values.schemas.comparison import reused_names
 
 _CONSTRUCTORS = ("__init__", "__post_init__", "model_post_init")
 _GIVEN = "__pydantic_fields_set__"

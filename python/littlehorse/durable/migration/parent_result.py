@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from littlehorse.definitions.compatibility import unadapted
+from littlehorse._definitions.compatibility import unadapted
+from littlehorse._values.schemas import schema_of
+from littlehorse._values.schemas.comparison import differences
 from littlehorse.durable.activation.program import Program
 from littlehorse.model import ScheduledTask, WfSpecId
-from littlehorse.values.schemas import schema_of
-from littlehorse.values.schemas.comparison import differences
 
 
 def parent_refusal(activation: ScheduledTask, destination: WfSpecId, old: Program, new: Program) -> str:

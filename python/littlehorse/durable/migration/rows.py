@@ -10,13 +10,16 @@ from __future__ import annotations
 import functools
 from collections.abc import Collection, Sequence
 
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,
     ActivationVariable,
     MigrationResult,
 )
-from littlehorse.definitions.calls import BINDING_INPUT, as_omitted, is_omitted
+from littlehorse._definitions.calls import BINDING_INPUT, as_omitted, is_omitted
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.schemas import schema_of
+from littlehorse._values.schemas.comparison import Difference, Kind, differences
 from littlehorse.durable.activation.execution import catch_up
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
@@ -33,9 +36,6 @@ from littlehorse.durable.migration.translation import Translation, definitions_o
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.loading import DamagedRows, reading_rows
 from littlehorse.model import VariableValue
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.schemas import schema_of
-from littlehorse.values.schemas.comparison import Difference, Kind, differences
 
 _MISREAD = (Kind.REFUSED, Kind.DEFAULTED)
 """The differences between two types for which the new code would refuse a result, or would fill in a default."""

@@ -10,17 +10,17 @@ import hashlib
 import json
 from collections.abc import Collection, Iterable
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, RecordedStep, ReplayRequest
-from littlehorse.definitions.calls import BINDING_INPUT, WORKER_DEFAULT, is_binding, is_omitted
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationVariable, RecordedStep, ReplayRequest
+from littlehorse._definitions.calls import BINDING_INPUT, WORKER_DEFAULT, is_binding, is_omitted
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.notes.format import notes_of
+from littlehorse._values.notes.messages import data_of_message
 from littlehorse.durable.format import nodes
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.memory.calls import is_masked, value_of
 from littlehorse.durable.values import assignments
 from littlehorse.durable.values.user_tasks import shown_values_in, signing_rules_in
 from littlehorse.model import Node, VariableAssignment, VariableValue
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.notes.format import notes_of
-from littlehorse.values.notes.messages import data_of_message
 
 Arguments = list[ActivationVariable]
 

@@ -32,7 +32,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from littlehorse.connection.admin.workflow_activation_pb2 import RecordedStep, StateChange
+from littlehorse._connection.admin.workflow_activation_pb2 import RecordedStep, StateChange
 from littlehorse.durable.activation.failures import failure_data
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.format.nodes import DEADLINE, HANDLE

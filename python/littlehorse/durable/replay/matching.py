@@ -12,12 +12,12 @@ from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from littlehorse.connection.admin.workflow_activation_pb2 import RecordedStep
+from littlehorse._connection.admin.workflow_activation_pb2 import RecordedStep
+from littlehorse._runs.fallback.names import node_title
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.durable.replay.arguments import KINDS, Arguments, digest_of, without_defaults
 from littlehorse.durable.replay.record import RecordedCall
-from littlehorse.runs.fallback.names import node_title
 
 _TIMER_TOLERANCE_MS = 5_000
 """How far a recorded timer may be from the replayed one. The record lacks the time that an activation has taken."""

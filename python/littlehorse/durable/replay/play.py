@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from inspect import Parameter
 from typing import Any, cast
 
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,
     ActivationVariable,

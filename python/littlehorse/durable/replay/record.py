@@ -20,14 +20,14 @@ from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 from functools import cached_property
 
-from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome, RecordedStep, ReplayRequest
-from littlehorse.definitions.calls import BINDING_INPUT
+from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome, RecordedStep, ReplayRequest
+from littlehorse._definitions.calls import BINDING_INPUT
+from littlehorse._runs.fallback.names import node_title
 from littlehorse.durable.machine.failures import is_rescuable
 from littlehorse.durable.machine.recorded_values import read_recorded_values
 from littlehorse.durable.replay.arguments import Arguments, arguments_of, digest_of, given_of
 from littlehorse.durable.values.assignments import argument, argument_binding
 from littlehorse.model import Node, VariableValue
-from littlehorse.runs.fallback.names import node_title
 
 StepKey = tuple[int, int]
 """The thread and the position of a NodeRun."""

@@ -12,14 +12,14 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationVariable,
     RecordedStep,
     ReplayedCall,
     ReplayedOperation,
     ReplayReport,
 )
-from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
+from littlehorse._definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.format.nodes import DEADLINE, HANDLE
 from littlehorse.durable.replay.decision import Verdict, unmatched_work
 from littlehorse.durable.replay.matching import PlayedCall

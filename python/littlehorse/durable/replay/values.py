@@ -12,6 +12,9 @@ import json
 from collections import Counter
 from collections.abc import Iterator
 
+from littlehorse._values.notes.messages import data_of_message
+from littlehorse._values.schemas import schema_of
+from littlehorse._values.schemas.edits import is_same_value
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.rendering import rendered
 from littlehorse.durable.activation.run_state import RunState
@@ -20,9 +23,6 @@ from littlehorse.durable.migration.versions import Version, is_hidden
 from littlehorse.durable.replay.arguments import canonical, signed_text
 from littlehorse.durable.replay.play import Play
 from littlehorse.durable.replay.record import WORK
-from littlehorse.values.notes.messages import data_of_message
-from littlehorse.values.schemas import schema_of
-from littlehorse.values.schemas._edits import is_same_value
 
 Values = Counter[tuple[str, str]]
 """A multiset of pairs: a name that people recognise, and the path and hash of one part of its value. Each field has a

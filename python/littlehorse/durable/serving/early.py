@@ -29,19 +29,19 @@ from collections.abc import Set
 from typing import TYPE_CHECKING
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.admin.worker_views_pb2 import TaskPreview
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
-from littlehorse.connection.admin.workflow_activation_pb2 import EarlyActivation as EarlyActivationMessage
+from littlehorse._connection.admin.worker_views_pb2 import TaskPreview
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
+from littlehorse._connection.admin.workflow_activation_pb2 import EarlyActivation as EarlyActivationMessage
+from littlehorse._values.compiled.wire import BYTES, STR, VARINTS, tag
+from littlehorse._values.passing.contents import content_of
 from littlehorse.durable.activation.execution import ProgramChanged
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH
-from littlehorse.durable.serving._packed_results import PACKED_SIZES, pack_result
 from littlehorse.durable.serving.cache import RUNS
+from littlehorse.durable.serving.packed_results import PACKED_SIZES, pack_result
 from littlehorse.durable.serving.states import state_for
 from littlehorse.durable.serving.versions import VERSIONS_MAX, Version
 from littlehorse.model import TaskRunSource, WfSpecId
-from littlehorse.values.compiled.wire import BYTES, STR, VARINTS, tag
-from littlehorse.values.passing.contents import content_of
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute, Stages
 

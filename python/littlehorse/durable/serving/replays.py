@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from inspect import Parameter
 
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,
     ReadRowsRequest,

@@ -6,8 +6,8 @@ The server stores a state as a whole set of rows followed by *changes*, each of 
 
 from __future__ import annotations
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
-from littlehorse.connection.client_settings import CODE_KEY
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
+from littlehorse._connection.client_settings import CODE_KEY
 from littlehorse.durable.activation.run_state import RELOADED_ROWS_MAX, RunState
 from littlehorse.durable.serving.cache import RUNS
 from littlehorse.durable.serving.transfer import read_changes

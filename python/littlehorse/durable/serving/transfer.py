@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from itertools import groupby
 
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,
     ReadRowsRequest,
@@ -17,7 +17,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
     StageRowsRequest,
     StateChange,
 )
-from littlehorse.durable.serving._packed_results import PACKED_SIZES, pack_result
+from littlehorse.durable.serving.packed_results import PACKED_SIZES, pack_result
 from littlehorse.model import VariableValue
 from littlehorse.worker.calling.activations import ActivationCall
 

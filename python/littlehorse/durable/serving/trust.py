@@ -22,10 +22,10 @@ import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from littlehorse._connection.admin.workflow_activation_pb2 import StateChange
+from littlehorse._connection.admin.workflow_code_pb2 import CodeSignature, WfSpecCode, WorkerTrust
+from littlehorse._connection.client_settings import CODE_KEY
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.workflow_activation_pb2 import StateChange
-from littlehorse.connection.admin.workflow_code_pb2 import CodeSignature, WfSpecCode, WorkerTrust
-from littlehorse.connection.client_settings import CODE_KEY
 
 KEY_FILE = "littlehorse.code-key"
 """The key of one user, in the user's configuration folder. A deployment without LHC_CODE_KEY creates it."""

@@ -12,9 +12,9 @@ import logging
 import grpc
 
 import littlehorse.worker.settings as settings
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._connection.admin.workflow_code_pb2 import ListWfSpecCodeResponse, PutWorkerTrustRequest
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.admin.workflow_code_pb2 import ListWfSpecCodeResponse, PutWorkerTrustRequest
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.serving.comparison import describe_difference, irreplaceable_globals

@@ -12,7 +12,7 @@ import threading
 import time
 from dataclasses import dataclass, field, replace
 
-from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
+from littlehorse._connection.admin.workflow_code_pb2 import WfSpecCode
 from littlehorse.durable.activation.execution import RulesUnknown
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.worker_supplied import missing_parameters
@@ -94,7 +94,7 @@ class Versions:
         """Returns a version. Raises CannotExecute if it cannot be loaded, or must not be."""
         key = call.host.tenant, call.host.code_keys, id.name, header
         version = self._versions.get(key) or self._load(call, id, key)
-        # The version has copies of some of the worker's objects (`durable/_services/`). If the program has changed the
+        # The version has copies of some of the worker's objects (`durable/services/`). If the program has changed the
         # originals since, the version is loaded again.
         services = version.program.services
         if services.containers and services.is_outdated():

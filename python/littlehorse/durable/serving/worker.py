@@ -14,8 +14,9 @@ from collections.abc import Callable, Sequence
 from inspect import Parameter
 from typing import TYPE_CHECKING, Any
 
-from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask, TaskPreview
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
+from littlehorse._connection.admin.worker_views_pb2 import DeliveredTask, TaskPreview
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
+from littlehorse._values.passing.conditions import has_own_code
 from littlehorse.durable import compat
 from littlehorse.durable.activation.execution import ProgramChanged, activate_in_stages
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds, MustHold
@@ -33,7 +34,6 @@ from littlehorse.durable.serving.states import keep, state_for
 from littlehorse.durable.serving.transfer import report_of
 from littlehorse.durable.serving.trust_report import report_trust
 from littlehorse.durable.serving.versions import Version, Versions
-from littlehorse.values.passing.conditions import has_own_code
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationCall, ActivationHost, CannotExecute, Stages, run_to_end
 from littlehorse.worker.calling.traits import TaskTraits, set_traits

@@ -14,8 +14,8 @@ version, which rows only refer to. Read `parts.py` first.
 | `aliases.py` | keeps the identity of the objects that a run shares with its worker's globals |
 | `inner_variables.py` | finds the context variables inside the classes and objects of a project |
 | `placeholders.py` | the stand-ins for objects that a run cannot store or load |
-| `_list_members.py` | tells apart the clients in a list of the worker |
-| `_long_texts.py` | stores long texts behind the rows, and only the new end of a growing text |
+| `list_members.py` | tells apart the clients in a list of the worker |
+| `long_texts.py` | stores long texts behind the rows, and only the new end of a growing text |
 | `heaps.py` | the interface of a heap, and the choice between its two implementations |
 | `heap.py`, `loading.py` | the heap in Python: writes and reads rows. The extension has the same in Rust |
 | `tracebacks.py` | rebuilds tracebacks |

@@ -22,13 +22,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from types import CellType, FunctionType
 
+from littlehorse._values.notes.records import objects_in
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.heaps import RunHeap, new_heap
 from littlehorse.durable.state.parts import Rows, describe_row, is_inline, is_same
 from littlehorse.durable.state.placeholders import LOST
 from littlehorse.durable.state.shapes import BY_TAG, NotStorable, Shape
 from littlehorse.durable.state.table import Table
-from littlehorse.values.notes.records import objects_in
 
 RECORDED_BYTES_MAX = 128 << 20
 """Total size of the states whose aliases a process remembers: about 50,000 small runs. No worker learns of a run that

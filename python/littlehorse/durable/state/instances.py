@@ -26,20 +26,20 @@ from typing import Any, NamedTuple
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import Message
 
-from littlehorse.definitions.spec_extensions import FROZEN_MODULE
+from littlehorse._definitions.spec_extensions import FROZEN_MODULE
+from littlehorse._text.class_names import cached_by_class
+from littlehorse._values.classes import (
+    is_declarative_class,
+    is_row_class,
+)
+from littlehorse._values.errors import new_exception
+from littlehorse._values.notes import records
+from littlehorse._values.registry.hooks import is_collection_class, orm
 from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
 from littlehorse.durable.state.shapes.registered import REGISTERED, retained_encoding
-from littlehorse.text.class_names import cached_by_class
-from littlehorse.values.classes import (
-    is_declarative_class,
-    is_row_class,
-)
-from littlehorse.values.errors import new_exception
-from littlehorse.values.notes import records
-from littlehorse.values.registry.hooks import is_collection_class, orm
 
 LOCAL = "__lh_local__"
 """Attribute of a class that was loaded from a row."""

@@ -40,7 +40,7 @@ NAME = "@"
 INLINE_TEXT_MAX = 256
 """Length up to which a text needs no row of its own. A longer one is stored once, however many objects have it."""
 LONG_TEXT_MIN = 16 << 10
-"""Length from which a text may be stored outside the JSON of its change (`_long_texts.py`)."""
+"""Length from which a text may be stored outside the JSON of its change (`long_texts.py`)."""
 INLINE_ITEMS_MAX = 16
 """Number of items up to which a tuple needs no row of its own."""
 INLINE_DEPTH_MAX = 3

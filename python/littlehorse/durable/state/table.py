@@ -28,16 +28,17 @@ import types
 from collections.abc import Collection, Sequence
 from typing import Any
 
+from littlehorse._text.class_names import class_name
+from littlehorse._text.stored_modules import present_module, stored_module
+from littlehorse._values.classes import has_declared_fields, origin_of
+from littlehorse._values.converter.json_values import is_pydantic_model
+from littlehorse._values.notes.classes import find_class
+from littlehorse._values.notes.lazy_imports import import_class
+from littlehorse._values.registry.contexts import name_of_variable, variable_named
 from littlehorse.durable.machine import runtime
 from littlehorse.durable.state.inner_variables import INNER
 from littlehorse.durable.state.instances import INSTANCE, described, is_local_class, shape_of_class
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
-from littlehorse.text.class_names import class_name
-from littlehorse.values.classes import has_declared_fields, origin_of
-from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.notes.classes import find_class
-from littlehorse.values.notes.lazy_imports import import_class
-from littlehorse.values.registry.contexts import name_of_variable, variable_named
 
 _DATA_MODULES = frozenset((
     "collections", "dataclasses", "datetime", "decimal", "enum", "fractions", "http", "ipaddress", "numbers", "pathlib",
@@ -168,7 +169,7 @@ class Table:
             return f"context:{registered}"
         if name is not None or not isinstance(value, type) or is_local_class(value):
             return name
-        for name in (f"class:{value.__module__}:{value.__qualname__}", f"record:{class_name(value)}"):
+        for name in (f"class:{stored_module(value.__module__)}:{value.__qualname__}", f"record:{class_name(value)}"):
             with contextlib.suppress(LookupError, ValueError):
                 if self.entry(name) is value:
                     return name
@@ -210,7 +211,8 @@ class Table:
         """Returns whether the version has the definition of the class with a name, which therefore cannot change."""
         return False
 
-    def _class(self, module: str, path: str) -> type:
+    def _class(self, stored: str, path: str) -> type:
+        module = present_module(stored)
         is_data = module in _DATA_MODULES or module.partition(".")[0] in self.packages
         if module in _DATA_MODULES or (module.partition(".")[0] in sys.stdlib_module_names and path.endswith("Error")):
             _import_library(module)

@@ -13,7 +13,7 @@ from types import FrameType, FunctionType, TracebackType
 
 Entry = tuple[str, int, str]
 
-_OWN_MODULES = ("littlehorse.durable.", "littlehorse.values.", "littlehorse.integrations.")
+_OWN_MODULES = ("littlehorse.durable.", "littlehorse._values.", "littlehorse._integrations.")
 
 ENTRIES_MAX = 50
 """Number of the innermost entries that a stored exception keeps."""

@@ -1,4 +1,4 @@
-"""Builds what a WfSpec and its runs store besides values, which `littlehorse.values` converts.
+"""Builds what a WfSpec and its runs store besides values, which `littlehorse._values` converts.
 
 | File | Contents |
 |---|---|

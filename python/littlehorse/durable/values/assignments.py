@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse.definitions.calls import BINDING_FUNCTION
+from littlehorse._definitions.calls import BINDING_FUNCTION
 from littlehorse.model import VariableAssignment, VariableValue
 
 

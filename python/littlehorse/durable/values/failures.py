@@ -6,7 +6,7 @@ import re
 import sys
 from typing import Any
 
-from littlehorse.definitions.spec_extensions import new_failure
+from littlehorse._definitions.spec_extensions import new_failure
 from littlehorse.exceptions import LHTaskException
 from littlehorse.worker.calling.exception_details import public_attributes
 

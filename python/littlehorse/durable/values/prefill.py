@@ -7,20 +7,20 @@ import json
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from littlehorse.model import VariableValue
-from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_values import json_text, to_json_value
-from littlehorse.values.passing.answers import dumped_names, holds_secret, writable_answer
-from littlehorse.values.passing.contents import content_of
-from littlehorse.values.readers.json_text import read_json, write_json
-from littlehorse.values.readers.schema_values import (
+from littlehorse._values.converter import ValueMismatch
+from littlehorse._values.converter.json_values import json_text, to_json_value
+from littlehorse._values.passing.answers import dumped_names, holds_secret, writable_answer
+from littlehorse._values.passing.contents import content_of
+from littlehorse._values.readers.json_text import read_json, write_json
+from littlehorse._values.readers.schema_values import (
     allows_null,
     answer_content,
     answer_value,
     by_field_name,
     field_name,
 )
-from littlehorse.values.schemas import record_schema_of
+from littlehorse._values.schemas import record_schema_of
+from littlehorse.model import VariableValue
 
 _schema_of = functools.lru_cache(maxsize=256)(record_schema_of)
 

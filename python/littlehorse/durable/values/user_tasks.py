@@ -6,9 +6,9 @@ import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import timedelta
 
-from littlehorse.connection.admin.signed_forms_pb2 import DeclaredValue, FormSignature, SigningRules
-from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
-from littlehorse.definitions.signers import SignedForm
+from littlehorse._connection.admin.signed_forms_pb2 import DeclaredValue, FormSignature, SigningRules
+from littlehorse._connection.admin.workflow_activation_pb2 import UserTaskPrefill
+from littlehorse._definitions.signers import SignedForm
 from littlehorse.durable.values.assignments import literal
 from littlehorse.model import UTActionTrigger, VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node

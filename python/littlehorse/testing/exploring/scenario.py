@@ -11,14 +11,14 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import NamedTuple
 
-from littlehorse.definitions.calls import BINDING_INPUT, is_omitted
+from littlehorse._definitions.calls import BINDING_INPUT, is_omitted
+from littlehorse._values.notes.messages import data_of_message
+from littlehorse._values.notes.secrets import has_secret_notes, secret_paths, with_stars
 from littlehorse.durable.format.nodes import DEADLINE
 from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.testing.in_memory.agenda import Arrival, Attempt, Timer
 from littlehorse.testing.in_memory.failures import CANCELLATION
 from littlehorse.testing.in_memory.runs import ServedRun
-from littlehorse.values.notes.messages import data_of_message
-from littlehorse.values.notes.secrets import has_secret_notes, secret_paths, with_stars
 from littlehorse.worker.calling.masked_texts import MASK
 
 Choices = dict[int, int]

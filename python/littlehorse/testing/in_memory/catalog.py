@@ -10,20 +10,20 @@ from collections.abc import Callable
 from pathlib import PurePath
 from typing import Any
 
-from littlehorse.durable._mocks.replacements import record_fakes, task_behind
+from littlehorse._text.class_names import class_name
+from littlehorse._values.passing.conditions import has_own_code
+from littlehorse._values.passing.sending import default_value
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.definitions import AnyTask, AnyWorkflow, TaskDefinition, WorkflowDefinition
 from littlehorse.durable.discovery import task_below
 from littlehorse.durable.format.nodes import HANDLE, RECEIVE
 from littlehorse.durable.memory.calls import OpenCall
+from littlehorse.durable.mocks.replacements import record_fakes, task_behind
 from littlehorse.model import ThreadSpec, VariableValue
 from littlehorse.testing.in_memory.execution import Executor
 from littlehorse.testing.in_memory.results import KnownResults, is_closed
 from littlehorse.testing.in_memory.schemas import Schemas
 from littlehorse.testing.patches import PatchedTasks, variables_of_program
-from littlehorse.text.class_names import class_name
-from littlehorse.values.passing.conditions import has_own_code
-from littlehorse.values.passing.sending import default_value
 from littlehorse.worker.task_definition import input_name
 
 

@@ -21,11 +21,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 
+from littlehorse._connection.admin.retry_extensions_pb2 import RetryAdvice
+from littlehorse._connection.admin.worker_views_pb2 import DeliveredTask
+from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome
+from littlehorse._definitions.retry_policy import extension_of
+from littlehorse._text.run_ids import run_id_of
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.connection.admin.retry_extensions_pb2 import RetryAdvice
-from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
-from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
-from littlehorse.definitions.retry_policy import extension_of
 from littlehorse.durable.machine import clock
 from littlehorse.model import ReportTaskRun, TaskRunId, TaskStatus, VariableValue
 from littlehorse.testing import django_clock
@@ -37,8 +38,7 @@ from littlehorse.testing.in_memory.masks import mask_flags, note_masked_fields
 from littlehorse.testing.in_memory.runs import ServedRun
 from littlehorse.testing.in_memory.sizes import failure_of_result
 from littlehorse.testing.in_memory.tasks import DirectCalls, Effect, TaskFunctions, TaskNotAllowed
-from littlehorse.text.run_ids import run_id_of
-from littlehorse.worker._compatibility.expected_schemas import add_caught_names
+from littlehorse.worker.compatibility.expected_schemas import add_caught_names
 
 STEPS_MAX = 100_000
 """Number of steps in one call of `Director.play` after which the runs count as endless."""

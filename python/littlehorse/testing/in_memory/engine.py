@@ -20,19 +20,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from littlehorse.connection.admin.workflow_activation_pb2 import (
+from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationFailure,
     ActivationVariable,
     BranchStep,
     OperationOutcome,
 )
-from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
+from littlehorse._definitions.spec_extensions import RAISE, RETURN_NODE
+from littlehorse._runs.fallback.tracebacks import class_and_text
+from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format import nodes as kinds
 from littlehorse.durable.memory.calls import OpenCall, inputs_of, is_masked, value_of
 from littlehorse.model import Node, VariableValue
-from littlehorse.runs.fallback.tracebacks import class_and_text
 from littlehorse.testing.in_memory.agenda import Agenda, Attempt, Rank, Timer
 from littlehorse.testing.in_memory.catalog import Catalog
 from littlehorse.testing.in_memory.events import Event, Mailboxes
@@ -40,7 +41,6 @@ from littlehorse.testing.in_memory.failures import CANCELLATION, Failure
 from littlehorse.testing.in_memory.masks import mask_flags, note_masked_fields
 from littlehorse.testing.in_memory.runs import ServedRun
 from littlehorse.testing.in_memory.sizes import failure_of_step
-from littlehorse.text.run_ids import run_id_of, run_name
 
 _FINISHED = OperationOutcome.FINISHED
 

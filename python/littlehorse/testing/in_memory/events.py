@@ -9,14 +9,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from littlehorse.connection.admin.inbox_pb2 import AnswerAuthor
-from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
+from littlehorse._connection.admin.inbox_pb2 import AnswerAuthor
+from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome
+from littlehorse._values.converter import json_text
 from littlehorse.durable.format.nodes import ASK, HANDLE, RECEIVE
 from littlehorse.durable.memory.calls import OpenCall, value_of
 from littlehorse.durable.values.prefill import kept_values
 from littlehorse.durable.values.user_tasks import prefilled_results_in
 from littlehorse.model import VariableValue
-from littlehorse.values.converter import json_text
 
 if TYPE_CHECKING:
     from littlehorse.testing.in_memory.runs import ServedRun

@@ -14,12 +14,12 @@ from functools import partial, wraps
 from types import SimpleNamespace
 from typing import Any, TypeVar, cast
 
-from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
-from littlehorse.connection.debugger import is_debugged
-from littlehorse.durable._mocks.replacements import with_function
+from littlehorse._connection.admin.worker_views_pb2 import DeliveredTask
+from littlehorse._connection.debugger import is_debugged
 from littlehorse.durable.declarations import call_in_world
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.memory.calls import OpenCall, task_inputs_of
+from littlehorse.durable.mocks.replacements import with_function
 from littlehorse.model import (
     Checkpoint,
     CheckpointId,

@@ -6,14 +6,14 @@ import json
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from littlehorse.connection.admin.admin_pb2 import ReportExtension
-from littlehorse.definitions.spec_extensions import WORKFLOW_FRAMES, class_names
+from littlehorse._connection.admin.admin_pb2 import ReportExtension
+from littlehorse._definitions.spec_extensions import WORKFLOW_FRAMES, class_names
+from littlehorse._runs.fallback.tracebacks import has_traceback
+from littlehorse._values.notes.messages import data_of_message
 from littlehorse.durable.machine.failures import is_rescuable
 from littlehorse.durable.memory.calls import is_masked, value_of
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import Node, ReportTaskRun, TaskStatus, VariableValue
-from littlehorse.runs.fallback.tracebacks import has_traceback
-from littlehorse.values.notes.messages import data_of_message
 
 CANCELLED = "cancelled"
 

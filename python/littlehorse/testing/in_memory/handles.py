@@ -5,25 +5,25 @@ from __future__ import annotations
 import itertools
 from typing import Any, Generic, TypeVar, cast
 
-from littlehorse.client._variables import require_shown
+from littlehorse._definitions.spec_extensions import REPLY_PREFIX, REQUEST_PREFIX
+from littlehorse._runs.fallback.closed_handlers import is_closed
+from littlehorse._text.definition_names import event_name
+from littlehorse._text.keys import Key, optional_key_text
+from littlehorse._values.converter import json_text
+from littlehorse._values.passing.answers import omitted_keys, writable_answer
+from littlehorse._values.passing.contents import form_name
 from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed, NotFound, RunFailed, TimedOut
 from littlehorse.client.events import closed_handler_error, read_reply
 from littlehorse.client.values import read, to_request_value
-from littlehorse.definitions.spec_extensions import REPLY_PREFIX, REQUEST_PREFIX
+from littlehorse.client.variables import require_shown
 from littlehorse.durable.memory.calls import value_of
 from littlehorse.model import ExternalEvent, Node, VariableValue
-from littlehorse.runs.fallback._closed_handlers import is_closed
 from littlehorse.testing.in_memory.director import Director
 from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.failures import CANCELLATION
 from littlehorse.testing.in_memory.rescues import can_rescue, rescue
 from littlehorse.testing.in_memory.runs import ServedRun, Status
 from littlehorse.testing.in_memory.sizes import require_acceptable
-from littlehorse.text.definition_names import event_name
-from littlehorse.text.keys import Key, optional_key_text
-from littlehorse.values.converter import json_text
-from littlehorse.values.passing.answers import omitted_keys, writable_answer
-from littlehorse.values.passing.contents import form_name
 
 R = TypeVar("R")
 

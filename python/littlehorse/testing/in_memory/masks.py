@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TypedDict, cast
 
+from littlehorse._values.notes.secrets import Path, has_secret_notes, with_masked_paths
 from littlehorse.durable.definitions import AnyTask, AnyWorkflow
 from littlehorse.model import VariableValue
-from littlehorse.values.notes.secrets import Path, has_secret_notes, with_masked_paths
 
 
 class MaskFlags(TypedDict):

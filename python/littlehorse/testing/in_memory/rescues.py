@@ -21,7 +21,7 @@ from __future__ import annotations
 
 import json
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationFailure, OperationOutcome
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationFailure, OperationOutcome
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.format.nodes import TASK
 from littlehorse.durable.machine.failures import is_rescuable

@@ -16,7 +16,7 @@ import marshal
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import content_after
 from littlehorse.durable.format.nodes import DEADLINE, SLEEP

@@ -7,8 +7,8 @@ import json
 import logging
 from collections.abc import Iterable
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
-from littlehorse.definitions.spec_schemas import COMPILER_KEY, schemas_of, set_schemas
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationVariable
+from littlehorse._definitions.spec_schemas import COMPILER_KEY, schemas_of, set_schemas
 from littlehorse.durable.format.bundle import COMPILER
 from littlehorse.model import PutWfSpecRequest, VariableValue, WfSpec
 from littlehorse.testing.in_memory.events import Event

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from littlehorse.connection.admin.signed_forms_pb2 import FormSignature
-from littlehorse.definitions.signers import SignedForm
+from littlehorse._connection.admin.signed_forms_pb2 import FormSignature
+from littlehorse._definitions.signers import SignedForm
 from littlehorse.durable.memory.calls import OpenCall, value_of
 from littlehorse.durable.values.user_tasks import refused_author_in, signing_rules_in
 

@@ -8,10 +8,10 @@ from functools import cached_property, partial
 from types import ModuleType
 from typing import Any
 
-from littlehorse.durable._mocks.replacements import with_replacement
 from littlehorse.durable.declarations import call_in_world
 from littlehorse.durable.definitions import AnyTask, TaskDefinition, TaskMethod, WorkflowDefinition
 from littlehorse.durable.discovery import task_below
+from littlehorse.durable.mocks.replacements import with_replacement
 from littlehorse.testing.in_memory.catalog import Catalog
 from littlehorse.testing.in_memory.execution import Execution
 from littlehorse.worker.context import WorkerContext

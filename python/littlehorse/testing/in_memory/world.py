@@ -8,10 +8,12 @@ from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta
 from typing import Any, ParamSpec, Self, TypeVar
 
-from littlehorse.client._starts.workflow_call import inputs_of_call
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationVariable
+from littlehorse._text.definition_names import event_name
+from littlehorse._text.keys import Key, key_text
 from littlehorse.client.errors import Conflict, InvalidRequest
+from littlehorse.client.starts.workflow_call import inputs_of_call
 from littlehorse.client.values import to_request_value
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.testing.in_memory.agenda import Arrival, Rank
 from littlehorse.testing.in_memory.catalog import Catalog
@@ -21,8 +23,6 @@ from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.handles import WorldRun, answer_of
 from littlehorse.testing.in_memory.sizes import require_acceptable
 from littlehorse.testing.in_memory.tasks import Effect
-from littlehorse.text.definition_names import event_name
-from littlehorse.text.keys import Key, key_text
 
 P = ParamSpec("P")
 R = TypeVar("R")

@@ -15,9 +15,9 @@ from typing import Protocol
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.worker._concurrency.slots import Slots
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.batching.activation_threads import ActivationThreads
+from littlehorse.worker.concurrency.slots import Slots
 
 BATCH_ATTEMPTS_MAX = 32
 """Number of the attempts in a batch. The server works on one batch while the worker executes the next."""

@@ -21,9 +21,9 @@ import grpc
 from google.protobuf.message import Message
 
 import littlehorse.worker.settings as settings
+from littlehorse._connection.admin.worker_views_pb2 import DeliveredTask, TaskPreview
+from littlehorse._connection.trace_context import continue_trace, task_headers
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask, TaskPreview
-from littlehorse.connection.trace_context import continue_trace, task_headers
 from littlehorse.logs import Log, current_task
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import ScheduledTask
@@ -71,7 +71,7 @@ async def call_admin(
     config: LHConfig, servers: Callable[[], Sequence[str]], task: ScheduledTask, name: str, request: Message
 ) -> Any:
     """Calls an administrative RPC for a task, on any of the servers. It must be safe to repeat. Raises CallFailed."""
-    from littlehorse.connection.admin.client import rpc_on  # most workers need no administrative messages
+    from littlehorse._connection.admin.client import rpc_on  # most workers need no administrative messages
 
     def call(server: str) -> Awaitable[Any]:
         method = rpc_on(config.channel(server, name=task.task_def_id.name, async_channel=True), name)

@@ -7,15 +7,15 @@ import traceback
 from pathlib import Path
 from typing import Any
 
-from littlehorse.connection.admin.admin_pb2 import ExceptionDetails, ReportExtension
-from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, TASK_FRAMES, new_failure
+from littlehorse._connection.admin.admin_pb2 import ExceptionDetails, ReportExtension
+from littlehorse._definitions.spec_extensions import EXCEPTION_DATA, TASK_FRAMES, new_failure
+from littlehorse._values.compiled.checks import is_plain_json
+from littlehorse._values.notes.stand_ins import original_of
+from littlehorse._values.passing.saved_rows import current_rows
+from littlehorse._values.raised.writer import MISSING, classes_of, exception_data, text_of
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import VariableValue
 from littlehorse.utils import sendable
-from littlehorse.values.compiled.checks import is_plain_json
-from littlehorse.values.notes.stand_ins import original_of
-from littlehorse.values.passing.saved_rows import current_rows
-from littlehorse.values.raised.writer import MISSING, classes_of, exception_data, text_of
 from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
 from littlehorse.worker.calling.retry_advice import advice_for
 from littlehorse.worker.reports import truncate_text

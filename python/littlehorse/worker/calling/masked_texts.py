@@ -13,8 +13,8 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import quote, quote_plus
 
+from littlehorse._values.notes.secrets import has_secret_notes, secret_contents
 from littlehorse.model import VariableValue, VarNameAndVal
-from littlehorse.values.notes.secrets import has_secret_notes, secret_contents
 
 MASK = "*****"
 

@@ -24,13 +24,13 @@ from pathlib import Path
 from typing import Any
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.trace_context import continue_trace, task_headers
+from littlehorse._connection.trace_context import continue_trace, task_headers
+from littlehorse._values.passing.saved_rows import current_rows
 from littlehorse.exceptions import LHTaskException
 from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import VariableValue
-from littlehorse.values.passing.saved_rows import current_rows
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks

@@ -32,7 +32,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures.process import BrokenProcessPool
 from typing import Any
 
-from littlehorse.cgroups import available_processors
+from littlehorse._process.cgroups import available_processors
 from littlehorse.logs import Log
 from littlehorse.worker.attempt import AttemptCancelled, Cancellation, RunningAttempt
 from littlehorse.worker.calling import pool_process

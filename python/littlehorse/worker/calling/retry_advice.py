@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
-from littlehorse.connection.admin.retry_extensions_pb2 import RetryAdvice
+from littlehorse._connection.admin.retry_extensions_pb2 import RetryAdvice
 from littlehorse.exceptions import RetryAfter
 from littlehorse.logs import Log
 from littlehorse.worker.calling.traits import traits_of

@@ -13,8 +13,8 @@ from functools import partial
 from inspect import Parameter
 from typing import Any
 
-from littlehorse.values.passing.saved_rows import current_rows
-from littlehorse.values.registry.hooks import with_lazy_parts_loaded
+from littlehorse._values.passing.saved_rows import current_rows
+from littlehorse._values.registry.hooks import with_lazy_parts_loaded
 from littlehorse.worker.attempt import AttemptCancelled, RunningAttempt, current_attempt
 from littlehorse.worker.calling.function_queue import call_in_thread
 from littlehorse.worker.calling.hooks import Hook, await_with_hooks, call_with_hooks, task_info

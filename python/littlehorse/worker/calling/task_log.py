@@ -12,8 +12,8 @@ from datetime import datetime
 from typing import Any, Protocol
 
 import littlehorse.worker.settings as settings
+from littlehorse._text.truncation import truncate_bytes
 from littlehorse.model import VarNameAndVal
-from littlehorse.text.truncation import truncate_bytes
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.masked_texts import MaskedTexts
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from littlehorse.definitions.calls import PLAIN_CALLS, CallRules
+from littlehorse._definitions.calls import PLAIN_CALLS, CallRules
 
 if TYPE_CHECKING:
     from littlehorse.config import LHConfig

@@ -15,13 +15,13 @@ import grpc.aio
 from google.protobuf.message import Message
 
 import littlehorse.worker.settings as settings
+from littlehorse._connection.admin.admin_pb2 import ListChildWorkflowsRequest, ListChildWorkflowsResponse
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._definitions.spec_extensions import step_queue
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import ListChildWorkflowsRequest, ListChildWorkflowsResponse
-from littlehorse.connection.admin.client import rpc_on
-from littlehorse.definitions.spec_extensions import step_queue
 from littlehorse.logs import Log
 from littlehorse.model.object_id_pb2 import TaskDefId
-from littlehorse.worker._problem_log import describe
+from littlehorse.worker.problem_log import describe
 from littlehorse.worker.task_worker import LHTaskWorker
 from littlehorse.worker.transport import HEARTBEAT_CHANNEL
 

@@ -16,7 +16,7 @@ from littlehorse.config import LHConfig
 from littlehorse.logs import Log
 from littlehorse.model.common_enums_pb2 import TaskStatus
 from littlehorse.model.service_pb2 import CountTaskRunRequest
-from littlehorse.worker._concurrency.slots import Slots
+from littlehorse.worker.concurrency.slots import Slots
 from littlehorse.worker.transport import HEARTBEAT_CHANNEL
 
 _log = Log("worker")

@@ -11,16 +11,16 @@ import grpc
 import grpc.aio
 
 import littlehorse.worker.settings as settings
+from littlehorse._definitions.spec_extensions import COMPUTING_TASK, is_resumable
 from littlehorse.config import LHConfig
-from littlehorse.definitions.spec_extensions import COMPUTING_TASK, is_resumable
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import GetLatestWfSpecRequest, RegisterTaskWorkerResponse
 from littlehorse.model.task_def_pb2 import TaskDef
-from littlehorse.worker._problem_log import describe
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool, check_for_process
 from littlehorse.worker.calling.traits import traits_of
+from littlehorse.worker.problem_log import describe
 from littlehorse.worker.serving.former_children import STAND_IN
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.task_definition import put_task_def_request, request_with_defaults, require_name

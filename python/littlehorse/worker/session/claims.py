@@ -32,15 +32,15 @@ from functools import partial
 import grpc
 
 import littlehorse.worker.settings as settings
-from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import rpc_on
-from littlehorse.connection.admin.task_claims_pb2 import (
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._connection.admin.task_claims_pb2 import (
     ClaimSettlement,
     PollOrigin,
     SettleClaimsRequest,
     SettleClaimsResponse,
     TaskClaim,
 )
+from littlehorse.config import LHConfig
 from littlehorse.logs import Log
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.failover import first_response

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import TYPE_CHECKING
 
-from littlehorse.connection.admin.key_proofs import CallOptions
-from littlehorse.connection.admin.worker_views_pb2 import TaskDelivery
+from littlehorse._connection.admin.key_proofs import CallOptions
+from littlehorse._connection.admin.worker_views_pb2 import TaskDelivery
 from littlehorse.model.service_pb2 import PollTaskRequest
-from littlehorse.worker._concurrency.slots import PollStream
+from littlehorse.worker.concurrency.slots import PollStream
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub

@@ -14,10 +14,10 @@ from collections.abc import Callable
 import grpc
 
 import littlehorse.worker.settings as settings
+from littlehorse._connection.admin.key_proofs import proof_metadata
 from littlehorse._core import SessionClient
 from littlehorse.client_interceptors import OAuthCredentialsProvider, token_header
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.key_proofs import proof_metadata
 from littlehorse.worker.transport import SessionError, extension_settings, leave_to_grpc
 
 

@@ -14,7 +14,7 @@ import time
 from collections.abc import Sequence
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.admin.admin_pb2 import HeartbeatReceipt
+from littlehorse._connection.admin.admin_pb2 import HeartbeatReceipt
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts

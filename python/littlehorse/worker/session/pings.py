@@ -10,7 +10,7 @@ import contextvars
 from collections.abc import Callable
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.debugger import is_debugged
+from littlehorse._connection.debugger import is_debugged
 
 _UNANSWERED_MIN = 3
 """Number of pings without any response after which a connection is replaced. Unlike a time, this count does not grow

@@ -14,9 +14,9 @@ from typing import Protocol
 import grpc
 
 import littlehorse.worker.settings as settings
+from littlehorse._connection.admin.admin_pb2 import WorkerSessionRequest
+from littlehorse._connection.admin.key_proofs import proof_metadata
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import WorkerSessionRequest
-from littlehorse.connection.admin.key_proofs import proof_metadata
 from littlehorse.logs import Log
 from littlehorse.worker.transport import SessionError, can_use_extension
 

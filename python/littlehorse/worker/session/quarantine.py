@@ -14,7 +14,7 @@ import time
 import grpc
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.admin.task_claims_pb2 import ClaimSettlement, TaskClaim
+from littlehorse._connection.admin.task_claims_pb2 import ClaimSettlement, TaskClaim
 from littlehorse.logs import Log
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.failover import UNREACHABLE_CODES

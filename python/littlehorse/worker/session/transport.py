@@ -10,11 +10,11 @@ import grpc
 from google.protobuf.empty_pb2 import Empty
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.admin.key_proofs import CallOptions
+from littlehorse._connection.admin.key_proofs import CallOptions
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest
-from littlehorse.worker._concurrency.slots import PollStream, Slots
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
+from littlehorse.worker.concurrency.slots import PollStream, Slots
 from littlehorse.worker.session.claims import Claims
 from littlehorse.worker.session.contract_stream import ContractStream, OnDeliveries
 from littlehorse.worker.session.worker_session import WorkerSession

@@ -34,16 +34,16 @@ import grpc
 from google.protobuf.message import DecodeError
 
 import littlehorse.worker.settings as settings
-from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import (
+from littlehorse._connection.admin.admin_pb2 import (
     HeartbeatReceipt,
     PollStreamRequest,
     SessionCallResult,
     SessionStatus,
     WorkerSessionRequest,
 )
-from littlehorse.connection.admin.task_claims_pb2 import PollOrigin
-from littlehorse.connection.admin.worker_views_pb2 import SessionNews, TaskDelivery
+from littlehorse._connection.admin.task_claims_pb2 import PollOrigin
+from littlehorse._connection.admin.worker_views_pb2 import SessionNews, TaskDelivery
+from littlehorse.config import LHConfig
 from littlehorse.model.service_pb2 import PollTaskRequest
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationHost

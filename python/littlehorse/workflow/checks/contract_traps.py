@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from littlehorse.definitions.spec_extensions import FAILURE_VARIABLE
+from littlehorse._definitions.spec_extensions import FAILURE_VARIABLE
+from littlehorse._values.converter.type_hints import to_typed_value
 from littlehorse.model.common_enums_pb2 import LHErrorType
 from littlehorse.model.common_wfspec_pb2 import VariableAssignment, VariableMutation, VariableMutationType
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.model.wf_spec_pb2 import FailureHandlerDef, Node, WfSpec
 from littlehorse.utils import extract_value, with_escaped_json
-from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.workflow.checks.static_types import StaticTypes, kind_of
 from littlehorse.workflow.checks.unmasked_copies import GetDefinition
 from littlehorse.workflow.references import assignments_in

@@ -29,7 +29,7 @@ impl CommandBehavior for CountWork {
             return Err(empty_command());
         }
         let Some(id) = &self.wf_run_id else {
-            // A command without a run is a barrier, by which `server/jobs/limit_counter.py` learns that the counts have
+            // A command without a run is a barrier, by which `_server/jobs/limit_counter.py` learns that the counts have
             // arrived. The leader delays a reply until the command's outbox messages are applied. So the reply waits
             // for this empty message, and therefore for all earlier messages of the shard.
             outbox::send(state, state.config.shard, tenant, Message::CountPermit(CountPermit::default()), effects);

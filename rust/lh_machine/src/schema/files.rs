@@ -151,7 +151,7 @@ fn note_of_parts(parts: Map<String, Json>) -> Option<Json> {
     (!parts.is_empty()).then(|| json!({"parts": parts}))
 }
 
-/// What the existing lines of notes say about one part. Python's `values/notes/format.py` describes their keys.
+/// What the existing lines of notes say about one part. Python's `_values/notes/format.py` describes their keys.
 #[derive(Clone)]
 struct Notes<'a>(Vec<&'a Json>);
 

@@ -38,7 +38,7 @@ use self::{
 };
 use crate::{extensions, pb};
 
-/// The schemas of a version of a workflow, or of a TaskDef. Python's `definitions/spec_schemas.py` describes their
+/// The schemas of a version of a workflow, or of a TaskDef. Python's `_definitions/spec_schemas.py` describes their
 /// text.
 #[derive(Debug, Default)]
 pub struct Schemas {

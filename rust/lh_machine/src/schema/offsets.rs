@@ -1,7 +1,7 @@
 //! Keeps the UTC offsets of times that arrive as text and are stored as TIMESTAMPs, which have none (03/E-5300).
 //!
 //! The offsets become the type notes that Python's client sends for the same value, so a worker cannot tell which kind
-//! of client has sent the value. `python/littlehorse/values/notes/format.py` describes the keys.
+//! of client has sent the value. `python/littlehorse/_values/notes/format.py` describes the keys.
 
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@
 //! either side has the other's name as an alias, the field gets the reader's name.
 //!
 //! Renaming follows records, lists and maps, which may be optional, but no tuples or other unions. Python's
-//! `definitions/compatibility.py` requires a new major version for a field that is renamed anywhere else.
+//! `_definitions/compatibility.py` requires a new major version for a field that is renamed anywhere else.
 
 use serde_json::Value as Json;
 
@@ -152,7 +152,7 @@ impl<'a> RulePair<'a> {
         }
     }
 
-    /// Rewrites the lines that name a renamed field. Python's `values/notes/format.py` describes their keys.
+    /// Rewrites the lines that name a renamed field. Python's `_values/notes/format.py` describes their keys.
     fn rename_notes(self, notes: &mut Vec<u8>) {
         let Some((kind, lines)) = notes.split_first() else { return };
         let renamed_line = |line: &[u8]| {

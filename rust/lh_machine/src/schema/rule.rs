@@ -1,4 +1,4 @@
-//! Compiles a JSON Schema into rules. It knows the keywords that Python's `values/schemas/` writes, and ignores others.
+//! Compiles a JSON Schema into rules. It knows the keywords that Python's `_values/schemas/` writes, and ignores others.
 
 use std::{
     cell::Cell,

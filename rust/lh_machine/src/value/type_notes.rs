@@ -1,6 +1,6 @@
 //! Carries the *type notes* of a value: what its JSON has lost, such as a time zone (03/E-2200 to E-2206).
 //!
-//! Python writes and reads them (`python/littlehorse/values/notes/`). They are one byte that says how much depends on
+//! Python writes and reads them (`python/littlehorse/_values/notes/`). They are one byte that says how much depends on
 //! them, followed by lines of JSON. Only the outermost value has notes, and they hold for each of its encodings.
 
 use std::cell::Cell;

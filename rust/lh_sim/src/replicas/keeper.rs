@@ -1,5 +1,5 @@
 //! Gives a server the replicas that are planned for it, and deletes those that have left their groups, as
-//! `python/littlehorse/server/cluster/placement/replica_keeper.py` does.
+//! `python/littlehorse/_server/cluster/placement/replica_keeper.py` does.
 
 use std::{
     io,

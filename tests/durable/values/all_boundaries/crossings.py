@@ -8,20 +8,20 @@ from typing import Any
 
 from shop.samples import CREDENTIAL, SAMPLES, SECRET  # type: ignore[import-not-found]
 
-from littlehorse.connection.admin.admin_pb2 import ReportExtension
+from littlehorse._connection.admin.admin_pb2 import ReportExtension
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.errors import MissingPart
+from littlehorse._values.notes.annotations import AnyArgument, is_passable
+from littlehorse._values.notes.messages import Unpassable
+from littlehorse._values.notes.secrets import has_secret_notes
+from littlehorse._values.passing.contents import content_of, read_data
+from littlehorse._values.passing.losses import Unstorable
+from littlehorse._values.passing.sending import send_content, send_for_display
 from littlehorse.durable import task, workflow
 from littlehorse.durable.activation.rendering import rendered
 from littlehorse.model import ScheduledTask, VariableValue
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.errors import MissingPart
-from littlehorse.values.notes.annotations import AnyArgument, is_passable
-from littlehorse.values.notes.messages import Unpassable
-from littlehorse.values.notes.secrets import has_secret_notes
-from littlehorse.values.passing.contents import content_of, read_data
-from littlehorse.values.passing.losses import Unstorable
-from littlehorse.values.passing.sending import send_content, send_for_display
-from littlehorse.worker._checkpoints import values as checkpoint_values
 from littlehorse.worker.calling.exception_details import describe
+from littlehorse.worker.checkpoints import values as checkpoint_values
 from tests.durable.simulated.runs import Failed, simulate
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.boundaries import as_argument, as_result

@@ -10,8 +10,8 @@ import httpx
 import pytest
 from requests.structures import CaseInsensitiveDict
 
+from littlehorse._values.errors import MissingPart
 from littlehorse.client import RunFailed
-from littlehorse.values.errors import MissingPart
 from tests.durable.values.boundaries import arrivals
 from tests.durable.values.modules import SECONDS, main_with, module_of, serving
 

@@ -8,8 +8,8 @@ from typing import NotRequired, TypedDict
 import pytest
 from pydantic import BaseModel
 
-from littlehorse.values.classes import declared_fields
-from littlehorse.values.passing.contents import read_data
+from littlehorse._values.classes import declared_fields
+from littlehorse._values.passing.contents import read_data
 from tests.durable.values.boundaries import arrivals
 
 

@@ -10,11 +10,11 @@ from zoneinfo import ZoneInfo
 import pytest
 from pydantic import BaseModel, Field, SecretStr
 
+from littlehorse._values.compiled import converter_for
 from littlehorse.durable.compiler import compile_workflow
 from littlehorse.lh_struct import lh_struct_def
 from littlehorse.model import VariableValue
 from littlehorse.utils import to_variable_value
-from littlehorse.values.compiled import converter_for
 from tests.durable.values.boundaries import arrivals
 from tests.durable.values.modules import main_with, module_of, result_of
 

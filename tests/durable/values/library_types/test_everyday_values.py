@@ -10,11 +10,11 @@ import httpx
 import pytest
 from sqlalchemy import select
 
+from littlehorse._values.compiled import converter_for
+from littlehorse._values.notes.annotations import declared_type
+from littlehorse._values.notes.format import Kind, encode_notes, with_notes
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
-from littlehorse.values.compiled import converter_for
-from littlehorse.values.notes.annotations import declared_type
-from littlehorse.values.notes.format import Kind, encode_notes, with_notes
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.boundaries import as_result

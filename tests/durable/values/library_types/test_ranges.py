@@ -7,9 +7,9 @@ from importlib import metadata
 import pytest
 import stamina
 
+from littlehorse._integrations import stamina as integration
+from littlehorse._values.registry import hooks
 from littlehorse.durable.policies import policy_of_decorator
-from littlehorse.integrations import stamina as integration
-from littlehorse.values.registry import hooks
 
 
 @pytest.fixture(params=["24.3.0", "99.1"])

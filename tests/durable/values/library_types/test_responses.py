@@ -16,7 +16,7 @@ import httpx2
 import pytest
 import requests
 
-from littlehorse.values.errors import MissingPart
+from littlehorse._values.errors import MissingPart
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.boundaries import arrivals, as_result

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from littlehorse.server.cluster.compat.whole_server import shards_to_send
-from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
-from littlehorse.server.cluster.membership.groups import GroupStatus
-from littlehorse.server.cluster.membership.member_registry import PROTOCOL_VERSION
-from littlehorse.server.errors import CopyError
-from littlehorse.server.internal.cluster_pb2 import SERVER_JOINING, SERVER_MEMBER, SERVER_REMOVED, ServerEntry
+from littlehorse._server.cluster.compat.whole_server import shards_to_send
+from littlehorse._server.cluster.membership.group_plan import PlannedReplicas
+from littlehorse._server.cluster.membership.groups import GroupStatus
+from littlehorse._server.cluster.membership.member_registry import PROTOCOL_VERSION
+from littlehorse._server.errors import CopyError
+from littlehorse._server.internal.cluster_pb2 import SERVER_JOINING, SERVER_MEMBER, SERVER_REMOVED, ServerEntry
 
 GROUP = GroupStatus(0, 1, 1, frozenset({1, 2, 3}), frozenset(), False, 9, 9)
 FOR_ALL = {0: PlannedReplicas(GROUP.voters, has_all_members=True)}

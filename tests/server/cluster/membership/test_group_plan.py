@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.server.cluster.membership.group_plan import (
+from littlehorse._server.cluster.membership.group_plan import (
     CAUGHT_UP_ENTRIES,
     METADATA_VOTERS,
     VOTERS_MIN,
@@ -17,8 +17,8 @@ from littlehorse.server.cluster.membership.group_plan import (
     next_step,
     plan_metadata,
 )
-from littlehorse.server.cluster.membership.groups import GroupStatus, PeerProgress
-from littlehorse.server.cluster.placement.placement_registry import plan_for_all
+from littlehorse._server.cluster.membership.groups import GroupStatus, PeerProgress
+from littlehorse._server.cluster.placement.placement_registry import plan_for_all
 from tests.support.variants import variants
 
 MEMBER, JOINING, DRAINING = MemberState.MEMBER, MemberState.JOINING, MemberState.DRAINING

@@ -6,14 +6,14 @@ import random
 
 import pytest
 
-from littlehorse.server.cluster.membership.group_plan import (
+from littlehorse._server.cluster.membership.group_plan import (
     CAUGHT_UP_ENTRIES,
     GroupStep,
     MemberState,
     PlannedReplicas,
     next_step,
 )
-from littlehorse.server.cluster.membership.groups import GroupStatus, PeerProgress
+from littlehorse._server.cluster.membership.groups import GroupStatus, PeerProgress
 
 LAST = 10 * CAUGHT_UP_ENTRIES
 UP_TO_DATE = PeerProgress(LAST)

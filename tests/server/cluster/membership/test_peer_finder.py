@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
-from littlehorse.server.cluster.membership.discovery import Answer, Member, NoAnswer
-from littlehorse.server.cluster.membership.peer_finder import ASKED_MAX, PROBLEM_AFTER_SECONDS, PeerFinder
-from littlehorse.server.internal.cluster_pb2 import ServerEntry
+from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest
+from littlehorse._server.cluster.membership.discovery import Answer, Member, NoAnswer
+from littlehorse._server.cluster.membership.peer_finder import ASKED_MAX, PROBLEM_AFTER_SECONDS, PeerFinder
+from littlehorse._server.internal.cluster_pb2 import ServerEntry
 
 CLUSTER = b"c" * 16
 OWN = CLUSTER.hex()

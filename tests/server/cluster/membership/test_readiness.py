@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
-from littlehorse.server.cluster.membership.groups import GroupStatus
-from littlehorse.server.cluster.membership.readiness import Readiness
-from littlehorse.server.engine_port import METADATA_SHARD
-from littlehorse.server.errors import Code, RpcError
+from littlehorse._server.cluster.membership.group_plan import PlannedReplicas
+from littlehorse._server.cluster.membership.groups import GroupStatus
+from littlehorse._server.cluster.membership.readiness import Readiness
+from littlehorse._server.engine_port import METADATA_SHARD
+from littlehorse._server.errors import Code, RpcError
 
 GROUP = GroupStatus(0, 2, 1, frozenset((1, 2, 3)), frozenset(), False, 9, 9)
 GROUPS = [GROUP, GROUP._replace(shard=METADATA_SHARD)]

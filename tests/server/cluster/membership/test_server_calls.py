@@ -3,8 +3,8 @@
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.server.cluster.membership.server_calls import ServerCalls
-from littlehorse.server.errors import EngineStopped, RpcError
+from littlehorse._server.cluster.membership.server_calls import ServerCalls
+from littlehorse._server.errors import EngineStopped, RpcError
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from littlehorse.server.cluster.placement.placement_plan import plan_moves
-from littlehorse.server.cluster.placement.server_loads import (
+from littlehorse._server.cluster.placement.placement_plan import plan_moves
+from littlehorse._server.cluster.placement.server_loads import (
     Move,
     ServerCapacity,
     ServerState,

@@ -8,16 +8,16 @@ from collections.abc import Mapping
 
 import pytest
 
-from littlehorse.server.cluster.membership.group_plan import MemberState, PlannedReplicas
-from littlehorse.server.cluster.membership.groups import GroupStatus, PeerProgress
-from littlehorse.server.cluster.placement.group_controller import (
+from littlehorse._server.cluster.membership.group_plan import MemberState, PlannedReplicas
+from littlehorse._server.cluster.membership.groups import GroupStatus, PeerProgress
+from littlehorse._server.cluster.placement.group_controller import (
     PROBLEM_AFTER_SECONDS,
     GroupController,
 )
-from littlehorse.server.cluster.placement.placement_registry import plan_for_all
-from littlehorse.server.engine_port import METADATA_SHARD
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.monitoring.metric_samples import Sample
+from littlehorse._server.cluster.placement.placement_registry import plan_for_all
+from littlehorse._server.engine_port import METADATA_SHARD
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.monitoring.metric_samples import Sample
 from tests.support.driver import DEADLINE_SECONDS
 from tests.support.patches import patch_in_this_thread
 

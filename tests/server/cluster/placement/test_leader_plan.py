@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from littlehorse.server.cluster.placement.leader_plan import plan_leaders
+from littlehorse._server.cluster.placement.leader_plan import plan_leaders
 
 
 @pytest.mark.parametrize(

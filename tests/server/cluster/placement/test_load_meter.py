@@ -2,7 +2,7 @@
 
 import pytest
 
-from littlehorse.server.cluster.placement.load_meter import WINDOW_SECONDS, LoadMeter
+from littlehorse._server.cluster.placement.load_meter import WINDOW_SECONDS, LoadMeter
 
 
 def test_the_load_is_the_mean_of_the_last_minutes() -> None:

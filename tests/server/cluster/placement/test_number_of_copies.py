@@ -7,9 +7,9 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse, SetCopiesRequest
-from littlehorse.connection.admin.client import AdminClient
-from tests.cluster.servers import JOIN_SECONDS
+from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse, SetCopiesRequest
+from littlehorse._connection.admin.client import AdminClient
+from tests.server.cluster.live.servers import JOIN_SECONDS
 from tests.support.driver import ServerProcess, eventually
 
 

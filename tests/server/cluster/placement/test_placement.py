@@ -6,10 +6,10 @@ import threading
 from types import SimpleNamespace
 from typing import Any
 
-from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
-from littlehorse.server.cluster.membership.groups import GroupStatus
-from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry, is_spare
-from littlehorse.server.cluster.placement.replica_service import ReplicaService
+from littlehorse._server.cluster.membership.group_plan import PlannedReplicas
+from littlehorse._server.cluster.membership.groups import GroupStatus
+from littlehorse._server.cluster.placement.placement_registry import PlacementRegistry, is_spare
+from littlehorse._server.cluster.placement.replica_service import ReplicaService
 from tests.server.fakes import FakeServer
 
 VOTERS = frozenset({2, 3, 4})

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 
 import pytest
 
-from littlehorse.server.cluster.placement.placement_plan import copies_wanted, first_servers, plan_moves
-from littlehorse.server.cluster.placement.server_loads import Move, Placement, ServerCapacity, ServerState, ShardLoad
+from littlehorse._server.cluster.placement.placement_plan import copies_wanted, first_servers, plan_moves
+from littlehorse._server.cluster.placement.server_loads import Move, Placement, ServerCapacity, ServerState, ShardLoad
 from tests.server.cluster.placement.placement_simulation import GIB, LOST_AFTER, SimulatedCluster, SimulatedServer
 
 OPEN, CORDONED, SILENT, LOST, REMOVED = ServerState

@@ -9,15 +9,15 @@ from dataclasses import replace
 
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import PlacementDelays
-from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
-from littlehorse.server.cluster.placement.placement_planner import (
+from littlehorse._connection.admin.admin_pb2 import PlacementDelays
+from littlehorse._server.cluster.membership.group_plan import PlannedReplicas
+from littlehorse._server.cluster.placement.placement_planner import (
     INTERVAL_SECONDS,
     ROUNDS_BEFORE_BALANCING,
     PlacementPlanner,
 )
-from littlehorse.server.internal.cluster_pb2 import SERVER_DRAINING, SERVER_LEAVING, SERVER_MEMBER, ServerEntry
-from littlehorse.server.internal.server_calls_pb2 import LedGroup, ServerReport
+from littlehorse._server.internal.cluster_pb2 import SERVER_DRAINING, SERVER_LEAVING, SERVER_MEMBER, ServerEntry
+from littlehorse._server.internal.server_calls_pb2 import LedGroup, ServerReport
 
 SHARDS = 6
 LOST_SECONDS = 600.0

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 import zstandard
 
-from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
-from littlehorse.server.cluster.membership.groups import GroupStatus
-from littlehorse.server.cluster.placement import replica_keeper
-from littlehorse.server.cluster.placement.replica_keeper import FAILURES_REPORTED, CopyProgress, ReplicaKeeper
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.server_calls_pb2 import (
+from littlehorse._server.cluster.membership.group_plan import PlannedReplicas
+from littlehorse._server.cluster.membership.groups import GroupStatus
+from littlehorse._server.cluster.placement import replica_keeper
+from littlehorse._server.cluster.placement.replica_keeper import FAILURES_REPORTED, CopyProgress, ReplicaKeeper
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.server_calls_pb2 import (
     GroupMembersResponse,
     PrepareReplicaResponse,
     ReadReplicaResponse,

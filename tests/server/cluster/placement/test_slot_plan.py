@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from littlehorse.server.cluster.placement.slot_plan import (
+from littlehorse._server.cluster.placement.slot_plan import (
     SLOTS,
     after_move,
     begun,
@@ -15,7 +15,7 @@ from littlehorse.server.cluster.placement.slot_plan import (
     owners_of,
     switched,
 )
-from littlehorse.server.internal.record_pb2 import SlotTable
+from littlehorse._server.internal.record_pb2 import SlotTable
 
 
 def move_all(table: SlotTable) -> tuple[SlotTable, int]:

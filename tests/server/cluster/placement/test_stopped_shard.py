@@ -12,8 +12,8 @@ import grpc
 import pytest
 
 from littlehorse import _core
-from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, Limit
-from littlehorse.connection.admin.client import AdminClient
+from littlehorse._connection.admin.admin_pb2 import DeleteLimitRequest, Limit
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.model import (
     OutputTopicConfig,
     PutQuotaRequest,
@@ -24,10 +24,10 @@ from littlehorse.model import (
 )
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.workflow import WorkflowThread
-from tests.cluster.servers import JOIN_SECONDS, Cluster, cluster
-from tests.cluster.test_changes import completed_runs
 from tests.faults.soak import specs
 from tests.faults.soak.calls import CHANNEL_OPTIONS
+from tests.server.cluster.live.servers import JOIN_SECONDS, Cluster, cluster
+from tests.server.cluster.live.test_changes import completed_runs
 from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.wire.queries.test_changes import receiver
 

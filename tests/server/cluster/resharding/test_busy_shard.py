@@ -7,14 +7,14 @@ from pathlib import Path
 import grpc
 import pytest
 
+from littlehorse._server.cluster.placement.slot_plan import SLOTS, owners_of
+from littlehorse._server.cluster.resharding import shard_needs, slot_mover
+from littlehorse._server.engine import keys
+from littlehorse._server.rpc.identity import DEFAULT_TENANT
+from littlehorse._server.server import Server
+from littlehorse._server.settings.config import from_arguments
 from littlehorse.model import ExternalEventDefId, PutExternalEventDefRequest, PutExternalEventRequest, WfRunId
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server.cluster.placement.slot_plan import SLOTS, owners_of
-from littlehorse.server.cluster.resharding import shard_needs, slot_mover
-from littlehorse.server.engine import keys
-from littlehorse.server.rpc.identity import DEFAULT_TENANT
-from littlehorse.server.server import Server
-from littlehorse.server.settings.config import from_arguments
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
 # Each is a log entry, so that five of them are sampled.

@@ -10,9 +10,9 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from tests.cluster.servers import JOIN_SECONDS, cluster
-from tests.cluster.test_upgrade import Notes
 from tests.faults.soak.calls import CHANNEL_OPTIONS
+from tests.server.cluster.live.servers import JOIN_SECONDS, cluster
+from tests.server.cluster.live.test_upgrade import Notes
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
 SHARDS = 3

@@ -2,8 +2,8 @@
 
 import pytest
 
-from littlehorse.server.cluster.resharding import large_trees
-from littlehorse.server.storage.tree_keys import KIND_LARGE_VALUE, KIND_RUN, TEXT_END, TREES
+from littlehorse._server.cluster.resharding import large_trees
+from littlehorse._server.storage.tree_keys import KIND_LARGE_VALUE, KIND_RUN, TEXT_END, TREES
 from tests.server.fakes import FakeKeys
 
 RUN = TREES + b"default" + TEXT_END + b"chat" + TEXT_END

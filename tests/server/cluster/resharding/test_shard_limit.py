@@ -6,13 +6,13 @@ import random
 
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import JoinRequest
-from littlehorse.server.cluster.compat.shard_limit import EARLIER_SHARDS_MAX
-from littlehorse.server.cluster.resharding.shard_requests import split_shard
-from littlehorse.server.cluster.resharding.slot_mover import SHARDS_AT_ONCE
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
-from littlehorse.server.errors import RpcError
-from littlehorse.server.internal.cluster_pb2 import ServerEntry
+from littlehorse._connection.admin.admin_pb2 import JoinRequest
+from littlehorse._server.cluster.compat.shard_limit import EARLIER_SHARDS_MAX
+from littlehorse._server.cluster.resharding.shard_requests import split_shard
+from littlehorse._server.cluster.resharding.slot_mover import SHARDS_AT_ONCE
+from littlehorse._server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse._server.errors import RpcError
+from littlehorse._server.internal.cluster_pb2 import ServerEntry
 from tests.server.cluster.simulation.large import LargeCluster
 
 OLDER = 7

@@ -5,8 +5,8 @@ from collections import Counter
 
 import pytest
 
-from littlehorse.server.cluster.placement.slot_plan import SLOTS, after_move, next_move, owners_of, switched
-from littlehorse.server.cluster.resharding.shard_needs import (
+from littlehorse._server.cluster.placement.slot_plan import SLOTS, after_move, next_move, owners_of, switched
+from littlehorse._server.cluster.resharding.shard_needs import (
     BUSY_LOAD,
     BUSY_SECONDS,
     BUSY_SERVER_LOAD,
@@ -18,8 +18,8 @@ from littlehorse.server.cluster.resharding.shard_needs import (
     ReplicaLoad,
     shards_for_all,
 )
-from littlehorse.server.internal.record_pb2 import SlotTable
-from littlehorse.server.settings.setting import SHARDS_MAX
+from littlehorse._server.internal.record_pb2 import SlotTable
+from littlehorse._server.settings.setting import SHARDS_MAX
 
 TWO = SlotTable(shards=2)
 LARGE = {0: STORE_BYTES_MAX + 1, 1: STORE_BYTES_MAX + 2}

@@ -9,19 +9,19 @@ from typing import Any
 
 import pytest
 
-from littlehorse.server import engine
-from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
-from littlehorse.server.cluster.placement.placement_delays import PlannedRound
-from littlehorse.server.cluster.placement.server_loads import ServerCapacity, ServerState, ShardLoad
-from littlehorse.server.cluster.resharding import shard_opener
-from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
-from littlehorse.server.cluster.resharding.shard_requests import split_shard
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.cluster_pb2 import SERVER_MEMBER, SERVER_REMOVED, ServerEntry
-from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest
-from littlehorse.server.server import Server
-from littlehorse.server.settings.config import from_arguments
-from littlehorse.server.storage.stored_state import KEY, parse_applied
+from littlehorse._server import engine
+from littlehorse._server.cluster.membership.group_plan import PlannedReplicas
+from littlehorse._server.cluster.placement.placement_delays import PlannedRound
+from littlehorse._server.cluster.placement.server_loads import ServerCapacity, ServerState, ShardLoad
+from littlehorse._server.cluster.resharding import shard_opener
+from littlehorse._server.cluster.resharding.cluster_shards import ClusterShards
+from littlehorse._server.cluster.resharding.shard_requests import split_shard
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.cluster_pb2 import SERVER_MEMBER, SERVER_REMOVED, ServerEntry
+from littlehorse._server.internal.server_calls_pb2 import AddShardsRequest
+from littlehorse._server.server import Server
+from littlehorse._server.settings.config import from_arguments
+from littlehorse._server.storage.stored_state import KEY, parse_applied
 from littlehorse.shard.store import Store, StoreMemory
 from tests.support.driver import eventually
 

@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from littlehorse.server.cluster.resharding import slot_mover
-from littlehorse.server.cluster.resharding.slot_mover import RETRY_SECONDS, STEP_SECONDS, SlotMover
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.command_pb2 import Command
-from littlehorse.server.internal.record_pb2 import SlotMove, SlotTable
+from littlehorse._server.cluster.resharding import slot_mover
+from littlehorse._server.cluster.resharding.slot_mover import RETRY_SECONDS, STEP_SECONDS, SlotMover
+from littlehorse._server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.command_pb2 import Command
+from littlehorse._server.internal.record_pb2 import SlotMove, SlotTable
 from littlehorse.shard.scan import View
 from tests.server.fakes import FakeServer
 

@@ -13,18 +13,18 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-from littlehorse.server._engine_values import MetaRow
-from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
-from littlehorse.server.cluster.membership.member_registry import PROTOCOL_VERSION, MemberRegistry
-from littlehorse.server.cluster.placement.copies import CopiesRegistry
-from littlehorse.server.cluster.placement.placement_planner import INTERVAL_SECONDS
-from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry, plan_for_all
-from littlehorse.server.cluster.resharding.slot_mover import CHECK_SECONDS
-from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind
-from littlehorse.server.engine_port import METADATA_SHARD
-from littlehorse.server.errors import RpcError
-from littlehorse.server.internal.cluster_pb2 import SERVER_REMOVED, ServerEntry
-from littlehorse.server.internal.record_pb2 import SlotTable
+from littlehorse._server.cluster.membership.group_plan import PlannedReplicas
+from littlehorse._server.cluster.membership.member_registry import PROTOCOL_VERSION, MemberRegistry
+from littlehorse._server.cluster.placement.copies import CopiesRegistry
+from littlehorse._server.cluster.placement.placement_planner import INTERVAL_SECONDS
+from littlehorse._server.cluster.placement.placement_registry import PlacementRegistry, plan_for_all
+from littlehorse._server.cluster.resharding.slot_mover import CHECK_SECONDS
+from littlehorse._server.definitions import CLUSTER_SCOPE, Definitions, Kind
+from littlehorse._server.engine_port import METADATA_SHARD
+from littlehorse._server.engine_values import MetaRow
+from littlehorse._server.errors import RpcError
+from littlehorse._server.internal.cluster_pb2 import SERVER_REMOVED, ServerEntry
+from littlehorse._server.internal.record_pb2 import SlotTable
 from tests.server.cluster.simulation.groups import Group
 from tests.server.cluster.simulation.servers import SimulatedServer
 from tests.server.fakes import FakeEngine, FakeKeys

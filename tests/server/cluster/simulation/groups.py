@@ -6,7 +6,7 @@ import random
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
-from littlehorse.server.cluster.membership.groups import GroupStatus, PeerProgress
+from littlehorse._server.cluster.membership.groups import GroupStatus, PeerProgress
 
 LAST_INDEX = 10_000
 

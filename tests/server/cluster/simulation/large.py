@@ -15,20 +15,20 @@ from collections.abc import Callable, Iterable
 from types import SimpleNamespace
 from typing import Any
 
-from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse
-from littlehorse.server.cluster.membership.group_plan import METADATA_VOTERS
-from littlehorse.server.cluster.membership.groups import GroupStatus
-from littlehorse.server.cluster.membership.member_registry import PROTOCOL_VERSION
-from littlehorse.server.cluster.placement import server_report
-from littlehorse.server.cluster.placement.placement_planner import INTERVAL_SECONDS
-from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
-from littlehorse.server.cluster.resharding.slot_mover import SlotMover
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
-from littlehorse.server.engine_port import METADATA_SHARD
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING, SERVER_MEMBER, ServerEntry
-from littlehorse.server.internal.record_pb2 import SlotTable
-from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest, AddShardsResponse, LedGroup, ServerReport
+from littlehorse._connection.admin.admin_pb2 import ClusterStatusResponse
+from littlehorse._server.cluster.membership.group_plan import METADATA_VOTERS
+from littlehorse._server.cluster.membership.groups import GroupStatus
+from littlehorse._server.cluster.membership.member_registry import PROTOCOL_VERSION
+from littlehorse._server.cluster.placement import server_report
+from littlehorse._server.cluster.placement.placement_planner import INTERVAL_SECONDS
+from littlehorse._server.cluster.resharding.cluster_shards import ClusterShards
+from littlehorse._server.cluster.resharding.slot_mover import SlotMover
+from littlehorse._server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse._server.engine_port import METADATA_SHARD
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.cluster_pb2 import SERVER_LEAVING, SERVER_MEMBER, ServerEntry
+from littlehorse._server.internal.record_pb2 import SlotTable
+from littlehorse._server.internal.server_calls_pb2 import AddShardsRequest, AddShardsResponse, LedGroup, ServerReport
 from tests.server.cluster.simulation.cluster import SKIPPED_STEPS, SimulatedCluster
 from tests.server.cluster.simulation.groups import Group
 from tests.server.cluster.simulation.servers import FREE_BYTES, SimulatedServer

@@ -11,12 +11,12 @@ import statistics
 from collections import Counter
 from dataclasses import dataclass
 
-from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
-from littlehorse.server.cluster.membership import peer_finder
-from littlehorse.server.cluster.membership.discovery import Answer, NoAnswer
-from littlehorse.server.cluster.placement import placement_planner, replica_keeper
-from littlehorse.server.cluster.placement.group_controller import RECONCILE_SECONDS
-from littlehorse.server.engine_port import METADATA_SHARD
+from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest
+from littlehorse._server.cluster.membership import peer_finder
+from littlehorse._server.cluster.membership.discovery import Answer, NoAnswer
+from littlehorse._server.cluster.placement import placement_planner, replica_keeper
+from littlehorse._server.cluster.placement.group_controller import RECONCILE_SECONDS
+from littlehorse._server.engine_port import METADATA_SHARD
 from tests.server.cluster.simulation.large import LargeCluster
 
 WINDOW_SECONDS = 6.0

@@ -6,19 +6,19 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse
-from littlehorse.server.cluster.local_member import Membership
-from littlehorse.server.cluster.membership.groups import GroupStatus
-from littlehorse.server.cluster.membership.member_registry import ServerDescription
-from littlehorse.server.cluster.placement import server_report
-from littlehorse.server.cluster.placement.placement_planner import PlacementPlanner
-from littlehorse.server.cluster.placement.replica_keeper import ReplicaKeeper
-from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
-from littlehorse.server.cluster.resharding.shard_needs import GrowthPolicy
-from littlehorse.server.engine_port import METADATA_SHARD
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.server_calls_pb2 import GroupMembersRequest, GroupMembersResponse, ServerReport
-from littlehorse.server.monitoring.metric_samples import Sample
+from littlehorse._connection.admin.admin_pb2 import ClusterStatusResponse
+from littlehorse._server.cluster.local_member import Membership
+from littlehorse._server.cluster.membership.groups import GroupStatus
+from littlehorse._server.cluster.membership.member_registry import ServerDescription
+from littlehorse._server.cluster.placement import server_report
+from littlehorse._server.cluster.placement.placement_planner import PlacementPlanner
+from littlehorse._server.cluster.placement.replica_keeper import ReplicaKeeper
+from littlehorse._server.cluster.resharding.cluster_shards import ClusterShards
+from littlehorse._server.cluster.resharding.shard_needs import GrowthPolicy
+from littlehorse._server.engine_port import METADATA_SHARD
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.server_calls_pb2 import GroupMembersRequest, GroupMembersResponse, ServerReport
+from littlehorse._server.monitoring.metric_samples import Sample
 
 if TYPE_CHECKING:
     from tests.server.cluster.simulation.cluster import SimulatedCluster

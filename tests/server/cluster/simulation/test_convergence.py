@@ -11,10 +11,10 @@ from collections import Counter
 
 import pytest
 
-from littlehorse.server.cluster.membership.group_plan import MemberState
-from littlehorse.server.engine_port import METADATA_SHARD
-from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING, SERVER_MEMBER, SERVER_REMOVED
-from littlehorse.server.internal.server_calls_pb2 import ServerReport
+from littlehorse._server.cluster.membership.group_plan import MemberState
+from littlehorse._server.engine_port import METADATA_SHARD
+from littlehorse._server.internal.cluster_pb2 import SERVER_LEAVING, SERVER_MEMBER, SERVER_REMOVED
+from littlehorse._server.internal.server_calls_pb2 import ServerReport
 from tests.server.cluster.simulation.cluster import SimulatedCluster
 from tests.server.cluster.simulation.servers import SimulatedServer
 from tests.support.variants import variants

@@ -13,10 +13,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from littlehorse.server.cluster.placement import placement_planner
-from littlehorse.server.cluster.placement.server_loads import Placement
-from littlehorse.server.cluster.placement.slot_plan import owners_of
-from littlehorse.server.settings.setting import SHARDS_MAX
+from littlehorse._server.cluster.placement import placement_planner
+from littlehorse._server.cluster.placement.server_loads import Placement
+from littlehorse._server.cluster.placement.slot_plan import owners_of
+from littlehorse._server.settings.setting import SHARDS_MAX
 from tests.server.cluster.simulation import messages
 from tests.server.cluster.simulation.large import ZONES, LargeCluster
 from tests.server.cluster.simulation.servers import REPLACE_AFTER_SECONDS

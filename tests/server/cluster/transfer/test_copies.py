@@ -13,12 +13,12 @@ from typing import Any
 
 import pytest
 
-from littlehorse.server.cluster.membership.groups import GroupStatus
-from littlehorse.server.cluster.resync import BACKOFF_RESET_SECONDS, PAUSE_SECONDS, PAUSE_SECONDS_MAX, Resync
-from littlehorse.server.cluster.transfer.copy_provider import IDLE_SECONDS, CopyInProgress, CopyProvider
-from littlehorse.server.engine_port import METADATA_SHARD
-from littlehorse.server.errors import CopyError
-from littlehorse.server.storage.data_dir import DataDir
+from littlehorse._server.cluster.membership.groups import GroupStatus
+from littlehorse._server.cluster.resync import BACKOFF_RESET_SECONDS, PAUSE_SECONDS, PAUSE_SECONDS_MAX, Resync
+from littlehorse._server.cluster.transfer.copy_provider import IDLE_SECONDS, CopyInProgress, CopyProvider
+from littlehorse._server.engine_port import METADATA_SHARD
+from littlehorse._server.errors import CopyError
+from littlehorse._server.storage.data_dir import DataDir
 from tests.support.patches import patch_in_this_thread
 
 Clock = Callable[[float], None]

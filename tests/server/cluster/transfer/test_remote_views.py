@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
-from littlehorse.server.cluster.transfer import remote_views
-from littlehorse.server.cluster.transfer.remote_views import RemoteView, ShardStore, ViewProvider
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.server_calls_pb2 import OpenViewRequest, ReadViewRequest
-from littlehorse.server.storage import shard_stores
-from littlehorse.server.storage.data_dir import DataDir
-from littlehorse.server.storage.shard_stores import ShardStores
+from littlehorse._server.cluster.transfer import remote_views
+from littlehorse._server.cluster.transfer.remote_views import RemoteView, ShardStore, ViewProvider
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.server_calls_pb2 import OpenViewRequest, ReadViewRequest
+from littlehorse._server.storage import shard_stores
+from littlehorse._server.storage.data_dir import DataDir
+from littlehorse._server.storage.shard_stores import ShardStores
 from littlehorse.shard.store import StoreMemory
 
 ENGINE: Any = SimpleNamespace(flush=lambda _shard: None)

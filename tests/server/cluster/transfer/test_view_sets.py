@@ -11,20 +11,20 @@ from typing import Any
 
 import pytest
 
-from littlehorse.server.cluster.membership.groups import GroupStatus
-from littlehorse.server.cluster.membership.server_calls import ServerCalls
-from littlehorse.server.cluster.transfer import view_sets
-from littlehorse.server.cluster.transfer.remote_views import READ_AHEAD_MIN, ViewProvider
-from littlehorse.server.cluster.transfer.view_sets import ViewSets
-from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.server_calls_pb2 import (
+from littlehorse._server.cluster.membership.groups import GroupStatus
+from littlehorse._server.cluster.membership.server_calls import ServerCalls
+from littlehorse._server.cluster.transfer import view_sets
+from littlehorse._server.cluster.transfer.remote_views import READ_AHEAD_MIN, ViewProvider
+from littlehorse._server.cluster.transfer.view_sets import ViewSets
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.server_calls_pb2 import (
     CloseViewRequest,
     OpenViewsRequest,
     ReadViewRequest,
     ReadViewsRequest,
 )
-from littlehorse.server.storage.data_dir import DataDir
-from littlehorse.server.storage.shard_stores import ShardStores
+from littlehorse._server.storage.data_dir import DataDir
+from littlehorse._server.storage.shard_stores import ShardStores
 from littlehorse.shard.scan import View
 from littlehorse.shard.store import StoreMemory
 from tests.server.cluster.transfer.test_remote_views import close

@@ -17,9 +17,9 @@ from typing import Any
 import grpc
 
 from littlehorse import create_task_def, create_workflow_spec
+from littlehorse._connection.admin.admin_pb2 import ListLimitUseRequest
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import ListLimitUseRequest
-from littlehorse.connection.admin.client import AdminClient
 from littlehorse.durable.limit import Limit
 from littlehorse.model import LHStatus, ListTaskRunsRequest, RunWfRequest, VariableValue, WfRunId
 from littlehorse.workflow import Workflow, WorkflowThread

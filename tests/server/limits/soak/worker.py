@@ -19,7 +19,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
-from littlehorse.connection.admin.admin_pb2 import WorkerSessionRequest, WorkerSessionResponse
+from littlehorse._connection.admin.admin_pb2 import WorkerSessionRequest, WorkerSessionResponse
 from littlehorse.model import PollTaskRequest, ReportTaskRun, ScheduledTask, TaskDefId, TaskStatus, VariableValue
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 

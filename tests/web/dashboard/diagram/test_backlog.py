@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from littlehorse._web.in_process import serve
 from littlehorse.client import Client
 from littlehorse.testing import Server
-from littlehorse.web.in_process import serve
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 from tests.web.dashboard.chromium import chromium
 from tests.web.dashboard.diagram.test_statistics import Approval, bill

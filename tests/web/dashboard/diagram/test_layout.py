@@ -13,16 +13,16 @@ from typing import Any
 
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import WfSpecSource
+from littlehorse._connection.admin.admin_pb2 import WfSpecSource
+from littlehorse._runs.step_order import steps_of
+from littlehorse._runs.story.program import Program, program_of
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.dashboard.diagram import shapes_of
+from littlehorse._web.dashboard.diagram.scene import Place, Scene
+from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse.durable import CompileError
 from littlehorse.durable.compiler import compile_workflow
 from littlehorse.model import PutWfSpecRequest, VariableType, WfSpec, WfSpecId
-from littlehorse.runs._step_order import steps_of
-from littlehorse.runs.story.program import Program, program_of
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.dashboard.diagram import shapes_of
-from littlehorse.web.dashboard.diagram.scene import Place, Scene
-from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.durable.generated.comparison import imported
 from tests.durable.generated.programs import generate

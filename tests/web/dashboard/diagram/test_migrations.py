@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from littlehorse import create_workflow_spec
+from littlehorse._web.in_process import Dashboard
 from littlehorse.client import Client, Run
 from littlehorse.config import LHConfig
 from littlehorse.durable import each, receive, workflow
 from littlehorse.model import DeleteWfSpecRequest, PutExternalEventDefRequest, WfSpecId
 from littlehorse.testing import Server
-from littlehorse.web.in_process import Dashboard
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.durable.source.conftest import server
 from tests.support.driver import EventLoopThread, eventually
@@ -137,7 +137,7 @@ def test_an_exception_collected_earlier_is_counted(
     server: Server, loop: EventLoopThread, served: Dashboard, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Although its thread is archived, and the present version collects none."""
-    monkeypatch.setattr("littlehorse.web.dashboard.diagram.progress._EXAMINATION_SECONDS", float("inf"))
+    monkeypatch.setattr("littlehorse._web.dashboard.diagram.progress._EXAMINATION_SECONDS", float("inf"))
     migrate(server, loop, "raising", collecting, raising, ["tea", *map(str, range(99))])
     assert counts(only(diagram_of(served, "raising"), "reserve × 100")) == [("ERROR", 1), ("COMPLETED", 99)]
 

@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 
 from littlehorse import create_workflow_spec
+from littlehorse._connection.admin.client import rpc_on
+from littlehorse._runs.story import describe_run
+from littlehorse._runs.story.run_data import fetch_run_data
+from littlehorse._web.in_process import Dashboard, serve
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import deploy
-from littlehorse.runs.story import describe_run
-from littlehorse.runs.story.run_data import fetch_run_data
 from littlehorse.testing import Server
-from littlehorse.web.in_process import Dashboard, serve
 from littlehorse.workflow import Workflow
 from tests.durable.paused_handlers import dismiss_when_failed
 from tests.durable.source.conftest import server

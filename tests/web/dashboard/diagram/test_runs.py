@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
+from littlehorse._runs.fallback.names import with_titles
+from littlehorse._web.dashboard.diagram import progress
+from littlehorse._web.in_process import Dashboard, serve
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.runs.fallback.names import with_titles
 from littlehorse.testing import Server
-from littlehorse.web.dashboard.diagram import progress
-from littlehorse.web.in_process import Dashboard, serve
 from tests.cli.conftest import lh
 from tests.durable.source.conftest import Lh, server
 from tests.durable.source.test_display import displayed
@@ -92,7 +92,7 @@ def test_many_items_share_a_lane_with_the_failed_one_first(served: Dashboard, ru
 
 def test_a_large_run_names_its_failed_step(served: Dashboard, monkeypatch: pytest.MonkeyPatch) -> None:
     """Although its page reads only some threads, and newer ones have completed."""
-    monkeypatch.setattr("littlehorse.web.dashboard.views.run.STEPS_MAX", 10)
+    monkeypatch.setattr("littlehorse._web.dashboard.views.run.STEPS_MAX", 10)
     [failure] = Browser(served.url).view("run", id="built-failed")["stands"]
     assert (failure["subject"], failure["thread"]) == ("reserve", 10)
 

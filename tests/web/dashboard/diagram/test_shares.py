@@ -4,8 +4,8 @@ import math
 
 import pytest
 
-from littlehorse.web.dashboard.diagram._passage import Decision, Passage
-from littlehorse.web.dashboard.diagram._statistics import branch_shares
+from littlehorse._web.dashboard.diagram.passage import Decision, Passage
+from littlehorse._web.dashboard.diagram.statistics import branch_shares
 
 
 @pytest.mark.parametrize(

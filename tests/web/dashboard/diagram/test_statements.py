@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
+from littlehorse._runs.story.program import program_of
+from littlehorse._web.dashboard.diagram.flow import Item
+from littlehorse._web.dashboard.diagram.python_flow import python_flow
+from littlehorse._web.dashboard.diagram.resumable.statements import outline_of
 from littlehorse.durable import ask, on, receive, task, workflow
 from littlehorse.durable.compiler import compile_workflow
 from littlehorse.model import WfSpec
-from littlehorse.runs.story.program import program_of
-from littlehorse.web.dashboard.diagram.flow import Item
-from littlehorse.web.dashboard.diagram.python_flow import python_flow
-from littlehorse.web.dashboard.diagram.resumable.statements import outline_of
 from tests.web.dashboard.diagram.geometry import Shape, boxes, only
 from tests.web.dashboard.diagram.test_layout import drawn, drawn_python, released
 from tests.web.dashboard.diagram.workflows import notify, pack, release

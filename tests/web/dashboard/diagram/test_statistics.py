@@ -13,15 +13,15 @@ from typing import Any
 
 import pytest
 
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.dashboard.diagram import _sample
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import VIEWS
 from littlehorse.client import Client
 from littlehorse.durable import ask, task, workflow
 from littlehorse.model import SearchWfRunRequest
 from littlehorse.testing import Server
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.dashboard.diagram import _sample
-from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views import VIEWS
 from tests.durable.source.conftest import server
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 from tests.web.dashboard.diagram.geometry import Shape, boxes, check, only

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from littlehorse._definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.client import Client, Run, UserTask
-from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.durable import deploy
 from littlehorse.durable.deploying.deployment import Deployment
 from tests.support import driver

@@ -13,22 +13,22 @@ from typing import Annotated, Any
 import pytest
 from pydantic import BaseModel, ConfigDict, Field, NaiveDatetime, PastDate
 
+from littlehorse._connection.admin.admin_pb2 import InboxTask
+from littlehorse._values.converter import ValueMismatch
+from littlehorse._values.converter.json_schema import record_schema
+from littlehorse._values.converter.type_hints import from_typed_value
+from littlehorse._values.readers.json_text import read_json
+from littlehorse._values.readers.schema_values import answer_value, screened, sent_value
+from littlehorse._values.schemas import schema_of
+from littlehorse._web.api.interfaces import EventInterface, _closed
+from littlehorse._web.dashboard.forms.fields import fields_of
+from littlehorse._web.dashboard.forms.reading import FormInput, Reading
+from littlehorse._web.dashboard.forms.sources import Form
+from littlehorse._web.dashboard.response import RequestError
 from littlehorse.client import Client, InvalidRequest, Run, RunFailed
 from littlehorse.client.catalog.answers import Answers
-from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.durable import ask, on, receive, until, workflow
 from littlehorse.model import ExternalEventDef, PutExternalEventDefRequest
-from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_schema import record_schema
-from littlehorse.values.converter.type_hints import from_typed_value
-from littlehorse.values.readers.json_text import read_json
-from littlehorse.values.readers.schema_values import answer_value, screened, sent_value
-from littlehorse.values.schemas import schema_of
-from littlehorse.web.api.interfaces import EventInterface, _closed
-from littlehorse.web.dashboard.forms.fields import fields_of
-from littlehorse.web.dashboard.forms.reading import FormInput, Reading
-from littlehorse.web.dashboard.forms.sources import Form
-from littlehorse.web.dashboard.response import RequestError
 from tests.support import driver
 from tests.web.dashboard.conftest import Browser
 from tests.web.dashboard.forms.conftest import open_task, serve
@@ -221,7 +221,7 @@ def test_lh_reads_unions_by_their_schemas(client: Client, shop: driver.Client) -
     host, _, port = shop.config.bootstrap_server.rpartition(":")
     settings = os.environ | {"LHC_API_HOST": host, "LHC_API_PORT": port}
     for command in (["variables", "set", run.id, "reference", "seven"], ["events", "send", run.id, "maybe", "null"]):
-        subprocess.run([sys.executable, "-m", "littlehorse.cli.main", *command], env=settings, check=True)
+        subprocess.run([sys.executable, "-m", "littlehorse._cli.main", *command], env=settings, check=True)
     assert result_of(run) == "('seven', None)"
 
 

@@ -12,9 +12,9 @@ import httpx
 import pytest
 from mcp import Client as Assistant
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client import UserTask
-from tests.mcp_server.test_tools import text_of, with_assistant
+from tests.mcp.test_tools import text_of, with_assistant
 from tests.support.driver import DEADLINE_SECONDS
 from tests.web.dashboard.inbox.staff import Company, encoded
 

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from littlehorse._web.in_process import serve
 from littlehorse.model import PutUserTaskDefRequest, RunWfRequest, UserTaskField, UserTaskRunId, VariableType, WfRunId
 from littlehorse.utils import to_variable_value
-from littlehorse.web.in_process import serve
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.security.callers import ADMIN, Callers, acls
-from tests.security.provider import Provider
+from tests.server.security.callers import ADMIN, Callers, acls
+from tests.server.security.provider import Provider
 from tests.support.driver import ServerProcess
 
 PHONE = {"width": 390, "height": 800}

@@ -22,9 +22,9 @@ from littlehorse.client import Client, UserTask
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.worker import Workers
-from tests.security.callers import ADMIN, Callers, acls
-from tests.security.certificates import Authority
-from tests.security.provider import Provider
+from tests.server.security.callers import ADMIN, Callers, acls
+from tests.server.security.certificates import Authority
+from tests.server.security.provider import Provider
 from tests.support.driver import ServerProcess, eventually
 from tests.web.dashboard.conftest import Browser, Response
 from tests.web.dashboard.inbox import invoices

@@ -7,8 +7,8 @@ import re
 
 import pytest
 
+from littlehorse._web.dashboard.views import inbox
 from littlehorse.model import DONE, AssignUserTaskRunRequest
-from littlehorse.web.dashboard.views import inbox
 from tests.web.dashboard.inbox.office import Team, finish, link_to
 
 

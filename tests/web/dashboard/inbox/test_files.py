@@ -8,7 +8,7 @@ import zipfile
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 from littlehorse.client.catalog.files import FILES_BYTES_MAX
 from tests.durable.signed_forms.forms import open_form
 from tests.faults.data_dirs import files_with

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from littlehorse._web.dashboard.forms.agent_forms import has_literal_notes
+from littlehorse._web.dashboard.forms.markdown import MARKDOWN_CHARS_MAX, Element, parse_markdown, plain_text
 from littlehorse.model import UserTaskRun
-from littlehorse.web.dashboard.forms.agent_forms import has_literal_notes
-from littlehorse.web.dashboard.forms.markdown import MARKDOWN_CHARS_MAX, Element, parse_markdown, plain_text
 
 
 def outline(part: Element | str) -> str:

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from littlehorse._text.agent_notes import format_call, format_question
+from littlehorse._web.dashboard.conversation import last_page
 from littlehorse.agents.agent_workflow import approval_form, question_form
 from littlehorse.model import PutUserTaskDefRequest, UserTaskRunId, UserTaskRunStatus, VariableValue
-from littlehorse.text.agent_notes import format_call, format_question
-from littlehorse.web.dashboard.conversation import last_page
 from tests.support.driver import Client, eventually
 
 LETTER = "Dear Ms Müller,\n\n" + "We are sorry about the <b>delay</b>. " * 70 + "\n\nWe will pay you 9000 euros.\n"

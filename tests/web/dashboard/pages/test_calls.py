@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from littlehorse.runs.calls import reader
-from littlehorse.web.dashboard import run_calls
+from littlehorse._runs.calls import reader
+from littlehorse._web.dashboard import run_calls
 from tests.support.driver import Client
 from tests.web.dashboard.pages.test_timeline import counting
 

@@ -11,10 +11,10 @@ from typing import Any, Literal
 
 import pytest
 
+from littlehorse._web.in_process import serve
 from littlehorse.client import Client
 from littlehorse.durable import receive, task, workflow
 from littlehorse.testing import Server
-from littlehorse.web.in_process import serve
 from tests.durable.source.conftest import server
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 from tests.web.dashboard.chromium import chromium

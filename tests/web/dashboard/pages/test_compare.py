@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from littlehorse import create_workflow_spec
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._web.dashboard.views import compare
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import ERROR, PutExternalEventRequest
-from littlehorse.web.dashboard.views import compare
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.support.driver import Client, ServerProcess, eventually
 from tests.web.dashboard.conftest import Browser

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import ListRepairsResponse, Repair, RepairResult
+from littlehorse._connection.admin.admin_pb2 import ListRepairsResponse, Repair, RepairResult
+from littlehorse._server.jobs.repair_job import STATUS_BY_ACTION
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import repairs
 from littlehorse.model import ERROR, DeleteWfRunRequest, StopWfRunRequest, WfRunId
-from littlehorse.server.jobs.repair_job import STATUS_BY_ACTION
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views import repairs
 from littlehorse.workflow import WorkflowThread
 from tests.support.driver import Client, eventually
 from tests.web.dashboard.conftest import Browser

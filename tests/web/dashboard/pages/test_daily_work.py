@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
+from littlehorse._web.dashboard.search.recent_runs import RECENT
+from littlehorse._web.in_process import serve
 from littlehorse.client import Client
 from littlehorse.durable import deploy, task, workflow
 from littlehorse.testing import Server, until
-from littlehorse.web.dashboard.search.recent_runs import RECENT
-from littlehorse.web.in_process import serve
 from tests.web.dashboard.conftest import Browser, wait_until_loaded
 
 SECONDS = 60

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from littlehorse._web.in_process import serve
 from littlehorse.client import Client
 from littlehorse.durable import task, workflow
 from littlehorse.testing import Server
-from littlehorse.web.in_process import serve
 from tests.durable.source.conftest import server
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 from tests.web.dashboard.conftest import Browser

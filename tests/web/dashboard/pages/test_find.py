@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._web.dashboard.search import recent_runs
 from littlehorse.client import Client as RunClient
 from littlehorse.model import VariableType
-from littlehorse.web.dashboard.search import recent_runs
 from littlehorse.workflow import WorkflowThread
 from tests.support.driver import Client, ServerProcess, eventually
 from tests.web.dashboard.conftest import Browser

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from littlehorse._web.dashboard.views import history
 from littlehorse.model import ERROR
-from littlehorse.web.dashboard.views import history
 from tests.support.driver import Client, eventually
 from tests.web.dashboard.conftest import Browser
 

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, FailureCount
+from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, FailureCount
+from littlehorse._text.run_ids import run_id_of
+from littlehorse._web.dashboard.incidents import EFFECT_MS, VersionShare, incidents_of, version_share
+from littlehorse._web.dashboard.views import overview
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, DeleteWfRunRequest, LHStatus
-from littlehorse.text.run_ids import run_id_of
-from littlehorse.web.dashboard.incidents import EFFECT_MS, VersionShare, incidents_of, version_share
-from littlehorse.web.dashboard.views import overview
 from littlehorse.workflow import WorkflowThread
 from tests.support.driver import Client, eventually
 from tests.web.dashboard.conftest import Browser

@@ -10,13 +10,13 @@ import grpc
 import pytest
 
 from littlehorse import create_task_def
-from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, Limit
-from littlehorse.connection.admin.client import AdminClient
+from littlehorse._connection.admin.admin_pb2 import DeleteLimitRequest, Limit
+from littlehorse._connection.admin.client import AdminClient
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import VIEWS
 from littlehorse.model import DeleteWfRunRequest
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views import VIEWS
 from littlehorse.workflow import WorkflowThread
 from tests.support.driver import Client, eventually
 from tests.web.dashboard.conftest import Browser

@@ -6,9 +6,9 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from littlehorse.cli.input.values import read_value
+from littlehorse._cli.input.values import read_value
+from littlehorse._web.dashboard.json_view import value_text
 from littlehorse.model import Array, TypeDefinition, VariableType, VariableValue
-from littlehorse.web.dashboard.json_view import value_text
 from tests.support.driver import Client
 
 

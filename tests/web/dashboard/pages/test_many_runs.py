@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.versions import changes
+from littlehorse._web.dashboard.views import VIEWS
 from littlehorse.model import PrincipalId, PutQuotaRequest, PutTenantRequest, TenantId, WfSpec, WfSpecId
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.versions import changes
-from littlehorse.web.dashboard.views import VIEWS
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.support.driver import Client, ServerProcess, eventually
 from tests.web.dashboard.conftest import Browser

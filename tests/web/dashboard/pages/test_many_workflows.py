@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import ListSchedulesResponse
-from littlehorse.connection.admin.definition_owners_pb2 import ListOwnersResponse
+from littlehorse._connection.admin.admin_pb2 import ListSchedulesResponse
+from littlehorse._connection.admin.definition_owners_pb2 import ListOwnersResponse
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import workflows
+from littlehorse._web.settings.address import ServerTarget
 from littlehorse.model import WfSpec, WfSpecId, WfSpecIdList
-from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.views import workflows
-from littlehorse.web_settings.address import ServerTarget
 
 WORKFLOWS = 1500
 

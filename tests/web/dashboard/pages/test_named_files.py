@@ -5,9 +5,9 @@ import json
 
 import pytest
 
+from littlehorse._runs.story.model import NamedValue
+from littlehorse._web.dashboard.views.run import _variable
 from littlehorse.model import VariableValue
-from littlehorse.runs.story.model import NamedValue
-from littlehorse.web.dashboard.views.run import _variable
 
 CONTENT = base64.b64encode(bytes(2000)).decode()
 

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._web.in_process import serve
 from littlehorse.client import Client
 from littlehorse.testing import Server, until
-from littlehorse.web.in_process import serve
 from tests.client.retries.bank import CARD, SECONDS, bank, payment, pending_charges, subscription
 from tests.server.notifications.receiver import receiver
 

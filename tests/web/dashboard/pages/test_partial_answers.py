@@ -10,12 +10,12 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import FailureCount
+from littlehorse._connection.admin.admin_pb2 import FailureCount
+from littlehorse._web.dashboard import incidents
+from littlehorse._web.dashboard.response import server_error_response
+from littlehorse._web.dashboard.search import recent_runs
+from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse.model import AssignUserTaskRunRequest, DeleteWfRunRequest, ListUserTaskRunRequest
-from littlehorse.web.dashboard import incidents
-from littlehorse.web.dashboard.response import server_error_response
-from littlehorse.web.dashboard.search import recent_runs
-from littlehorse.web.dashboard.server_client import ServerClient
 from tests.support.driver import Client, eventually
 from tests.web.dashboard.conftest import Browser
 from tests.web.dashboard.shop import post
@@ -41,9 +41,9 @@ def test_a_limit_that_is_reached_is_named(
     browser: Browser, monkeypatch: pytest.MonkeyPatch, limit: str, view: str, fields: dict[str, str], noun: str
 ) -> None:
     """08/E-1442. And only then, however much other tests have left on this server."""
-    monkeypatch.setattr(f"littlehorse.web.dashboard.{limit}", 900)
+    monkeypatch.setattr(f"littlehorse._web.dashboard.{limit}", 900)
     assert noun not in " ".join(browser.view(view, **fields).get("gaps", ()))
-    monkeypatch.setattr(f"littlehorse.web.dashboard.{limit}", 0)
+    monkeypatch.setattr(f"littlehorse._web.dashboard.{limit}", 0)
     assert noun in " ".join(browser.view(view, **fields)["gaps"])
 
 

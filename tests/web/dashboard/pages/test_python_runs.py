@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
+from littlehorse._web.in_process import Dashboard, serve
 from littlehorse.client import Client
 from littlehorse.durable import CONTEXT, Backoff, ask, each, receive, task, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.testing import Server
-from littlehorse.web.in_process import Dashboard, serve
 from littlehorse.worker import WorkerContext
 from tests.durable.source.conftest import server
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually

@@ -10,10 +10,10 @@ from decimal import Decimal
 import pytest
 from pydantic import AliasChoices, BaseModel, Field
 
+from littlehorse._web.in_process import serve
 from littlehorse.client import Client
 from littlehorse.durable import deploy, receive, workflow
 from littlehorse.testing import Server
-from littlehorse.web.in_process import serve
 from tests.durable.source.conftest import server
 from tests.web.dashboard.conftest import Browser
 from tests.web.dashboard.test_forms import submit

@@ -10,8 +10,8 @@ from urllib.parse import parse_qs
 
 import pytest
 
+from littlehorse._server.jobs.repair_job import LATEST_RESULTS, RESULTS_MAX
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, RUNNING, DeleteWfRunRequest
-from littlehorse.server.jobs.repair_job import LATEST_RESULTS, RESULTS_MAX
 from tests.support.driver import Client, eventually
 from tests.web.dashboard.conftest import Browser
 

@@ -53,8 +53,8 @@ def test_child_runs_are_folded(open_page: Callable[..., Any], shop: Client, monk
     address = page.url.partition("#")[0]
     page.goto(f"{address}#/runs?workflow={child}")
     eventually(lambda: rows.count() == children.count() == 4, "children that match are not folded away")
-    monkeypatch.setattr("littlehorse.web.dashboard.views.runs.ROWS", 3)
-    monkeypatch.setattr("littlehorse.web.dashboard.views.runs.LOOKED_AT_MAX", 3)
+    monkeypatch.setattr("littlehorse._web.dashboard.views.runs.ROWS", 3)
+    monkeypatch.setattr("littlehorse._web.dashboard.views.runs.LOOKED_AT_MAX", 3)
     page.goto(f"{address}#/runs?until={run.end_time.ToMilliseconds()}")
     rows.filter(has_text=TITLE).get_by_role("button", name=re.compile(r"^3\+ children")).wait_for()
     for id in shop.stub.SearchWfRun(SearchWfRunRequest(wf_spec_name=child)).results:
@@ -99,8 +99,8 @@ def test_a_search_of_errors_says_how_far_it_got(
     filter = {"workflow": name, "status": "ERROR", "error": "strasse 1"}
     refusal = browser.change("CreateRepair", {"does": "rescue", "filter": filter})
     assert (refusal.status, b"a part of their error" in refusal.body) == (400, True)
-    monkeypatch.setattr("littlehorse.web.dashboard.views.runs.ROWS", 2)
-    monkeypatch.setattr("littlehorse.web.dashboard.views.runs.LOOKED_AT_MAX", 2)
+    monkeypatch.setattr("littlehorse._web.dashboard.views.runs.ROWS", 2)
+    monkeypatch.setattr("littlehorse._web.dashboard.views.runs.LOOKED_AT_MAX", 2)
     page = open_page(f"runs?workflow={name}&error=strasse+1")
     page.get_by_role("note").get_by_text(re.compile("1 match on this page.* have not been searched yet")).wait_for()
     page.get_by_role("link", name="Search older runs").click()
@@ -121,7 +121,7 @@ def test_children_of_an_unreadable_parent_have_their_own_lines(
             thread.run_wf(child, {})
 
     run = shop.run(shop.deploy("trunk", trunk))
-    view = "littlehorse.web.dashboard.views.runs"
+    view = "littlehorse._web.dashboard.views.runs"
     monkeypatch.setattr(f"{view}.matching", lambda runs, _: [it for it in runs if it.found.wf_run.id != run.id])
     monkeypatch.setattr(f"{view}.row", lambda *_: None)
     page = open_page(f"runs?since={run.start_time.ToMilliseconds()}")

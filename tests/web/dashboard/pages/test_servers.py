@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 
-from littlehorse.connection.admin.admin_pb2 import (
+from littlehorse._connection.admin.admin_pb2 import (
     SERVER_MEMBER,
     ClusterServer,
     PlacementDelays,
     ReplicaCopy,
     ShardStatus,
 )
-from littlehorse.connection.admin.cluster_view import ClusterView
-from littlehorse.web.dashboard.views import servers
+from littlehorse._connection.admin.cluster_view import ClusterView
+from littlehorse._web.dashboard.views import servers
 from tests.connection.admin.statuses import group, view
 from tests.web.dashboard.conftest import Browser
 

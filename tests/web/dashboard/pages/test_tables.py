@@ -11,8 +11,8 @@ from urllib.parse import urlencode
 
 import pytest
 
-from littlehorse.text.csv_table import Cell, csv_table
-from littlehorse.web.dashboard.downloads import run_table
+from littlehorse._text.csv_table import Cell, csv_table
+from littlehorse._web.dashboard.downloads import run_table
 from tests.support.driver import Client, eventually
 from tests.web.dashboard.conftest import Browser
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from littlehorse._runs.calls import reader
+from littlehorse._runs.calls.graph_loops import loops_of
+from littlehorse._web.dashboard import run_calls
+from littlehorse._web.dashboard.timeline import lanes
+from littlehorse._web.dashboard.timeline.folding import Folding, Loop
+from littlehorse._web.dashboard.timeline.recording import DONE, FAILED, Recording, ThreadTimes
 from littlehorse.model import Edge, Node, ThreadSpec, WfRun, WfSpec
-from littlehorse.runs.calls import reader
-from littlehorse.runs.calls.graph_loops import loops_of
-from littlehorse.web.dashboard import run_calls
-from littlehorse.web.dashboard.timeline import lanes
-from littlehorse.web.dashboard.timeline.folding import Folding, Loop
-from littlehorse.web.dashboard.timeline.recording import DONE, FAILED, Recording, ThreadTimes
 from littlehorse.workflow import WorkflowThread
 from tests.support.driver import Client, eventually
 from tests.web.dashboard.conftest import Browser

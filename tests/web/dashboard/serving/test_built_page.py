@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.web.dashboard.files import FOLDER
+from littlehorse._web.dashboard.files import FOLDER
 from tests.web.dashboard.conftest import Browser
 
 COMPRESSED_BYTES_MAX = 120 << 10
@@ -43,7 +43,7 @@ def test_the_page_uses_no_other_servers() -> None:
 
 def test_packages_are_locked_without_addresses(repository: Path) -> None:
     """The lock file has versions and hashes, but no address of a private registry."""
-    lock = json.loads((repository / "python/littlehorse/web/dashboard/web/package-lock.json").read_text())
+    lock = json.loads((repository / "python/littlehorse/_web/dashboard/web/package-lock.json").read_text())
     packages = {name: entry for name, entry in lock["packages"].items() if name}
     assert all(entry["version"] and entry["integrity"] and "resolved" not in entry for entry in packages.values())
 
@@ -51,7 +51,7 @@ def test_packages_are_locked_without_addresses(repository: Path) -> None:
 @pytest.fixture
 def source(repository: Path) -> Path:
     """The folder of the page's source, with its packages."""
-    folder = repository / "python/littlehorse/web/dashboard/web"
+    folder = repository / "python/littlehorse/_web/dashboard/web"
     if not (folder / "node_modules").exists():
         pytest.skip("needs the packages of the page, which `make test` installs where there is npm")
     return folder

@@ -6,9 +6,9 @@ import socket
 
 import pytest
 
+from littlehorse._web.guard import BODY_BYTES_MAX
+from littlehorse._web.in_process import Dashboard, serve
 from littlehorse.model import WfRunId
-from littlehorse.web.guard import BODY_BYTES_MAX
-from littlehorse.web.in_process import Dashboard, serve
 from tests.support.driver import Client
 from tests.web.dashboard.conftest import Browser
 

@@ -14,12 +14,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from littlehorse.server import web_supervisor as supervisor
-from littlehorse.server.web_supervisor import supervising
-from littlehorse.web import http_listener
-from littlehorse.web.dashboard import ServerTarget
-from littlehorse.web.in_process import serve
-from littlehorse.web_settings.process import WebSettings
+from littlehorse._server import web_supervisor as supervisor
+from littlehorse._server.web_supervisor import supervising
+from littlehorse._web import http_listener
+from littlehorse._web.dashboard import ServerTarget
+from littlehorse._web.in_process import serve
+from littlehorse._web.settings.process import WebSettings
 from tests.support.driver import ServerProcess, eventually
 from tests.web.dashboard.conftest import Browser
 
@@ -164,7 +164,15 @@ def test_a_lack_of_file_descriptors_causes_no_busy_loop(
 
 def test_it_serves_a_remote_server(server: ServerProcess) -> None:
     """`python -m littlehorse.dashboard --server HOST:PORT` prints its address, and stops on a signal."""
-    command = [sys.executable, "-m", "littlehorse.web.dashboard", "--server", server.address, "--listen", "127.0.0.1:0"]
+    command = [
+        sys.executable,
+        "-m",
+        "littlehorse._web.dashboard",
+        "--server",
+        server.address,
+        "--listen",
+        "127.0.0.1:0",
+    ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         word, url = process.stdout.readline().split()

@@ -16,14 +16,14 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
+from littlehorse._web.dashboard.response import RequestError
+from littlehorse._web.in_process import Dashboard, serve
+from littlehorse._web.logins.cookies import cookie
+from littlehorse._web.logins.routes import require_same_origin
 from littlehorse.model import PutTenantRequest, ServerACLs
-from littlehorse.web.dashboard.response import RequestError
-from littlehorse.web.in_process import Dashboard, serve
-from littlehorse.web.logins.cookies import cookie
-from littlehorse.web.logins.routes import require_same_origin
-from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
-from tests.security.certificates import Authority
-from tests.security.openid import CLIENT, OpenIdProvider
+from tests.server.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
+from tests.server.security.certificates import Authority
+from tests.server.security.openid import CLIENT, OpenIdProvider
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 from tests.web.dashboard.conftest import Browser, Response, wait_until_loaded
 
@@ -33,7 +33,7 @@ READ_WORKFLOWS = acls(("ACL_WORKFLOW", "READ"))
 ACCEPTS_CTRL_C = """
 import signal, sys
 signal.signal(signal.SIGINT, signal.default_int_handler)
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
 sys.exit(main())
 """
 

@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from littlehorse.web.dashboard.response import RequestError
-from littlehorse.web.dashboard.response_cache import (
+from littlehorse._web.dashboard.response import RequestError
+from littlehorse._web.dashboard.response_cache import (
     COST_FACTOR,
     SECONDS_MAX,
     SLOW_SECONDS_MAX,

@@ -13,11 +13,11 @@ from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
+from littlehorse._definitions.spec_extensions import NOW, is_resumable
 from littlehorse._operations.migrate.python.values import OUTPUT, Values, action_of, equal_values, failure_variables
 from littlehorse._operations.migrate.python.version import NodeKey, Version, started_thread
 from littlehorse._operations.migrate.step_matcher import StepMatcher, purpose_of
-from littlehorse.definitions.spec_extensions import NOW, is_resumable
-from littlehorse.runs.fallback.names import is_generated, is_internal, node_title
+from littlehorse._runs.fallback.names import is_generated, is_internal, node_title
 
 # A generated name, or that of a node, in the text form of a message. Their numbers change with other lines.
 _GENERATED = re.compile(r'(?<=variable_name: )"_[^"]*-[^"]*"|(?<=node_name: )"[^"]*"')

@@ -14,10 +14,10 @@ from typing import NamedTuple
 
 from google.protobuf.message import Message
 
+from littlehorse._definitions.spec_extensions import FUNCTION_TAG, cancel_by, stored_variable
 from littlehorse._operations.migrate.python.version import NodeKey, Version, started_thread
-from littlehorse.definitions.spec_extensions import FUNCTION_TAG, cancel_by, stored_variable
+from littlehorse._runs.fallback.names import is_generated, is_internal, without_internal_nodes
 from littlehorse.model import Node, VariableMutation, VariableMutationType
-from littlehorse.runs.fallback.names import is_generated, is_internal, without_internal_nodes
 
 _REFERENCE = re.compile(r'^ *(variable_name|node_name|lhs_name|thread_spec_name): "([^"]*)"$', re.MULTILINE)
 OUTPUT = "output of "

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, is_resumable
+from littlehorse._definitions.spec_extensions import ACTIVATION_NODE, is_resumable
+from littlehorse._runs.fallback.names import node_title
+from littlehorse._runs.step_order import nodes_in_order, steps_of
+from littlehorse._runs.story.program import Program
 from littlehorse.model import Node, WfSpec
-from littlehorse.runs._step_order import nodes_in_order, steps_of
-from littlehorse.runs.fallback.names import node_title
-from littlehorse.runs.story.program import Program
 
 # Name of the ThreadSpec, name of the node.
 NodeKey = tuple[str, str]

@@ -14,10 +14,10 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
-from littlehorse.cli.main import main
+from littlehorse._cli.main import main
+from littlehorse._connection.client_settings import API_HOST, API_PORT, program_defaults
+from littlehorse._connection.loopback import is_loopback
 from littlehorse.config import LHConfig
-from littlehorse.connection.client_settings import API_HOST, API_PORT, program_defaults
-from littlehorse.connection.loopback import is_loopback
 
 PROJECT = "littlehorse.django.project"
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import inspect
 from inspect import Parameter
 
-from littlehorse.definitions.calls import (
+from littlehorse._definitions.calls import (
     BINDING_ANNOTATION,
     BINDING_INPUT,
     ArgumentBinding,
@@ -19,6 +19,7 @@ from littlehorse.definitions.calls import (
     as_omitted,
     has_arguments,
 )
+from littlehorse._values.compiled import converter_for
 from littlehorse.durable.activation.boundaries import converting
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.plan import CallPlan
@@ -26,7 +27,6 @@ from littlehorse.durable.activation.worker_supplied import MissingVariable
 from littlehorse.durable.machine.operations import TASK, Call
 from littlehorse.durable.machine.scope import scope
 from littlehorse.model import VariableValue
-from littlehorse.values.compiled import converter_for
 
 Input = tuple[str, bytes, bool]
 """The name and the serialized value of an input, and whether it is masked."""

@@ -11,8 +11,8 @@ import copy
 import inspect
 from inspect import Parameter
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
-from littlehorse.definitions.calls import (
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationVariable
+from littlehorse._definitions.calls import (
     BINDING_ANNOTATION,
     BINDING_INPUT,
     OMITTED,
@@ -22,12 +22,12 @@ from littlehorse.definitions.calls import (
     is_omitted,
     null_selects_default,
 )
+from littlehorse._values.passing.differences import differences
 from littlehorse.durable.activation.boundaries import converting, read_value
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.tracking import mark_changed
-from littlehorse.values.passing.differences import differences
-from littlehorse.worker._compatibility.written_calls import written_call
+from littlehorse.worker.compatibility.written_calls import written_call
 
 
 def take_call_input(state: RunState, masks: Masks, written: ActivationVariable) -> bool:

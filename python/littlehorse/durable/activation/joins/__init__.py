@@ -16,7 +16,7 @@ from asyncio import FIRST_COMPLETED
 from collections import defaultdict
 from types import FunctionType, MethodType
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, Joins
+from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, Joins
 from littlehorse.durable.activation import steps
 from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.joins.each import ANNOUNCED_BYTES_MAX, Announcer, is_lane_in_call, is_of_library

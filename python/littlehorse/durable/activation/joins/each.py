@@ -11,7 +11,7 @@ import contextvars
 from collections.abc import Sequence
 from types import CodeType
 
-from littlehorse.connection.admin.workflow_activation_pb2 import Join
+from littlehorse._connection.admin.workflow_activation_pb2 import Join
 from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.requests import REQUESTS
 from littlehorse.durable.machine.frames import Frame

@@ -34,7 +34,11 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any, cast
 
-from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
+from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome
+from littlehorse._values.converter import json_text
+from littlehorse._values.notes.messages import data_of_message
+from littlehorse._values.notes.secrets import parts_at, secret_contents, with_masked_paths, with_stars
+from littlehorse._values.raised.writer import text_of
 from littlehorse.durable.activation.masks.fields import fields_read, partial_mask, without_columns
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.bundle import Bundle
@@ -45,10 +49,6 @@ from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.options import RESULT
 from littlehorse.durable.state import tracebacks
 from littlehorse.model import VariableValue
-from littlehorse.values.converter import json_text
-from littlehorse.values.notes.messages import data_of_message
-from littlehorse.values.notes.secrets import parts_at, secret_contents, with_masked_paths, with_stars
-from littlehorse.values.raised.writer import text_of
 from littlehorse.worker.calling.masked_texts import MASK
 
 MASKED_FAILURE = "_lh_is_masked"

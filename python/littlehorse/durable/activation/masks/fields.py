@@ -10,13 +10,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
+from littlehorse._values.classes import is_row_class
+from littlehorse._values.notes.messages import data_of_message
+from littlehorse._values.notes.records import objects_in
+from littlehorse._values.notes.secrets import ANY_KEY, STARS, secret_paths, with_masked_columns, with_stars
 from littlehorse.durable.format.flows import FIELD_SEPARATOR, INSIDE, Flows, Source
 from littlehorse.durable.format.notes import PartialMask
 from littlehorse.model import VariableValue
-from littlehorse.values.classes import is_row_class
-from littlehorse.values.notes.messages import data_of_message
-from littlehorse.values.notes.records import objects_in
-from littlehorse.values.notes.secrets import ANY_KEY, STARS, secret_paths, with_masked_columns, with_stars
 
 _PATHS_MAX = 64
 """Number of masked paths above which a value is masked as a whole, because each change of the run stores them."""

@@ -18,6 +18,7 @@ import inspect
 from functools import partial
 from types import FunctionType, ModuleType
 
+from littlehorse._text.forgotten_awaits import task_line
 from littlehorse.durable import primitives
 from littlehorse.durable.analysis.names import NamedFunction, own_nodes
 from littlehorse.durable.analysis.objects import is_mock
@@ -29,7 +30,6 @@ from littlehorse.durable.compiler.freezing.methods import ANY_METHOD
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
 from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.machine.statements import affects_process
-from littlehorse.text.forgotten_awaits import task_line
 
 CONTEXT_METHODS = ("__aenter__", "__aexit__")
 NOT_A_VARIABLE = "{} is not a variable of the workflow, so a run cannot change it: use a task"

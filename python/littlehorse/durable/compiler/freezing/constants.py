@@ -16,7 +16,9 @@ from dataclasses import replace
 from inspect import Parameter
 from types import BuiltinFunctionType, ModuleType
 
-from littlehorse.definitions.calls import PLAIN_CALLS, WORKER_DEFAULT, CallRules, null_selects_default
+from littlehorse._definitions.calls import PLAIN_CALLS, WORKER_DEFAULT, CallRules, null_selects_default
+from littlehorse._values.passing.annotations import plain_annotation
+from littlehorse._values.schemas.settings import stores_settings
 from littlehorse.durable.analysis.variables import CODE_CLASSES, Global, is_record_class, items_of
 from littlehorse.durable.compiler.freezing.classes import has_async_methods, is_async_function
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
@@ -31,8 +33,6 @@ from littlehorse.durable.state.instances import INSTANCE, MAPPED_MODEL, built_in
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable, Shape
 from littlehorse.durable.state.shapes.registered import REGISTERED
 from littlehorse.durable.state.table import Table
-from littlehorse.values.passing.annotations import plain_annotation
-from littlehorse.values.schemas.settings import stores_settings
 from littlehorse.worker.calling.traits import is_coroutine_function
 from littlehorse.worker.task_definition import input_name
 

@@ -23,7 +23,7 @@ from littlehorse.durable.analysis.variables import variable_at
 from littlehorse.durable.compiler.freezing import decorators
 from littlehorse.durable.compiler.freezing.checks import Checks
 from littlehorse.durable.compiler.freezing.constants import holds_coroutines
-from littlehorse.durable.compiler.freezing.settings._stored import path_of_options
+from littlehorse.durable.compiler.freezing.settings.stored import path_of_options
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, resolve
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.units import Entry

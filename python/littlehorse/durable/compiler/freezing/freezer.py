@@ -41,7 +41,8 @@ from collections.abc import Callable, Mapping
 from types import CodeType, FunctionType, ModuleType
 from typing import NamedTuple
 
-from littlehorse.definitions.spec_extensions import stable_module_name
+from littlehorse._definitions.spec_extensions import stable_module_name
+from littlehorse._values.schemas.settings import stores_settings
 from littlehorse.durable.analysis.origins import Origin
 from littlehorse.durable.analysis.sources import Module, Namespace, Project, attribute, globals_of
 from littlehorse.durable.analysis.trees import copied
@@ -52,9 +53,9 @@ from littlehorse.durable.compiler.freezing.lookup import CannotFreeze, Use
 from littlehorse.durable.compiler.freezing.methods import Methods
 from littlehorse.durable.compiler.freezing.references import References
 from littlehorse.durable.compiler.freezing.review import review
-from littlehorse.durable.compiler.freezing.settings._closures import trace_closure
-from littlehorse.durable.compiler.freezing.settings._stored import path_of_wrapper
+from littlehorse.durable.compiler.freezing.settings.closures import trace_closure
 from littlehorse.durable.compiler.freezing.settings.services import code_to_freeze, find_services
+from littlehorse.durable.compiler.freezing.settings.stored import path_of_wrapper
 from littlehorse.durable.compiler.freezing.shared_packages import shared_package_of
 from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTable
 from littlehorse.durable.compiler.freezing.units import (
@@ -82,7 +83,6 @@ from littlehorse.durable.format.units import (
 from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.policies import Policy, package_of, policy_of_wrapper
 from littlehorse.durable.state.table import runtime_name
-from littlehorse.values.schemas.settings import stores_settings
 
 _DEPTH_MAX = 8
 """Maximum depth of the recursion through definitions. Deeper ones are postponed, so that the stack suffices."""

@@ -19,7 +19,6 @@ import inspect
 from types import ModuleType
 from typing import NamedTuple
 
-from littlehorse.durable._mocks.replacements import task_behind, task_behind_fake
 from littlehorse.durable.analysis.names import (
     NamedFunction,
     bound_names,
@@ -41,6 +40,7 @@ from littlehorse.durable.definitions import DEFINITION_CLASSES, TaskMethod
 from littlehorse.durable.discovery import with_decorators
 from littlehorse.durable.format.units import Entry
 from littlehorse.durable.library.substitutes import substitute
+from littlehorse.durable.mocks.replacements import task_behind, task_behind_fake
 
 Import = ast.Import | ast.ImportFrom
 

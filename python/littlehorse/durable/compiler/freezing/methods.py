@@ -15,7 +15,7 @@ import ast
 from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple, cast
 
-from littlehorse.text.python_syntax import parse_module
+from littlehorse._text.python_syntax import parse_module
 
 ANY_METHOD = "*"
 """Stands for a method whose name the code computes, as with `getattr`. All methods are then frozen."""

@@ -21,20 +21,20 @@ import os
 from functools import partial
 from types import ModuleType
 
+from littlehorse._text.python_syntax import parse_expression
 from littlehorse.durable.analysis.names import Definition, Function, NamedFunction, is_lowered
 from littlehorse.durable.analysis.trees import NodeT, Replacement, children, path_of, walk, without_call
 from littlehorse.durable.analysis.variables import Global, is_unbound_proxy
-from littlehorse.durable.compiler.freezing._task_methods import tasks_behind
 from littlehorse.durable.compiler.freezing.checks import CONTEXT_METHODS, NOT_A_VARIABLE, needs_event_loop
 from littlehorse.durable.compiler.freezing.decorator_uses import DecoratorUses
 from littlehorse.durable.compiler.freezing.lookup import Binding, CannotFreeze, Import
 from littlehorse.durable.compiler.freezing.methods import DeferredMethod
+from littlehorse.durable.compiler.freezing.task_methods import tasks_behind
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, keep_annotation, resolve
 from littlehorse.durable.compiler.syntax.templates import expression
 from littlehorse.durable.format.units import Entry
 from littlehorse.durable.library._task_methods import is_task
 from littlehorse.durable.library.substitutes import substitute_with_timeout
-from littlehorse.text.python_syntax import parse_expression
 
 _READERS_OF_ANNOTATIONS = ("__annotations__", "annotation", "get_annotations", "get_type_hints", "return_annotation")
 

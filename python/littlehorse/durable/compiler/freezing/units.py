@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from types import CellType, FunctionType
 
+from littlehorse._text.stored_modules import stored_module
 from littlehorse.durable.analysis.names import Function, names_in
 from littlehorse.durable.analysis.origins import Origin, Origins
 from littlehorse.durable.analysis.sources import LIBRARY, Module, Namespace, Project, attribute
@@ -166,4 +167,4 @@ def import_paths(unit: Unit, project: Project, origins: Origins) -> Iterator[tup
             found = attribute(sys.modules.get(module), *path.split("."))
             is_same = found is value or (inspect.isroutine(found) and found == value)
             if is_same and not project.has_module(module):
-                yield module, path
+                yield stored_module(module), path

@@ -8,12 +8,12 @@ A run cannot tell where a text has come from, so the compiler lists for each val
 
 | File | Job |
 |---|---|
-| `_budget.py` | bounds the work, and falls back on coarser answers: begin there |
+| `budget.py` | bounds the work, and falls back on coarser answers: begin there |
 | `derivation.py` | interprets statements and expressions |
 | `derived_calls.py` | interprets calls |
 | `derived_values.py` | the abstract values on which both work |
 | `fields.py` | repeats the interpretation for single fields |
-| `_sources.py` | reads the sources from the result |
+| `sources.py` | reads the sources from the result |
 | `library_effects.py` | what a call of code that is not frozen may do |
 | `masked_sources.py` | the reverse direction: masks the operations from which a masked variable derives |
 """

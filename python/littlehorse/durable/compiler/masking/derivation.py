@@ -31,7 +31,8 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 
-from littlehorse.definitions.workflow_source import shown_path
+from littlehorse._definitions.workflow_source import shown_path
+from littlehorse._text.class_names import has_library_folder
 from littlehorse.durable.analysis.names import (
     Comprehension,
     Definition,
@@ -45,7 +46,6 @@ from littlehorse.durable.analysis.names import (
 from littlehorse.durable.analysis.trees import children, line_of, walk
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.masking._sources import SourceIndex
 from littlehorse.durable.compiler.masking.derived_calls import Calls
 from littlehorse.durable.compiler.masking.derived_values import (
     ANY,
@@ -57,12 +57,12 @@ from littlehorse.durable.compiler.masking.derived_values import (
     union,
 )
 from littlehorse.durable.compiler.masking.library_effects import effect_of_method
+from littlehorse.durable.compiler.masking.sources import SourceIndex
 from littlehorse.durable.compiler.spec.call_sites import CallSite
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_callee, static_value
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.flows import Flows, Source
 from littlehorse.durable.format.nodes import DEADLINE, SLEEP
-from littlehorse.text.class_names import has_library_folder
 
 _DISPLAYS = (ast.List, ast.Set, ast.Dict, ast.ListComp, ast.SetComp, ast.DictComp)
 

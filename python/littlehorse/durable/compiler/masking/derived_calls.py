@@ -23,6 +23,7 @@ from collections.abc import Hashable, Mapping
 from types import FunctionType
 from typing import NamedTuple
 
+from littlehorse._values.classes import is_record_type
 from littlehorse.durable.analysis.names import Function, body_of, local_names, parameter_names, yields
 from littlehorse.durable.analysis.trees import last_name
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
@@ -43,7 +44,6 @@ from littlehorse.durable.compiler.spec.call_sites import CallSite
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition
 from littlehorse.durable.format.flows import Source
 from littlehorse.durable.format.units import UNIT_PREFIX
-from littlehorse.values.classes import is_record_type
 
 _CHAIN_START = 2
 """Number of calls, counted from the workflow function, by which two chains are told apart, besides their last call."""

@@ -23,11 +23,11 @@ from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
 from functools import cached_property
 
+from littlehorse._values.classes import is_record_type
 from littlehorse.durable.analysis.names import Function
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.flows import Source
-from littlehorse.values.classes import is_record_type
 
 ANY = "*"
 """The key of an argument whose position is unknown, and of the parts that any attribute may give."""

@@ -18,10 +18,11 @@ import ast
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from littlehorse.definitions.spec_extensions import MASKED
+from littlehorse._definitions.spec_extensions import MASKED
+from littlehorse._values.notes.annotations import has_secrets
 from littlehorse.durable.analysis.names import own_nodes
 from littlehorse.durable.compiler.lowering.blocks import Blocks
-from littlehorse.durable.compiler.masking._budget import Derivation
+from littlehorse.durable.compiler.masking.budget import Derivation
 from littlehorse.durable.compiler.spec.graph import Graph, Step
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.compiler.syntax.templates import expression
@@ -29,7 +30,6 @@ from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format.flows import Flows, Source
 from littlehorse.durable.format.nodes import ASK, HANDLE, RECEIVE, TASK
 from littlehorse.durable.options import RESULT
-from littlehorse.values.notes.annotations import has_secrets
 
 _EVENTS = (RECEIVE, HANDLE)
 

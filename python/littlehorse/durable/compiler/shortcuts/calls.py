@@ -22,8 +22,11 @@ from inspect import Parameter
 from types import NoneType
 from typing import NamedTuple, get_origin
 
-from littlehorse.definitions.calls import BINDING_INPUT
-from littlehorse.definitions.spec_extensions import NOW
+from littlehorse._definitions.calls import BINDING_INPUT
+from littlehorse._definitions.spec_extensions import NOW
+from littlehorse._values.converter.json_values import is_pydantic_model
+from littlehorse._values.converter.reflection import field_annotations
+from littlehorse._values.notes.annotations import has_aliases
 from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE, is_json, plain
 from littlehorse.durable.compiler.shortcuts.conversions import Conversions
@@ -54,9 +57,6 @@ from littlehorse.durable.primitives import ask_signed
 from littlehorse.durable.values.assignments import argument_binding
 from littlehorse.durable.values.user_tasks import user_task_node
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
-from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.converter.reflection import field_annotations
-from littlehorse.values.notes.annotations import has_aliases
 from littlehorse.worker.task_definition import input_name
 
 _SECONDS_MAX = 1e10

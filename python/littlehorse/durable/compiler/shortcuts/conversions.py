@@ -18,6 +18,9 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Literal, get_args, get_origin
 
+from littlehorse._values.converter import codec_for
+from littlehorse._values.converter.reflection import members_of
+from littlehorse._values.converter.unions import WRAPPER
 from littlehorse.durable.compiler.shortcuts.annotations import (
     UNKNOWN_SCALAR,
     UNKNOWN_TYPE,
@@ -41,9 +44,6 @@ from littlehorse.durable.compiler.shortcuts.terms import (
 )
 from littlehorse.durable.compiler.shortcuts.values import SHARED, Origin, Value
 from littlehorse.durable.compiler.spec.annotations import Annotation
-from littlehorse.values.converter import codec_for
-from littlehorse.values.converter.reflection import members_of
-from littlehorse.values.converter.unions import WRAPPER
 
 _INT_MAX = 2**63 - 1
 

@@ -14,7 +14,7 @@ import ast
 import contextlib
 from collections.abc import Set
 
-from littlehorse.definitions.calls import BINDING_INPUT
+from littlehorse._definitions.calls import BINDING_INPUT
 from littlehorse.durable.analysis.names import names_in
 from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.constants import call_rules

@@ -18,7 +18,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from littlehorse.definitions import spec_extensions as names
+from littlehorse._definitions import spec_extensions as names
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.shortcuts.annotations import Opaque
 from littlehorse.durable.compiler.shortcuts.calls import Arrival

@@ -28,6 +28,11 @@ from decimal import Decimal
 from types import GenericAlias
 from typing import get_args, get_origin
 
+from littlehorse._values.classes import has_declared_fields
+from littlehorse._values.converter.json_values import is_pydantic_model, to_json_value
+from littlehorse._values.converter.reflection import field_annotations
+from littlehorse._values.schemas import is_default_left_to_reader
+from littlehorse._values.schemas.settings import stores_settings
 from littlehorse.durable.compiler.shortcuts import exceptions
 from littlehorse.durable.compiler.shortcuts.annotations import (
     TEXTS,
@@ -58,11 +63,6 @@ from littlehorse.durable.compiler.shortcuts.terms import (
 from littlehorse.durable.compiler.shortcuts.values import CONTAINING, SHARED, Value, built, common_annotation
 from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
-from littlehorse.values.classes import has_declared_fields
-from littlehorse.values.converter.json_values import is_pydantic_model, to_json_value
-from littlehorse.values.converter.reflection import field_annotations
-from littlehorse.values.schemas import is_default_left_to_reader
-from littlehorse.values.schemas.settings import stores_settings
 
 _ARITHMETIC: dict[type, str] = {
     ast.Add: "add", ast.Sub: "sub", ast.Mult: "mul", ast.Div: "truediv", ast.FloorDiv: "floordiv", ast.Mod: "mod",

@@ -19,7 +19,7 @@ from functools import partial
 from types import GenericAlias, NoneType
 from typing import get_origin
 
-from littlehorse.definitions.spec_extensions import AT_ONCE, AWAITED, INDEX_VARIABLE
+from littlehorse._definitions.spec_extensions import AT_ONCE, AWAITED, INDEX_VARIABLE
 from littlehorse.durable import primitives
 from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.shortcuts import calls

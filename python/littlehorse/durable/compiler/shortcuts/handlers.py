@@ -21,7 +21,7 @@ import ast
 import json
 from typing import NamedTuple, Self
 
-from littlehorse.definitions.spec_extensions import ACTION_VARIABLE, CANCELLING, OPERAND_VARIABLE
+from littlehorse._definitions.spec_extensions import ACTION_VARIABLE, CANCELLING, OPERAND_VARIABLE
 from littlehorse.durable.compiler.shortcuts import exceptions
 from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE
 from littlehorse.durable.compiler.shortcuts.paths import Path

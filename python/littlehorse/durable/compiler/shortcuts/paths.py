@@ -26,7 +26,9 @@ import operator
 from types import GenericAlias, NoneType
 from typing import NamedTuple, Self, get_args, get_origin
 
-from littlehorse.definitions.spec_extensions import ERROR_VARIABLE
+from littlehorse._definitions.spec_extensions import ERROR_VARIABLE
+from littlehorse._values.converter.json_values import is_pydantic_model
+from littlehorse._values.converter.reflection import field_annotations
 from littlehorse.durable.compiler.shortcuts.annotations import (
     UNKNOWN_SCALAR,
     UNKNOWN_TYPE,
@@ -41,8 +43,6 @@ from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, cons
 from littlehorse.durable.compiler.shortcuts.values import CONTAINING, NO_VALUE, SHARED, Loop, Value
 from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.syntax.resolution import static_callee
-from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.converter.reflection import field_annotations
 
 
 def indexed(items: Value) -> Term:

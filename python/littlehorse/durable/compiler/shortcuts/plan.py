@@ -29,7 +29,15 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from types import NoneType
 
-from littlehorse.definitions.spec_extensions import AWAITED, CANCELLING, EXCEPTION, GUARDED, RAISE, RETURN_NODE, TIMEOUT
+from littlehorse._definitions.spec_extensions import (
+    AWAITED,
+    CANCELLING,
+    EXCEPTION,
+    GUARDED,
+    RAISE,
+    RETURN_NODE,
+    TIMEOUT,
+)
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.shortcuts import calls, exceptions
 from littlehorse.durable.compiler.shortcuts.calls import Arrival

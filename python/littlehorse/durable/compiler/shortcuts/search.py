@@ -20,7 +20,8 @@ from functools import partial
 from types import NoneType
 from typing import NamedTuple
 
-from littlehorse.definitions.spec_extensions import CANCELLING, EXCEPTION, GUARDED
+from littlehorse._definitions.spec_extensions import CANCELLING, EXCEPTION, GUARDED
+from littlehorse._values.classes import is_installed
 from littlehorse.durable.analysis.names import NamedFunction, bound_names
 from littlehorse.durable.compiler import shortcuts
 from littlehorse.durable.compiler.freezing.constants import call_rules, compiled_application
@@ -50,7 +51,6 @@ from littlehorse.durable.compiler.syntax.templates import statements
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.format.nodes import ASK, CHILD, RECEIVE
 from littlehorse.durable.format.shortcuts import StoredPoint, StoredShortcuts
-from littlehorse.values.classes import is_installed
 
 
 class NeedsWorker(Exception):

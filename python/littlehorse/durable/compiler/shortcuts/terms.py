@@ -14,10 +14,10 @@ from collections.abc import Iterator, Sequence
 from types import NoneType
 from typing import NamedTuple
 
+from littlehorse._values.converter.type_hints import to_typed_value
 from littlehorse.durable.values.assignments import call, literal
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableAssignment, VariableType, VariableValue
-from littlehorse.values.converter.type_hints import to_typed_value
 
 SCALARS = (NoneType, bool, int, float, str)
 

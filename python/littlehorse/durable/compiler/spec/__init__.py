@@ -11,11 +11,11 @@ so that the server can execute and show it, and a variable for each local of the
 | `interfaces.py` | defines the events and forms, and collects the schemas |
 | `signatures.py` | refuses parameters and results that cannot be passed |
 | `variables.py`, `guessed_types.py` | declare the variables, with the types that the source shows |
-| `_shown_names.py` | reads and checks the names in the `shows=` of signed forms |
+| `shown_names.py` | reads and checks the names in the `shows=` of signed forms |
 | `searchable_fields.py` | declares the indexes of searchable fields of records |
 | `annotations.py` | evaluates the annotations in the source |
 | `masked_defaults.py` | hides the defaults of masked parameters |
 | `source_map.py` | says which line each node stands for |
-| `mistakes.py`, `_undeployed.py` | find code that is certain to fail, such as a forgotten `await` |
-| `_untyped_events.py` | lets a `receive` without an annotation return the content of its event |
+| `mistakes.py`, `undeployed.py` | find code that is certain to fail, such as a forgotten `await` |
+| `untyped_events.py` | lets a `receive` without an annotation return the content of its event |
 """

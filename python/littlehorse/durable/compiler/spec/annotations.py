@@ -10,17 +10,17 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
+from littlehorse._text.python_syntax import parse_expression
+from littlehorse._values.converter import UnsupportedAnnotation
+from littlehorse._values.passing.annotations import type_of
+from littlehorse._values.passing.losses import Unstorable
+from littlehorse._values.passing.types import Type
 from littlehorse.durable.analysis.names import NamedFunction, own_nodes
 from littlehorse.durable.analysis.trees import children, walk
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, is_resolved, static_value
 from littlehorse.durable.format.outlines import Outline, outline_of
-from littlehorse.text.python_syntax import parse_expression
-from littlehorse.values.converter import UnsupportedAnnotation
-from littlehorse.values.passing.annotations import type_of
-from littlehorse.values.passing.losses import Unstorable
-from littlehorse.values.passing.types import Type
 
 Annotation = object
 """A class, or a form of `typing` such as `list[Item] | None`."""

@@ -23,14 +23,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse._text.definition_names import event_name
 from littlehorse.durable import primitives
 from littlehorse.durable.analysis.names import NamedFunction, defaults_of, parameter_names, targets_of
 from littlehorse.durable.analysis.trees import Transformer, children, last_name, walk
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
-from littlehorse.durable.compiler.spec import _shown_names
+from littlehorse.durable.compiler.spec import shown_names
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_callee, static_value
 from littlehorse.durable.compiler.syntax.templates import expression
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition, TaskDefinition, WorkflowDefinition
@@ -50,7 +51,6 @@ from littlehorse.durable.format.nodes import (
     WAIT,
     NodeKind,
 )
-from littlehorse.text.definition_names import event_name
 
 Target = AnyDefinition | str | type | None
 """What a node executes: a task or a workflow, the name of an event, or a form."""
@@ -176,7 +176,7 @@ class CallSites:
             return
         try:
             targets = self._targets(call, kind, position.function)
-            shows = _shown_names.shown_names(call) if callee is primitives.ask_signed else ()
+            shows = shown_names.shown_names(call) if callee is primitives.ask_signed else ()
         except (_InvalidTarget, ValueError) as error:
             self._table.refuse(str(error), position.unit, call.lineno)
             return
@@ -298,7 +298,7 @@ class Numbering(Transformer):
         if any(name != encoded for name, encoded in on_server.items()):
             node.args[0] = expression(f"{on_server!r}[V]", node, V=node.args[0])
         if static_callee(node) is primitives.ask_signed:
-            node.keywords = [keyword for keyword in node.keywords if keyword.arg != _shown_names.KEYWORD]
+            node.keywords = [keyword for keyword in node.keywords if keyword.arg != shown_names.KEYWORD]
         node.keywords.append(ast.keyword("_place_", expression(str(call_site.number), node)))
         return node
 

@@ -19,7 +19,7 @@ import asyncio
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from littlehorse.definitions.spec_extensions import END_NODE, RAISE, RETURN_NODE
+from littlehorse._definitions.spec_extensions import END_NODE, RAISE, RETURN_NODE
 from littlehorse.durable.analysis.names import Comprehension, NamedFunction, suspends
 from littlehorse.durable.analysis.trees import children, last_name, walk
 from littlehorse.durable.compiler.spec.call_sites import CallSite, CallSites

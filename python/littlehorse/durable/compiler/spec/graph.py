@@ -3,7 +3,7 @@
     0-entrypoint-ENTRYPOINT    1-charge-TASK    2-sleep-SLEEP    ...    @return    @end    @raise    @activation
 
 In the contract, edges decide which node comes next. In a Python workflow an activation decides, so the contract's
-messages get additional meanings, which `definitions/spec_extensions.py` defines:
+messages get additional meanings, which `_definitions/spec_extensions.py` defines:
 
 * The arguments of a node are `UNSET`, because an activation supplies them.
 * The *marks* of a node are failure handlers with reserved names, which serve as flags.
@@ -19,8 +19,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from types import NoneType
 
-from littlehorse.definitions import spec_extensions as names
-from littlehorse.definitions.calls import BINDING_INPUT, PLAIN_CALLS, USUAL_BINDING
+from littlehorse._definitions import spec_extensions as names
+from littlehorse._definitions.calls import BINDING_INPUT, PLAIN_CALLS, USUAL_BINDING
 from littlehorse.durable.compat import task_of_workflow
 from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.spec.call_sites import CallSite, Target

@@ -17,11 +17,11 @@ from datetime import date, timedelta
 from decimal import Decimal
 from typing import get_args, get_origin
 
+from littlehorse._values.converter.reflection import field_annotations, members_of
 from littlehorse.durable.analysis.names import NamedFunction, own_nodes, targets_of
 from littlehorse.durable.analysis.trees import children
 from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
-from littlehorse.values.converter.reflection import field_annotations, members_of
 
 _Types = Mapping[str, Annotation]
 

@@ -8,7 +8,17 @@ import inspect
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse._values.converter import UnsupportedAnnotation
+from littlehorse._values.converter.json_schema import Schema
+from littlehorse._values.converter.json_values import is_pydantic_model
+from littlehorse._values.notes.annotations import full_codec_for
+from littlehorse._values.notes.secrets import Path
+from littlehorse._values.passing.contents import form_name
+from littlehorse._values.passing.masked_fields import masked_paths
+from littlehorse._values.passing.types import Kind
+from littlehorse._values.readers.schema_values import field_type, json_types
+from littlehorse._values.schemas import any_schema, attributes_of_structs, function_schemas, record_schema_of, schema_of
 from littlehorse.durable.analysis.names import NamedFunction
 from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.constants import call_rules
@@ -30,16 +40,6 @@ from littlehorse.model import (
     PutWorkflowEventDefRequest,
     VariableType,
 )
-from littlehorse.values.converter import UnsupportedAnnotation
-from littlehorse.values.converter.json_schema import Schema
-from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.notes.annotations import full_codec_for
-from littlehorse.values.notes.secrets import Path
-from littlehorse.values.passing.contents import form_name
-from littlehorse.values.passing.masked_fields import masked_paths
-from littlehorse.values.passing.types import Kind
-from littlehorse.values.readers.schema_values import field_type, json_types
-from littlehorse.values.schemas import any_schema, attributes_of_structs, function_schemas, record_schema_of, schema_of
 from littlehorse.worker.task_definition import input_name
 
 DefinitionRequest = PutExternalEventDefRequest | PutWorkflowEventDefRequest | PutUserTaskDefRequest

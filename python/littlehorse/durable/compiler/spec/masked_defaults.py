@@ -12,11 +12,11 @@ from __future__ import annotations
 import ast
 import inspect
 
+from littlehorse._text.python_syntax import parse_module
 from littlehorse.durable.analysis.names import defaults_of
 from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.definitions import AnyDefinition
-from littlehorse.text.python_syntax import parse_module
 
 _FIRST_LINE = 2
 """The number that `_defaults_in` gives the first line of a text."""

@@ -6,6 +6,7 @@ import ast
 import inspect
 from collections.abc import Iterator, Mapping
 
+from littlehorse._text.forgotten_awaits import explanation, unawaited_calls
 from littlehorse.durable.analysis.names import NamedFunction
 from littlehorse.durable.analysis.trees import line_of, walk, without_call
 from littlehorse.durable.compiler.freezing.checks import has_await
@@ -15,7 +16,6 @@ from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition, external_task, task, workflow
 from littlehorse.durable.external_workflows import external_workflow
 from littlehorse.durable.machine.statements import belongs_to_thread
-from littlehorse.text.forgotten_awaits import explanation, unawaited_calls
 
 _KNOWN_CLASSES = frozenset("""
     Add And AnnAssign Assert Assign AsyncFor AsyncFunctionDef AsyncWith Attribute AugAssign Await BinOp BitAnd BitOr

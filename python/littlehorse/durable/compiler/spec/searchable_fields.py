@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from littlehorse._values.readers.schema_values import field_name, field_type, json_types
+from littlehorse._values.schemas import schema_of
+from littlehorse._values.schemas.fields import field_schemas, without_lists
 from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
 from littlehorse.model import JsonIndex, ThreadVarDef, VariableType
-from littlehorse.values.readers.schema_values import field_name, field_type, json_types
-from littlehorse.values.schemas import schema_of
-from littlehorse.values.schemas.fields import field_schemas, without_lists
 
 _CONTAINERS = (VariableType.JSON_OBJ, VariableType.JSON_ARR)
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
+from littlehorse._values.converter import UnsupportedAnnotation
+from littlehorse._values.notes.annotations import full_codec_for
 from littlehorse.durable.compiler.refusal import Location, Refusals
 from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.definitions import AnyDefinition
-from littlehorse.values.converter import UnsupportedAnnotation
-from littlehorse.values.notes.annotations import full_codec_for
 
 
 def require_type(annotation: Annotation, what: str, location: Location, refusals: Refusals) -> bool:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import ast
 from collections.abc import Mapping, Sequence
 
-from littlehorse.connection.admin.admin_pb2 import SourceNode, WfSpecSource
-from littlehorse.definitions.spec_extensions import PYTHON_RULES
-from littlehorse.definitions.workflow_source import shown_path
+from littlehorse._connection.admin.admin_pb2 import SourceNode, WfSpecSource
+from littlehorse._definitions.spec_extensions import PYTHON_RULES
+from littlehorse._definitions.workflow_source import shown_path
 from littlehorse.durable.analysis.names import Definition, NamedFunction, first_line
 from littlehorse.durable.analysis.trees import line_of
 from littlehorse.durable.compiler.freezing.units import Unit

@@ -19,7 +19,12 @@ import ast
 import inspect
 from types import NoneType
 
-from littlehorse.definitions.calls import CallRules, as_omitted
+from littlehorse._definitions.calls import CallRules, as_omitted
+from littlehorse._values.notes.annotations import declared_type
+from littlehorse._values.passing.annotations import is_optional
+from littlehorse._values.passing.conditions import is_field_info
+from littlehorse._values.passing.sending import workflow_default
+from littlehorse._values.passing.types import Kind
 from littlehorse.durable.analysis.names import NamedFunction, local_names, own_nodes, targets_of
 from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.units import Unit
@@ -30,11 +35,6 @@ from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_calle
 from littlehorse.durable.definitions import DEFINITION_CLASSES, TaskDefinition
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import ThreadVarDef, VariableType, WfRunVariableAccessLevel
-from littlehorse.values.notes.annotations import declared_type
-from littlehorse.values.passing.annotations import is_optional
-from littlehorse.values.passing.conditions import is_field_info
-from littlehorse.values.passing.sending import workflow_default
-from littlehorse.values.passing.types import Kind
 from littlehorse.worker.task_definition import input_name
 
 SCALAR_TYPES = {

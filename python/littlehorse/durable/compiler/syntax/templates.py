@@ -15,8 +15,8 @@ import functools
 from collections.abc import Mapping, Sequence
 from typing import cast
 
+from littlehorse._text.python_syntax import parse_module
 from littlehorse.durable.analysis.trees import FIELDS
-from littlehorse.text.python_syntax import parse_module
 
 Filling = ast.AST | Sequence[ast.stmt] | str | None
 """What takes the place of a name. None is for a hole that a template does not have."""

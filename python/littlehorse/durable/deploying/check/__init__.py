@@ -14,15 +14,15 @@ each version expects with what the new program provides.
 | `removals.py` | finds the functions that have left an application, and are still needed |
 | `boundaries.py` | compares the schemas of tasks, children, events, forms and schedules |
 | `exceptions.py` | compares the exceptions of functions with those that other applications catch |
-| `_task_bodies.py` | finds what a task does although only a workflow can |
+| `task_bodies.py` | finds what a task does although only a workflow can |
 | `shared_events.py` | finds the events that several applications receive by a key |
 | `deadlocks.py` | finds the limits that a workflow shares with a child that it awaits |
 | `task_defs.py` | compares the tasks with their TaskDefs |
 | `frozen_code.py` | finds whether the new workers can execute the stored code of a version |
 | `names.py` | looks for what frozen code takes from a worker's program by name |
-| `_worker_supplied_data.py` | finds edits of the data that open runs read from their worker |
-| `_new_encodings.py` | names the files and times that a new version reads in another way |
-| `_retention.py` | finds the stored runs that a new version keeps for longer |
+| `worker_supplied_data.py` | finds edits of the data that open runs read from their worker |
+| `new_encodings.py` | names the files and times that a new version reads in another way |
+| `retention.py` | finds the stored runs that a new version keeps for longer |
 | `defaults.py` | finds the new fields that a task never sets |
 | `arguments.py` | finds the parameters that a version never passes |
 | `passed_tasks.py` | finds the tasks that the open runs of a version will not call again |

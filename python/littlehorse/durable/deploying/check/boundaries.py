@@ -14,18 +14,18 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
-from littlehorse.definitions.compatibility import call_problems
-from littlehorse.definitions.spec_extensions import DETACHED, RENEWING, SENDING
+from littlehorse._definitions.compatibility import call_problems
+from littlehorse._definitions.spec_extensions import DETACHED, RENEWING, SENDING
+from littlehorse._runs.versions import Version
+from littlehorse._values.converter.json_schema import ALIASES, OWN_DEFAULTS, Schema
+from littlehorse._values.schemas.comparison import Difference, Kind, differences
 from littlehorse.durable.deploying.check.defaults import Path
 from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem
 from littlehorse.model import Node, PutWfSpecRequest, TaskDef, WfSpec
-from littlehorse.runs.versions import Version
-from littlehorse.values.converter.json_schema import ALIASES, OWN_DEFAULTS, Schema
-from littlehorse.values.schemas.comparison import Difference, Kind, differences
-from littlehorse.worker._compatibility.expected_schemas import is_optional_parameter, result_differences
+from littlehorse.worker.compatibility.expected_schemas import is_optional_parameter, result_differences
 
 Schemas = Mapping[str, Any]
-"""The JSON Schemas of a task or a workflow, as `definitions/spec_schemas.py` describes them."""
+"""The JSON Schemas of a task or a workflow, as `_definitions/spec_schemas.py` describes them."""
 
 Defaulted = dict[str, str]
 """The new fields that a run does not send, so that they get their defaults, each with the name of its reader."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 from typing import TYPE_CHECKING
 
-from littlehorse.connection.admin.definition_owners_pb2 import WorkflowCalls
-from littlehorse.connection.admin.owners import Owners, latest_calls
-from littlehorse.connection.reads import Call, find
-from littlehorse.definitions.spec_schemas import external_children, schemas_of, task_of_jobs
+from littlehorse._connection.admin.definition_owners_pb2 import WorkflowCalls
+from littlehorse._connection.admin.owners import Owners, latest_calls
+from littlehorse._connection.reads import Call, find
+from littlehorse._definitions.spec_schemas import external_children, schemas_of, task_of_jobs
 from littlehorse.durable.deploying.check import boundaries
 from littlehorse.durable.deploying.check.shared_events import new_receivers
 from littlehorse.model import WfSpec

@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from littlehorse.connection.reads import PERMISSION_DENIED, Call, find
-from littlehorse.definitions.compatibility import breaks_callers, unadapted
-from littlehorse.definitions.spec_schemas import external_children, schemas_of
+from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
+from littlehorse._definitions.compatibility import breaks_callers, unadapted
+from littlehorse._definitions.spec_schemas import external_children, schemas_of
+from littlehorse._runs.versions import Version
+from littlehorse._values.schemas.comparison import Kind, differences
 from littlehorse.durable.deploying.check import boundaries
 from littlehorse.durable.deploying.check.boundaries import Defaulted, Schemas
 from littlehorse.durable.deploying.check.findings import Problem
 from littlehorse.model import WfSpec, WfSpecId
-from littlehorse.runs.versions import Version
-from littlehorse.values.schemas.comparison import Kind, differences
 
 
 class ChildResults:

@@ -20,24 +20,25 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import grpc
 
-from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.reads import find
-from littlehorse.definitions.calls import BINDING_INPUT
-from littlehorse.definitions.compatibility import breaks_callers
-from littlehorse.definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES, is_resumable, needs_worker
-from littlehorse.definitions.spec_schemas import (
+from littlehorse._connection.admin.client import calls_on
+from littlehorse._connection.reads import find
+from littlehorse._definitions.calls import BINDING_INPUT
+from littlehorse._definitions.compatibility import breaks_callers
+from littlehorse._definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES, is_resumable, needs_worker
+from littlehorse._definitions.spec_schemas import (
     external_children,
     has_present_rules,
     inputs_schema_of,
     schemas_of,
     takes_expected_result,
 )
+from littlehorse._runs.fallback.names import is_job_workflow
+from littlehorse._runs.versions import Version, VersionsInUse
+from littlehorse._values.schemas import function_schemas
+from littlehorse._values.schemas.comparison import Difference, differences
+from littlehorse.config import LHConfig
 from littlehorse.durable.deploying import CALL_SECONDS
-from littlehorse.durable.deploying._stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.check import boundaries
-from littlehorse.durable.deploying.check._new_encodings import changed_deps, changed_encodings, changed_rules
-from littlehorse.durable.deploying.check._retention import extended_runs
 from littlehorse.durable.deploying.check.arguments import may_pass
 from littlehorse.durable.deploying.check.boundaries import Defaulted, Schemas
 from littlehorse.durable.deploying.check.callers import latest_callers
@@ -47,12 +48,15 @@ from littlehorse.durable.deploying.check.exceptions import Raised, exception_cha
 from littlehorse.durable.deploying.check.findings import BreakingChange, Findings, Problem
 from littlehorse.durable.deploying.check.frozen_code import CodeCheck
 from littlehorse.durable.deploying.check.names import ProgramNames, has_left_module
+from littlehorse.durable.deploying.check.new_encodings import changed_deps, changed_encodings, changed_rules
 from littlehorse.durable.deploying.check.passed_tasks import remaining_calls
 from littlehorse.durable.deploying.check.removals import RemovalCheck
+from littlehorse.durable.deploying.check.retention import extended_runs
 from littlehorse.durable.deploying.check.shared_events import check_receivers, new_receivers
 from littlehorse.durable.deploying.check.task_defs import TaskDefCheck
 from littlehorse.durable.deploying.plan import Plan
 from littlehorse.durable.deploying.stored_code import has_source
+from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.task_schemas import function_id, keeps_text_bytes
 from littlehorse.model import (
     ExternalEventDefId,
@@ -64,10 +68,6 @@ from littlehorse.model import (
     TaskDefId,
     WfSpec,
 )
-from littlehorse.runs.fallback.names import is_job_workflow
-from littlehorse.runs.versions import Version, VersionsInUse
-from littlehorse.values.schemas import function_schemas
-from littlehorse.values.schemas.comparison import Difference, differences
 
 if TYPE_CHECKING:
     from littlehorse.durable.deploying.deployment import Deployment

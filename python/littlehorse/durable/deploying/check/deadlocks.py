@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from littlehorse.connection.admin.admin_pb2 import Limit
-from littlehorse.connection.reads import PERMISSION_DENIED, Call, find
-from littlehorse.definitions.limit_numbers import subjects_of
+from littlehorse._connection.admin.admin_pb2 import Limit
+from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
+from littlehorse._definitions.limit_numbers import subjects_of
 from littlehorse.durable.deploying.check.boundaries import awaited_children
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 

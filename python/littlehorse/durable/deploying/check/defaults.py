@@ -23,12 +23,12 @@ import json
 from collections.abc import Collection, Iterable
 from types import FunctionType
 
+from littlehorse._values.converter.json_schema import OWN_DEFAULTS, UNCHECKED, Schema
+from littlehorse._values.schemas import record_schema_of
 from littlehorse.durable.analysis.names import Function
 from littlehorse.durable.analysis.sources import Project, attribute
 from littlehorse.durable.analysis.trees import path_of
 from littlehorse.durable.definitions import AnyTask
-from littlehorse.values.converter.json_schema import OWN_DEFAULTS, UNCHECKED, Schema
-from littlehorse.values.schemas import record_schema_of
 
 Path = tuple[str, ...]
 """The path to a field. Its steps are field names, tuple indexes and ANY_ITEM."""

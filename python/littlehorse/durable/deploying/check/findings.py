@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from littlehorse.runs.versions import Version
+from littlehorse._runs.versions import Version
 
 OF_LOST_FIELD = (
     "The task may set that field. Deploy the field first, move the open runs with --migrate, and let the task set it "

@@ -11,20 +11,20 @@ from collections.abc import Iterator, Mapping
 
 import grpc
 
+from littlehorse._connection.admin.client import calls_on
+from littlehorse._connection.client_settings import CODE_KEY
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse._definitions.spec_extensions import activation_header, is_resumable, needs_worker
+from littlehorse._runs.versions import Version
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.client_settings import CODE_KEY
-from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
-from littlehorse.definitions.spec_extensions import activation_header, is_resumable, needs_worker
 from littlehorse.durable.deploying import CALL_SECONDS
-from littlehorse.durable.deploying.check._worker_supplied_data import edits_of_worker_supplied_data
 from littlehorse.durable.deploying.check.findings import BreakingChange, Findings, Problem
 from littlehorse.durable.deploying.check.names import ProgramNames
+from littlehorse.durable.deploying.check.worker_supplied_data import edits_of_worker_supplied_data
 from littlehorse.durable.deploying.stored_code import ExpectedWorkers
 from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.model import WfSpec
-from littlehorse.runs.versions import Version
 
 _log = logging.getLogger("littlehorse.workflow")
 

@@ -20,8 +20,9 @@ from functools import cached_property
 from itertools import chain
 from typing import cast
 
-from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names, stable_module_name
-from littlehorse.durable._services.copies import attributes_in
+from littlehorse._definitions.spec_extensions import class_name, class_names, other_class_names, stable_module_name
+from littlehorse._values.classes import former_names, is_record_type
+from littlehorse._values.raised.writer import attributes_of
 from littlehorse.durable.activation.worker_supplied import (
     is_settings_class,
     needed_settings,
@@ -36,8 +37,7 @@ from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
 from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem
 from littlehorse.durable.format.bundle import LIBRARY_FILE, RELIED_ON, WORKER_SUPPLIED_PARAMETERS, Bundle, ReliedOn
 from littlehorse.durable.format.units import WorkerSuppliedUnit, unit_entry, unit_index
-from littlehorse.values.classes import former_names, is_record_type
-from littlehorse.values.raised.writer import attributes_of
+from littlehorse.durable.services.copies import attributes_in
 
 _words_of_library: dict[tuple[str, str], set[str]] = {}
 """The names in the definitions of `library/`, by their modules and qualified names."""
@@ -145,7 +145,7 @@ def record_worker_supplied(bundle: Bundle, package: str) -> None:
     """Records the parameters of the worker-supplied functions and classes that a workflow may call.
 
     It also records the attributes that the workflow may read from its *services*: the worker-supplied objects whose
-    methods it awaits (`durable/_services/copies.py`).
+    methods it awaits (`durable/services/copies.py`).
     """
     project = Project(package)
     parameters = {}

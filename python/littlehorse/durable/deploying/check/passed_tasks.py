@@ -13,11 +13,11 @@ from __future__ import annotations
 
 import ast
 
+from littlehorse._runs.versions import Version
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.nodes import CHILD, TASK
 from littlehorse.durable.migration import versions
 from littlehorse.durable.migration.blocks import Blocks
-from littlehorse.runs.versions import Version
 
 
 def remaining_calls(version: Version, bundle: Bundle) -> set[str] | None:

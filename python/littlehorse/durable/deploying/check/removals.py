@@ -9,8 +9,9 @@ import sys
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
+from littlehorse._definitions.spec_extensions import is_resumable, needs_worker
+from littlehorse._runs.versions import Version
 from littlehorse.config import LHConfig
-from littlehorse.definitions.spec_extensions import is_resumable, needs_worker
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.check.findings import Problem
 from littlehorse.durable.deploying.check.frozen_code import CodeCheck
@@ -19,7 +20,6 @@ from littlehorse.durable.deploying.declarers import is_own_module, kind_of
 from littlehorse.durable.deploying.plan import Plan
 from littlehorse.durable.deploying.task_schemas import stored_schemas
 from littlehorse.durable.discovery import module_level_definitions
-from littlehorse.runs.versions import Version
 
 if TYPE_CHECKING:
     from littlehorse.durable.deploying.deployment import Deployment

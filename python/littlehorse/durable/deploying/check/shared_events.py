@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from littlehorse.connection.admin.owners import Owners
-from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse._connection.admin.owners import Owners
+from littlehorse._definitions.spec_schemas import schemas_of
+from littlehorse._values.converter.json_schema import Schema
+from littlehorse._values.schemas.comparison import Kind
 from littlehorse.durable.applications import shares_event
 from littlehorse.durable.deploying.check import boundaries
 from littlehorse.durable.deploying.check.findings import BreakingChange, Findings, Problem
 from littlehorse.model import PutWfSpecRequest, WfSpec
-from littlehorse.values.converter.json_schema import Schema
-from littlehorse.values.schemas.comparison import Kind
 
 if TYPE_CHECKING:
     from littlehorse.durable.deploying.deployment import Deployment

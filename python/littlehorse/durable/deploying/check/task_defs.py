@@ -6,14 +6,14 @@ from collections.abc import Collection, Iterator, Sequence
 
 import grpc
 
-from littlehorse.connection.reads import Call, all_results, find
+from littlehorse._connection.reads import Call, all_results, find
+from littlehorse._runs.fallback.names import is_job_workflow
+from littlehorse._runs.versions import Version
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.deploying.check.boundaries import Schemas
 from littlehorse.durable.deploying.check.findings import Findings
 from littlehorse.durable.deploying.task_schemas import function_path, read_schemas
 from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, TaskDef, TaskDefId
-from littlehorse.runs.fallback.names import is_job_workflow
-from littlehorse.runs.versions import Version
 from littlehorse.worker.task_registration import fixed_differences
 
 

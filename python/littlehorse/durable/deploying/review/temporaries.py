@@ -14,11 +14,11 @@ import re
 from collections.abc import Iterator
 from functools import partial
 
+from littlehorse._text.python_syntax import parse_module
 from littlehorse.durable.analysis.names import Comprehension, Definition, own_nodes
 from littlehorse.durable.analysis.trees import replace_children
 from littlehorse.durable.compiler.lowering.statements import ASYNC_WITH_TEMPLATE, WITH_TEMPLATE
 from littlehorse.durable.compiler.syntax.templates import statements
-from littlehorse.text.python_syntax import parse_module
 
 Body = list[ast.stmt]
 Holes = dict[str, ast.AST | Body]

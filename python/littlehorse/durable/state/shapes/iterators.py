@@ -16,9 +16,9 @@ import typing
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
+from littlehorse._values.registry.hooks import is_collection_class
 from littlehorse.durable.machine.cursors import VIEWS, Selections
 from littlehorse.durable.state.shapes.registry import Shape, add, attributes
-from littlehorse.values.registry.hooks import is_collection_class
 
 
 def _owner(value: object) -> dict[object, object]:

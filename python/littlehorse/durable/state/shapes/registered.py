@@ -10,9 +10,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from littlehorse._values.compiled.checks import is_plain_json
+from littlehorse._values.registry import TypeEncoding, encoding_named, encoding_of
 from littlehorse.durable.state.shapes.registry import BY_TAG, NotStorable, Shape, flat, pairs
-from littlehorse.values.compiled.checks import is_plain_json
-from littlehorse.values.registry import TypeEncoding, encoding_named, encoding_of
 
 _CONTAINERS: dict[str, Any] = {"list": list, "tuple": tuple}
 

@@ -1,7 +1,7 @@
 //! Lets on-call engineers read, cancel and rescue the runs of their own applications (08/E-5420 to E-5422).
 //!
 //! The role applies only to calls that the caller's other rights do not allow, and it denies by default. This module
-//! lists the hot RPCs that it allows, and Python's `server/rpc/on_call.py` lists the cold RPCs.
+//! lists the hot RPCs that it allows, and Python's `_server/rpc/on_call.py` lists the cold RPCs.
 
 use bytes::Bytes;
 use hyper::body::Incoming;

@@ -28,7 +28,7 @@ const CONTENTS_BYTES_MAX: usize = 8 << 20;
 /// milliseconds. It covers the retries of a sender whose response was lost during the upgrade.
 const RETRY_WITHOUT_ID_MS: i64 = 3_600_000;
 
-// `python/littlehorse/connection/event_ids.py` recognises these texts.
+// `python/littlehorse/_connection/event_ids.py` recognises these texts.
 const SENT_BEFORE: &str = "This event was sent before.";
 pub(super) const OTHER_CONTENT: &str = "This id has already sent an event with other content.";
 

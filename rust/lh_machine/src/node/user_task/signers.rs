@@ -5,7 +5,7 @@
 //! (the issuer and subject of their token), because a name can change.
 //!
 //! The NodeRuns are the only record of who has signed, so rescues and reruns keep exactly the signatures of the answers
-//! that they keep. `python/littlehorse/definitions/signers.py` has the same rules for inboxes and tests.
+//! that they keep. `python/littlehorse/_definitions/signers.py` has the same rules for inboxes and tests.
 
 use super::assign::Assignee;
 use crate::{

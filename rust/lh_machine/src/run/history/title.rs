@@ -53,7 +53,7 @@ pub fn update(run: &mut Run, name: &str) {
     run.history.title = Some(RunTitle { parts, is_stored: true, shows_nested_values });
 }
 
-/// Returns the texts under which the index has a title. `python/littlehorse/runs/titles.py` derives the same texts.
+/// Returns the texts under which the index has a title. `python/littlehorse/_runs/titles.py` derives the same texts.
 pub fn terms(title: &RunTitle) -> impl Iterator<Item = String> {
     title.parts.iter().flat_map(|part| part.text.split(SEPARATOR)).map(str::to_ascii_lowercase)
 }

@@ -1,7 +1,7 @@
 //! Checks JSON against the rules of a schema, and writes its stored encoding.
 //!
 //! The reader imitates the two ways in which a worker reads a value: Pydantic inside Pydantic models, and elsewhere the
-//! SDK's *converter* (`values/converter/`). A *part* is the value or any item or field inside it. `scalars.rs` reads
+//! SDK's *converter* (`_values/converter/`). A *part* is the value or any item or field inside it. `scalars.rs` reads
 //! single values, and `records.rs` objects with fields. No refusal quotes a value, because it may be masked.
 //!
 //! `Reader::read` walks the rule and the data together, and appends the encoding of each part to `reading.text`. If a

@@ -7,7 +7,7 @@ reads the variable of its worker. That is impossible if a run must wait inside t
 that case the deployer's choice is stored, and each worker compares it with its own choice (`serving/comparison.py`).
 
 A *setting* is a global whose value may differ between machines. A closure is *configured* if the statement that has
-created it may depend on the environment (`_closures.py`).
+created it may depend on the environment (`closures.py`).
 """
 
 from __future__ import annotations

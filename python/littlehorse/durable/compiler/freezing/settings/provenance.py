@@ -18,7 +18,8 @@ from collections import deque
 from collections.abc import Iterator, Mapping, Set
 from types import ModuleType
 
-from littlehorse.definitions.spec_extensions import class_name, stable_module_name
+from littlehorse._definitions.spec_extensions import class_name, stable_module_name
+from littlehorse._values.classes import declared_fields, is_installed, is_library_module
 from littlehorse.durable.analysis.objects import is_mock
 from littlehorse.durable.analysis.origins import VERIFIED, Origins, contradicts
 from littlehorse.durable.analysis.trees import walk
@@ -29,7 +30,6 @@ from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.bundle import COMPILER, FrozenGlobal, Provenance
 from littlehorse.durable.format.units import UNIT_PREFIX
 from littlehorse.durable.written_values import values_in
-from littlehorse.values.classes import declared_fields, is_installed, is_library_module
 
 _PLAIN_DATA = (bool, int, float, str, bytes, tuple, list, dict)
 

@@ -5,7 +5,7 @@
     await bank.pay(order)
 
 The key must come from the worker, but a run can wait only in frozen code. So the version freezes the class `Bank`, and
-each worker combines the frozen class with its own object (`durable/_services/copies.py`).
+each worker combines the frozen class with its own object (`durable/services/copies.py`).
 
 A *setting* is a global whose value may differ between machines, such as a value from the environment.
 """
@@ -15,7 +15,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from types import MethodType, ModuleType
 
-from littlehorse.durable._services.copies import code_of, name_of_code, objects_in
 from littlehorse.durable.analysis.names import NamedFunction
 from littlehorse.durable.analysis.objects import is_mock
 from littlehorse.durable.analysis.origins import VERIFIED, Origin, Origins
@@ -29,6 +28,7 @@ from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit, lasting_key
 from littlehorse.durable.compiler.freezing.worker_supplied import Reach
 from littlehorse.durable.definitions import DEFINITION_CLASSES
+from littlehorse.durable.services.copies import code_of, name_of_code, objects_in
 
 
 def find_services(table: UnitTable) -> Iterator[VariableKey]:

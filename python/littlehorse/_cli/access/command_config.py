@@ -1,0 +1,25 @@
+"""Converts the settings of a command to the configuration that functions of the SDK take."""
+
+from __future__ import annotations
+
+from littlehorse._cli.access.connection import ConnectionSettings, credentials
+from littlehorse._cli.access.stored_login import LoginCredentials
+from littlehorse.client_interceptors import OAuthCredentialsProvider
+from littlehorse.config import LHConfig
+
+
+class CommandConfig(LHConfig):
+    """Connects to the same server as the command, with the same token. Raises CliError for unusable credentials."""
+
+    def __init__(self, settings: ConnectionSettings) -> None:
+        super().__init__()
+        if settings.is_tls:
+            credentials(settings)
+        self._settings = settings.sources.load()
+        self._has_token = settings.has_token
+        self._login = settings.login
+
+    def _shared_tokens(self) -> OAuthCredentialsProvider | None:
+        if not self._has_token:
+            return None
+        return super()._shared_tokens() if self._login is None else LoginCredentials(self._login)

@@ -1,0 +1,55 @@
+"""Suggests the `lh` commands with which an operator can rescue, rerun or cancel a failed run."""
+
+from __future__ import annotations
+
+from littlehorse._connection.admin.admin_pb2 import WfRunHistory
+from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
+from littlehorse._operations.rescue.execution import staying_runs
+from littlehorse._operations.rescue.requests import plan_in, replayed_runs
+from littlehorse._runs.replays import AWAITS_WORKER
+
+
+def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_python: bool) -> str:
+    """Returns the advice for a run. If a plain rescue would be refused, the advice also gives the reason.
+
+    `has_failed` says whether the status of the run is ERROR.
+    """
+    if history.replay.number and history.replay.state == ReplayStatus.PENDING and not history.replay.is_dry:
+        return AWAITS_WORKER
+    plan = plan_in(history)
+    if plan is None:
+        return f"After you have fixed the cause: lh runs rescue {run}" if has_failed else ""
+    if plan.reason == plan.TAKEN_OVER:
+        return f"The run {plan.rerun.id} has taken over, so this run needs no repair"
+    if plan.reason == plan.HANDLED:
+        return f"It cannot be rescued. {plan.refusal}"
+    lines = [f"It could not move to a later version. {history.migration_refusal}"] if history.migration_refusal else []
+    if history.pending_cleanup:
+        blocks = ", ".join(history.pending_cleanup)
+        lines.append(f"To give up, and execute the `finally` blocks of {blocks}: lh runs cancel {run} --cleanup")
+    if plan.refusal:
+        lines.append(plan.refusal)
+    is_forced = history.HasField("forced_rescue")
+    # The id of a child run begins with the id of its root run and an underscore. The advice is to rerun the root.
+    rerun = f"lh runs rerun {run.partition('_')[0]} --from STEP"
+    if plan.refusal and not is_forced:
+        if history.has_replays and replayed_runs(plan, migrate=True):
+            lines.append(
+                f"To see how it would continue with the latest version: lh runs rescue {run} --migrate --dry-run"
+            )
+        lines.append(f"After you have fixed the cause: {rerun}")
+        return "\n".join(lines)
+    # Steps that began after the failure may have undone earlier steps, as a refund does. A rescue would not execute
+    # those earlier steps again, but a rerun can.
+    if history.forced_rescue.later_steps or history.rescue.later_steps:
+        lines.append(f"If earlier steps were undone: {rerun}")
+    command = f"lh runs rescue {run} --force" if is_forced else f"lh runs rescue {run}"
+    # `versions` is a text that names the version of the run and the latest version. It is empty if no choice is needed.
+    if versions := staying_runs(plan_in(history, force=True) or plan):
+        lines.append(f"{versions} To rescue it with its own version: {command}")
+        lines.append(f"To rescue it with the latest one: {command} --migrate")
+    elif is_python and not (plan.task_def or is_forced):  # only a new version can correct the workflow's own code
+        lines.append(f"After you have fixed the cause: {command} --migrate")
+    else:
+        lines.append(f"After you have fixed the cause: {command}")
+    return "\n".join(lines)

@@ -1,0 +1,14 @@
+"""Finds objects that may not exist, or that the caller may not be permitted to read."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from littlehorse._cli.access.connection import Connection
+from littlehorse._connection import reads
+from littlehorse._connection.reads import if_permitted as if_permitted
+
+
+def find(connection: Connection, rpc: str, id: Any) -> Any:
+    """Returns the object with this id, or None if it does not exist. Raises all other errors."""
+    return reads.find(connection.call, rpc, id)

@@ -1,0 +1,1 @@
+"""Provides the names that programs for the published client import."""

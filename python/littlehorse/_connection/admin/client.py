@@ -1,0 +1,86 @@
+"""Calls the administrative RPCs of a server, for `lh`, the dashboard and the servers of a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import grpc
+from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
+from google.protobuf.struct_pb2 import Struct
+
+from littlehorse._connection.admin.admin_pb2 import DESCRIPTOR
+from littlehorse._connection.admin.struct_form import from_struct, has_struct_form, to_struct
+from littlehorse._connection.reads import Call
+from littlehorse.model import service_pb2
+
+SERVICE = DESCRIPTOR.services_by_name["Admin"]
+_CONTRACT = service_pb2.DESCRIPTOR.services_by_name["LittleHorse"]
+STRUCT_PATH = "/littlehorse.admin.Admin/"
+"""Path prefix at which a Struct replaces the messages. Servers of older releases have no other one."""
+
+
+def is_admin_rpc(rpc: str) -> bool:
+    """Returns whether an RPC is administrative, i.e. no part of the contract."""
+    return rpc in SERVICE.methods_by_name
+
+
+def request_class(rpc: str) -> Any:
+    """Returns the class of the request of an RPC of either service."""
+    return GetMessageClass((SERVICE if is_admin_rpc(rpc) else _CONTRACT).methods_by_name[rpc].input_type)
+
+
+def rpc_on(channel: Any, rpc: str) -> Any:
+    """Returns a function that calls an RPC of either service on a channel, which may be synchronous or for asyncio."""
+    method = (SERVICE if is_admin_rpc(rpc) else _CONTRACT).methods_by_name[rpc]
+    return channel.unary_unary(
+        f"/{method.containing_service.full_name}/{rpc}",
+        request_serializer=GetMessageClass(method.input_type).SerializeToString,
+        response_deserializer=GetMessageClass(method.output_type).FromString,
+    )
+
+
+def calls_on(channel: grpc.Channel, seconds: float) -> Call:
+    """Returns a function that calls RPCs of either service by name, each with this timeout."""
+    return lambda rpc, request: rpc_on(channel, rpc)(request, timeout=seconds)
+
+
+class AdminClient:
+    """Calls RPCs by name on a channel, which stays open. Failed calls raise `grpc.RpcError`."""
+
+    def __init__(self, channel: grpc.Channel) -> None:
+        self._channel = channel
+        # Whether the server has an older release. Newer ones have the old path, too, so this never has to be undone.
+        self._uses_struct = False
+
+    def call(self, rpc: str, request: Message, seconds: float, metadata: Sequence[tuple[str, str]] = ()) -> Any:
+        """Calls an RPC with this timeout; returns its response, a message as `proto/admin/admin.proto` declares it."""
+        method = SERVICE.methods_by_name[rpc]
+        if request.DESCRIPTOR.full_name != method.input_type.full_name:
+            raise TypeError(f"the request of {rpc} is a {method.input_type.name}, not a {request.DESCRIPTOR.name}")
+        response = GetMessageClass(method.output_type)
+        if not self._uses_struct:
+            try:
+                return self._send(f"/{SERVICE.full_name}/{rpc}", request, response, seconds, metadata)
+            except grpc.RpcError as error:
+                if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
+                    raise
+        old_request = to_struct(request, with_defaults=False) if has_struct_form(type(request)) else request
+        old_response = Struct if has_struct_form(response) else response
+        reply = self._send(f"{STRUCT_PATH}{rpc}", old_request, old_response, seconds, metadata)
+        self._uses_struct = True
+        return from_struct(reply, response) if isinstance(reply, Struct) else reply
+
+    def _send(
+        self,
+        path: str,
+        request: Message,
+        response: type[Message],
+        seconds: float,
+        metadata: Sequence[tuple[str, str]],
+    ) -> Any:
+        call = self._channel.unary_unary(
+            path, request_serializer=type(request).SerializeToString, response_deserializer=response.FromString
+        )
+        return call(request, timeout=seconds, metadata=tuple(metadata))

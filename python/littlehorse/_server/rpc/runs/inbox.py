@@ -1,0 +1,213 @@
+"""Implements SearchInbox and GetInboxTask (06/U-94 to U-96). The frontend has determined the caller's profile."""
+
+from __future__ import annotations
+
+import heapq
+import struct
+from collections import Counter
+
+from littlehorse._connection.admin.admin_pb2 import (
+    CallerProfile,
+    InboxGroup,
+    InboxTask,
+    SearchInboxRequest,
+    SearchInboxResponse,
+)
+from littlehorse._connection.admin.signed_forms_pb2 import InboxTaskOptions
+from littlehorse._server.data_services import Call
+from littlehorse._server.errors import Code, RpcError, invalid, missing_permission, not_found
+from littlehorse._server.search.inbox import listing
+from littlehorse._server.search.inbox.drafts import hide_foreign_draft
+from littlehorse._server.search.inbox.listing import TEXT_CHARS_MAX, Summary, TextFilter
+from littlehorse._server.search.inbox.rows import TaskReader
+from littlehorse._server.search.inbox.title_values import hide_other_values
+from littlehorse._server.search.store_views import open_stores
+from littlehorse._server.search.tree_lookup import shards_of_tree
+from littlehorse._server.services import Services
+from littlehorse.model import ASSIGNED, DONE, UNASSIGNED, UserTaskRunId
+from littlehorse.shard.scan import PAGE_BYTES_MAX, TIME_MS_MAX, FoundEntry, result_bytes
+
+LIMIT_DEFAULT = 50
+LIMIT_MAX = 200
+"""Maximum number of tasks in a page. It is low because each task is decoded from the record of its run."""
+SEARCH_CHARS_MAX = 500
+"""Maximum length of a search text. It is low because each word is compared with each task."""
+GROUPS_MAX = 1000
+"""Maximum number of groups in a response, the largest ones. It keeps the response below the size of a message."""
+# A task's place in a list begins with two times; bytes compare like them. A bookmark is the place of the next task.
+TIMES = struct.Struct(">QQ")
+_LISTS_OF_OWN_TASKS = (SearchInboxRequest.OPEN, SearchInboxRequest.MINE)
+_LISTS_OF_FREE_TASKS = (SearchInboxRequest.OPEN, SearchInboxRequest.AVAILABLE)
+_TASK_BYTES_MAX = (4 << 20) - (64 << 10)
+"""Maximum size of a task in a response, which must fit into one gRPC message."""
+
+InboxPosition = tuple[bytes, FoundEntry]
+
+
+def search(services: Services, call: Call, request: SearchInboxRequest) -> SearchInboxResponse:
+    """Returns a page of a list. PERMISSION_DENIED for users and groups whose tasks the caller may not see."""
+    profile = call.profile
+    _check_request(request)
+    _check_scope(profile, request)
+    user = request.user_id or profile.user_id
+    users, missing = [user] if user else [], services.stopped_shards()
+    with open_stores(services, is_exact=True, without=missing) as views:
+        reader = TaskReader(services, call.tenant, views)
+        text = TextFilter(reader, request.text)
+
+        def summarize(found: list[FoundEntry]) -> list[tuple[FoundEntry, Summary]]:
+            summaries = listing.summaries(reader, services.inbox_summaries, found)
+            return [(entry, summary) for entry, summary in summaries if summary.is_offered_to(user, profile.account)]
+
+        def matching(tasks: list[tuple[FoundEntry, Summary]], owner: str) -> list[tuple[FoundEntry, Summary]]:
+            return [it for it in tasks if text.matches(it[1], with_title=_may_see_title(profile, owner, it[1].group))]
+
+        mine = summarize(listing.entries(reader, ASSIGNED, "user", users))
+        mine = [it for it in mine if profile.may_read_all_tasks or not it[1].sender or it[1].group in profile.groups]
+        scope = ("all", [""]) if profile.may_read_all_tasks else ("group", list(profile.groups))
+        offered = summarize(listing.entries(reader, UNASSIGNED, *scope))
+        groups = set(request.groups)
+        available = [it for it in offered if not groups or it[1].group in groups]
+        if request.list == SearchInboxRequest.DONE:
+            done = listing.entries(reader, DONE, "user", users)
+            done = [entry for entry, _ in matching(summarize(done), user)] if text.words else done
+            positions = [(TIMES.pack(0, TIME_MS_MAX - it.position.time_ms) + it.position.id, it) for it in done]
+        else:
+            tasks = matching(mine, user) if request.list in _LISTS_OF_OWN_TASKS else []
+            tasks += matching(available, "") if request.list in _LISTS_OF_FREE_TASKS else []
+            if request.list == SearchInboxRequest.HANDED_OVER and user:
+                held = listing.summaries(reader, services.inbox_summaries, listing.entries(reader, ASSIGNED, *scope))
+                tasks = matching([it for it in held if it[1].sender == user], user)
+            positions = [
+                (TIMES.pack(summary.due_ms, it.position.time_ms) + it.position.id, it) for it, summary in tasks
+            ]
+        sizes = Counter(summary.group for _, summary in offered).most_common(GROUPS_MAX)
+        response = SearchInboxResponse(
+            matches=len(positions),
+            mine=len(mine),
+            available=len(available),
+            groups=[InboxGroup(name=name, available=size) for name, size in sorted(sizes)],
+            missing_shards=missing,
+        )
+        _add_page(response, reader, profile, request, positions)
+    return response
+
+
+def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
+    """Returns a task with its form. NOT_FOUND; PERMISSION_DENIED if it is neither the caller's nor of its groups."""
+    if not id.wf_run_id.id or not id.user_task_guid:
+        raise invalid("Missing required field wf_run_id or user_task_guid.")
+    wanted_file = InboxTaskOptions.FromString(id.SerializeToString()).shown_file
+    id = UserTaskRunId(wf_run_id=id.wf_run_id, user_task_guid=id.user_task_guid)
+    for shard in shards_of_tree(services, call.tenant, id.wf_run_id):
+        others = [other for other in range(len(services.stores)) if other != shard]
+        with open_stores(services, is_exact=True, without=others) as views:
+            reader = TaskReader(services, call.tenant, views)
+            stored = views[shard].get(reader.run_key(id)) if shard in views else None
+            row = None if stored is None else reader.read(shard, id, stored, with_schema=True)
+        if row is not None:
+            if row.restriction is not None and call.profile.user_id:
+                row.task.refusal = row.restriction.refusal(call.profile.user_id, caller=call.profile.account)
+            if row.draft is not None:
+                hide_foreign_draft(row.task, row.draft, call.profile)
+            task = _for_caller(row.task, reader, call.profile)
+            # A message has no room for the files of the answer and a shown file together.
+            return (
+                InboxTask(title_values=task.title_values, shown_file=row.shown_file(wanted_file))
+                if wanted_file
+                else task
+            )
+    raise not_found(f"Couldn't find UserTaskRun {id.user_task_guid}.")
+
+
+def _check_request(request: SearchInboxRequest) -> None:
+    if request.list not in SearchInboxRequest.List.values():
+        raise invalid(f"There is no list {request.list}.")
+    if not 0 <= request.limit <= LIMIT_MAX:
+        raise invalid(f"The limit is {request.limit}; it can be from 1 to {LIMIT_MAX}.")
+    if len(request.text) > SEARCH_CHARS_MAX:
+        raise invalid(f"The text has {len(request.text)} characters; it can have {SEARCH_CHARS_MAX}.")
+    if 0 < len(request.bookmark) <= TIMES.size:
+        raise invalid("The bookmark does not come from an inbox.")
+
+
+def _check_scope(profile: CallerProfile, request: SearchInboxRequest) -> None:
+    if profile.may_read_all_tasks:
+        return
+    needed = "Missing permissions: READ over ACL_USER_TASK is needed"
+    if not profile.has_inbox or request.user_id not in ("", profile.user_id):
+        raise missing_permission(f"{needed} to see the tasks of another user.", "ACL_USER_TASK", "READ")
+    if not set(request.groups) <= set(profile.groups):
+        raise missing_permission(f"{needed} to see the tasks of a group that is not yours.", "ACL_USER_TASK", "READ")
+
+
+def _add_page(
+    response: SearchInboxResponse,
+    reader: TaskReader,
+    profile: CallerProfile,
+    request: SearchInboxRequest,
+    positions: list[InboxPosition],
+) -> None:
+    limit, start, page_bytes = request.limit or LIMIT_DEFAULT, request.bookmark, response.ByteSize()
+    first = heapq.nsmallest(limit + 1, (it for it in positions if it[0] >= start), key=lambda it: it[0])
+    for number, (position, entry) in enumerate(first):
+        row = listing.task_at(reader, entry) if number < limit else None
+        if row is not None:
+            _shorten(_for_caller(row, reader, profile))
+            page_bytes += result_bytes(row.ByteSize())
+        if number == limit or (response.tasks and page_bytes > PAGE_BYTES_MAX):
+            response.bookmark = position
+            return
+        if row is not None:
+            response.tasks.append(row)
+
+
+def _for_caller(row: InboxTask, reader: TaskReader, profile: CallerProfile) -> InboxTask:
+    """Checks that the caller may see a task, removes what it may not see, and adds the form."""
+    task = row.task
+    holder = row.hand_over.sender or task.user_id  # a hand-over gives its recipient no right (06/E-5751)
+    if not profile.may_read_all_tasks and not _is_in_inbox(profile, holder, task.user_group):
+        text = f"The user task belongs neither to {profile.user_id} nor to a group of this user."
+        raise RpcError(Code.PERMISSION_DENIED, text)
+    if not _may_see_title(profile, holder, task.user_group):
+        row.ClearField("title_values")
+        row.ClearField("changed_values")
+    if not profile.may_read_runs:
+        hide_other_values(row)
+    docstring = row.form.description
+    row.ClearField("form")
+    if (form := reader.form(task.user_task_def_id)) is not None:
+        row.form.CopyFrom(form)
+        if docstring and not form.description:
+            row.form.description = docstring
+    if row.ByteSize() > _TASK_BYTES_MAX:
+        _fit_into_message(row)
+    return row
+
+
+def _fit_into_message(row: InboxTask) -> None:
+    """Removes earlier drafts from a task with large files, and then if necessary the oldest signatures."""
+    for event in row.task.events:
+        # Names without values say which fields a hand-over has passed on (06/E-5761).
+        if any(value.ByteSize() for value in event.saved.results.values()):
+            event.saved.ClearField("results")
+    while row.preceding_forms and row.ByteSize() > _TASK_BYTES_MAX:
+        del row.preceding_forms[0]
+
+
+def _shorten(row: InboxTask) -> None:
+    """Removes what lists do not show."""
+    row.task.ClearField("results")
+    row.task.ClearField("events")
+    if row.task.notes:
+        row.task.notes = row.task.notes[:TEXT_CHARS_MAX]
+    if row.HasField("form"):
+        row.form.ClearField("fields")
+
+
+def _is_in_inbox(profile: CallerProfile, user: str, group: str) -> bool:
+    return profile.has_inbox and (user == profile.user_id or group in profile.groups)
+
+
+def _may_see_title(profile: CallerProfile, user: str, group: str) -> bool:
+    return profile.may_read_runs or _is_in_inbox(profile, user, group)

@@ -1,0 +1,39 @@
+"""Reads which causes of failures operators have marked as known."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, replace
+
+from littlehorse._runs.fallback.messages import earlier_cause
+from littlehorse._server.data_services import DataServices
+from littlehorse._server.definitions import Kind
+from littlehorse._server.search.failure_counts import Cause
+
+
+@dataclass(frozen=True, slots=True)
+class Acknowledgement:
+    """When a cause was acknowledged, and by which principal."""
+
+    at_ms: int
+    principal: str
+
+
+def variants_of(cause: Cause) -> list[Cause]:
+    """Returns the forms in which a cause may have been acknowledged, the present one first."""
+    return list(dict.fromkeys([cause, replace(cause, cause=earlier_cause(cause.cause))]))
+
+
+def acknowledgement_of(cause: Cause, known: dict[Cause, Acknowledgement]) -> Acknowledgement | None:
+    """Returns the acknowledgement of a cause among those that `acknowledged` has returned."""
+    return next((known[variant] for variant in variants_of(cause) if variant in known), None)
+
+
+def acknowledged(services: DataServices, tenant: str) -> dict[Cause, Acknowledgement]:
+    """Returns the acknowledged causes of a tenant."""
+    found = {}
+    for stored in services.definitions.all(Kind.ACKNOWLEDGEMENT, tenant):
+        fields = json.loads(stored.value)
+        at_ms, principal = fields.pop("at_ms"), fields.pop("principal")
+        found[Cause(**fields)] = Acknowledgement(at_ms, principal)
+    return found

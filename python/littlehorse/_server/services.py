@@ -1,0 +1,57 @@
+"""What cold handlers and jobs work with: the stored data, the cluster and the backups."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from littlehorse._server.backup.archive_service import ArchiveService
+from littlehorse._server.backup.backup_list import BackupList
+from littlehorse._server.backup.bucket_copy import UploadedBackup
+from littlehorse._server.cluster.local_member import Membership
+from littlehorse._server.data_services import DataServices
+from littlehorse._server.engine_port import RunStore
+from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.search.child_workflows import ChildWorkflows
+from littlehorse._server.search.failing_tasks import FailingTasks
+from littlehorse._server.search.failure_counts import FailureCounts
+from littlehorse._server.search.inbox.listing import SummaryCache
+
+
+@dataclass(frozen=True, slots=True)
+class Services(DataServices):
+    """Dependencies of the cold handlers and jobs; created once by the composition root.
+
+    `back_up` writes a backup to a new directory and returns its bytes; it raises CopyError. `backup_list` has the
+    finished backups. `cluster` is this server's membership of its cluster, `archive` the continuous archive of its log.
+    `upload_backup` writes a backup to a bucket, to be kept until a time. `wake_jobs` is called after a durable job has
+    been created. `dashboard_url` gives the address for links, if any. `metadata_store` is this server's store of the
+    metadata group.
+    """
+
+    back_up: Callable[[Path], int] | None = None
+    backup_list: BackupList | None = None
+    cluster: Membership | None = None
+    archive: ArchiveService | None = None
+    upload_backup: Callable[[str, int], UploadedBackup] | None = None
+    wake_jobs: Callable[[], None] = lambda: None
+    dashboard_url: Callable[[], str] = field(default=lambda: "")
+    metadata_store: RunStore | None = None
+    failure_counts: FailureCounts = field(default_factory=FailureCounts)
+    failing_tasks: FailingTasks = field(default_factory=FailingTasks)
+    inbox_summaries: SummaryCache = field(default_factory=SummaryCache)
+    child_workflows: ChildWorkflows = field(default_factory=ChildWorkflows)
+
+    def require_cluster(self) -> Membership:
+        """Returns `cluster`. Raises UNAVAILABLE while the server is starting."""
+        if self.cluster is None:
+            raise RpcError(Code.UNAVAILABLE, "The server is starting: try again in a moment.")
+        return self.cluster
+
+    def unreadable_shards(self) -> list[int]:
+        """Returns the run shards that this server does not store, and that no other server confirms to lead."""
+        if self.cluster is None:
+            return []
+        unknown = [group.shard for group in self.cluster.replicas.all_groups() if not group.members]
+        return [shard for shard in unknown if shard < self.cluster.slot_table().shards]

@@ -1,0 +1,88 @@
+"""Parses JSON of the command line. Explains common damage: word processors replace quotes, shells remove them."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from typing import Any
+
+from littlehorse._text.json_numbers import WrittenFloat as WrittenFloat
+from littlehorse._text.json_numbers import write_json as write_json
+from littlehorse._text.json_numbers import written_float
+from littlehorse._text.typed_text import trimmed
+
+_TYPOGRAPHIC_QUOTES = "“”„‟«»″＂"
+_STRAIGHT = str.maketrans(dict.fromkeys(_TYPOGRAPHIC_QUOTES, '"'))
+_NAMES: dict[type, str] = {dict: 'an object, e.g. {"a": 1}', list: "an array, e.g. [1, 2]"}
+
+
+def read_json(text: str, *, is_file: bool = False) -> Any:
+    """Parses JSON text; its floats are WrittenFloats. Raises ValueError that names the cause.
+
+    `is_file` says that no shell can have changed the text.
+    """
+    written = trimmed(text)
+    try:
+        return _content(written)
+    except json.JSONDecodeError as error:
+        error.lineno += text[: text.find(written)].count("\n")  # empty lines at the start
+        raise ValueError(_cause(written, error, is_file)) from error
+    except RecursionError as error:
+        raise ValueError("its brackets are nested too deeply") from error
+
+
+def json_of(text: str, expected: type) -> str:
+    """Returns the trimmed JSON text if it contains an object (dict) or an array (list); else raises ValueError."""
+    from littlehorse._values.converter.json_values import require_supported  # slow to import
+
+    if not isinstance(read_json(text), expected):
+        raise ValueError(f"it is JSON, but not {_NAMES[expected]}")
+    try:
+        require_supported(trimmed(text))
+    except RecursionError as error:
+        raise ValueError("its brackets are nested too deeply") from error
+    return trimmed(text)
+
+
+def _content(text: str) -> object:
+    return _DECODER.decode(text)
+
+
+def _object(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    content = dict(pairs)
+    if len(content) < len(pairs):
+        counts = Counter(name for name, _ in pairs)
+        raise ValueError(f"it has the name {next(name for name in counts if counts[name] > 1)!r} twice")
+    return content
+
+
+def _no_number(name: str) -> object:
+    raise ValueError(f"JSON has no {name}")
+
+
+_DECODER = json.JSONDecoder(object_pairs_hook=_object, parse_float=written_float, parse_constant=_no_number)
+
+
+def _cause(text: str, error: json.JSONDecodeError, is_file: bool) -> str:
+    """Explains why the text is not JSON: the one change that would correct it, or else the position of the error."""
+    if not text:
+        return "it is empty"
+    for changed, cause in (
+        (text.translate(_STRAIGHT), 'it has typographic quotes: use "'),
+        (text.replace("'", '"'), "JSON uses double quotes: write \" instead of '"),
+        (" ".join(text.split()), "it has a line break inside a string, or a space character that JSON does not allow"),
+    ):
+        if changed != text and _is_json(changed):
+            return cause
+    if not is_file and '"' not in text and text[0] in "{[" and text[-1] in "]}":
+        return "it has no quotes, perhaps because the shell removed them: put '…' around the whole value"
+    place = f"at line {error.lineno}, column {error.colno}" if "\n" in text else f"from character {error.pos + 1} on"
+    return f"it is not valid JSON {place} ({error.msg})"
+
+
+def _is_json(text: str) -> bool:
+    try:
+        _content(text)
+    except (ValueError, RecursionError):
+        return False
+    return True

@@ -1,0 +1,289 @@
+"""Describes forms for the page, and submits them.
+
+A form sends only the fields that the user has changed. The other values are taken from the server, so that a value
+that the page shortened or formatted is never written back.
+
+| File | Job |
+|---|---|
+| `sources.py` | the schema of each kind of form |
+| `fields.py` | the fields for a schema |
+| `display.py` | these fields and their values for the page |
+| `reading.py` | values from the texts of the page, or the problem of each field |
+| `switching.py` | the same input as JSON, or in fields |
+| `files.py` | the files in a form |
+| `markdown.py` | the notes of a user task |
+| `signatures.py` | the signatures before it, and the values that have changed |
+"""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from typing import Any
+
+import grpc
+
+from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
+from littlehorse._connection.admin.schedules import find_schedule_id, is_problem, start_now
+from littlehorse._operations import correct, rerun, schedules
+from littlehorse._operations.forms import change_in_inbox
+from littlehorse._operations.refusal import OperationRefused
+from littlehorse._runs.declared.schemas import fetch_version
+from littlehorse._runs.declared.variables import declared_variables
+from littlehorse._text.run_ids import is_run_name, run_id_of
+from littlehorse._values.notes.senders import typed_by_person
+from littlehorse._values.readers.durations import interval_ms
+from littlehorse._web.dashboard.forms.agent_forms import UNCHANGED, shown_task
+from littlehorse._web.dashboard.forms.display import describe_fields
+from littlehorse._web.dashboard.forms.fields import FormField
+from littlehorse._web.dashboard.forms.files import check_file_sizes
+from littlehorse._web.dashboard.forms.reading import FormInput, Reading
+from littlehorse._web.dashboard.forms.sources import (
+    CONTENT,
+    Form,
+    correction_form,
+    event_form,
+    fetch_workflow,
+    start_form,
+    variables_form,
+)
+from littlehorse._web.dashboard.forms.switching import switched
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.response import RequestError
+from littlehorse._web.dashboard.run_inputs import RunInputs, inputs_of_run
+from littlehorse._web.dashboard.run_pages import version_named
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse.model import (
+    ASSIGNED,
+    CANCELLED,
+    DONE,
+    UNASSIGNED,
+    GetLatestWfSpecRequest,
+    UserTaskRun,
+    VariableDef,
+    VariableValue,
+    WfRunId,
+    WfSpec,
+    WfSpecId,
+)
+
+__all__ = [
+    "FORMS",
+    "FormField",
+    "FormInput",
+    "bulk_corrections",
+    "changed_values",
+    "require_all",
+    "switch_view",
+    "view_event_form",
+    "view_start_form",
+]
+
+
+def view_start_form(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns the fields for the inputs of the workflow `name` in `version`, with the values of the run `like`."""
+    form, earlier = _start_form(client, query), _earlier_inputs(client, query.text("like"))
+    return {
+        "fields": describe_fields(form, earlier.values, has_files=True),
+        "uncopied": [name for name in form.fields if name in earlier.unknown],
+    }
+
+
+def view_event_form(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns the field for the content of the event `name`, in the type that the run `run` expects."""
+    form = event_form(client, query.required_text("name"), _run_id(query.text("run")))
+    return {"field": describe_fields(form, {}, has_files=True)[0]}
+
+
+def switch_view(client: ServerClient, query: Query, given: FormInput) -> dict[str, str | None]:
+    """Returns the texts of the container `field` in its other view. The other parameters are those of its form."""
+    is_start = bool(query.text("version"))
+    name, run = query.required_text("name"), _run_id(query.text("run"))
+    form = _start_form(client, query) if is_start else event_form(client, name, run)
+    return switched(form, query.required_text("field"), given, _earlier_inputs(client, query.text("like")).values)
+
+
+def _start_form(client: ServerClient, query: Query) -> Form:
+    wf_spec = client.call("GetWfSpec", version_named(query.required_text("name"), query.required_text("version")))
+    return start_form(fetch_workflow(client, wf_spec))
+
+
+def require_all(fields: Mapping[str, FormField], given: Iterable[str]) -> None:
+    """Raises RequestError that names the required fields without a value. Released programs may import this."""
+    missing = {name: field for name, field in fields.items() if name not in given}
+    Reading(Form(missing, lambda *_: VariableValue()), FormInput({}), {})
+
+
+def _run_id(text: str) -> WfRunId | None:
+    if text and not is_run_name(text):
+        raise RequestError(400, "no id", f"{text[:100]!r} is not an id of a run.")
+    return run_id_of(text) if text else None
+
+
+def _earlier_inputs(client: ServerClient, like: str) -> RunInputs:
+    id = _run_id(like)
+    return RunInputs({}, []) if id is None else inputs_of_run(client, id)
+
+
+def _start(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Starts a run. The inputs of the run `like` apply to all unchanged fields."""
+    with _add_inputs(client, request, given).refusals():
+        return client.call(rpc, request)
+
+
+def _schedule(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Creates a schedule, with inputs like `_start`."""
+    if request.id:
+        request.id = find_schedule_id(client.call, request.id, request.id)
+    with _add_inputs(client, request, given).refusals():
+        return schedules.create(client.call, request)
+
+
+def _change_schedule(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Changes a schedule. `cron` may be an interval, and an empty id or `run_id` stands for a new one."""
+    request.id = find_schedule_id(client.call, request.id, request.id) or uuid.uuid4().hex
+    if request.HasField("run_id"):
+        start = start_now(client.call, request.id, request.run_id or uuid.uuid4().hex)
+        if is_problem(start):
+            raise RequestError(409, "FAILED_PRECONDITION", f"No run was started: {start.reason.rstrip('.')}.")
+        return start
+    try:
+        if (every_ms := interval_ms(request.cron)) is not None:
+            request.every_ms = every_ms
+    except ValueError as error:
+        raise RequestError(400, "INVALID_ARGUMENT", f"{error}.") from error
+    if not request.HasField("target"):
+        return schedules.change(client.call, request)
+    with _add_inputs(client, request.target, given).refusals():
+        return schedules.change(client.call, request)
+
+
+def _add_inputs(client: ServerClient, request: Any, given: FormInput) -> Reading:
+    if request.HasField("major_version"):
+        id = WfSpecId(name=request.wf_spec_name, major_version=request.major_version, revision=request.revision)
+        spec: WfSpec = client.call("GetWfSpec", id)
+    else:
+        spec = client.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=request.wf_spec_name))
+    workflow = fetch_workflow(client, spec)
+    earlier = _earlier_inputs(client, given.like)
+    uncopied = [name for name in earlier.unknown if name not in given.texts]
+    reading = Reading(_without_null(start_form(workflow), uncopied), given, earlier.values)
+    for name, value in workflow.completed(reading.values).items():
+        request.variables[name].CopyFrom(value)
+    return reading
+
+
+def _without_null(form: Form, names: Iterable[str]) -> Form:
+    """Returns a form in which these fields do not pass None if they are required and stay empty."""
+    changed = {name: replace(form.fields[name], is_nullable=False) for name in names if name in form.fields}
+    return replace(form, fields={**form.fields, **changed})
+
+
+def _post_event(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Posts an event. One with a key has the type that the run `like` expects."""
+    run = request.wf_run_id if rpc == "PutExternalEvent" else _run_id(given.like)
+    reading = Reading(event_form(client, request.external_event_def_id.name, run), given, {})
+    request.content.CopyFrom(typed_by_person(reading.values.get(CONTENT, VariableValue())))
+    request.content.SetInParent()
+    with reading.refusals():
+        return client.call(rpc, request)
+
+
+def _set_variable(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Corrects a variable of a run, with a value of its declared type."""
+    declared = declared_variables(client.call, request.wf_run_id, request.thread_run_number)
+    if request.name not in given.texts:
+        raise RequestError(400, "no value", f"Enter a new value for {request.name[:100]}.")
+    version = fetch_version(client.call, request.wf_run_id)
+    reading = Reading(correction_form(client, declared.values(), version, given.texts), given, {})
+    request.value.CopyFrom(reading.values.get(request.name, VariableValue()))
+    with reading.refusals():
+        return correct.execute(client.call, request)
+
+
+def _rerun(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Starts a new run from a step, with other values for the variables of its thread and of the first one."""
+    threads = dict.fromkeys((0, request.thread_run_number)) if given.texts else ()
+    declared = [it for each in threads for it in declared_variables(client.call, request.wf_run_id, each).values()]
+    version = fetch_version(client.call, request.wf_run_id)
+    reading = Reading(correction_form(client, declared, version, given.texts), given, {})
+    for name in given.texts:
+        request.variables[name].CopyFrom(reading.values.get(name, VariableValue()))
+    with reading.refusals():
+        try:
+            return rerun.execute(client.call, request).run
+        except OperationRefused as error:
+            raise RequestError(409, "FAILED_PRECONDITION", str(error)) from error
+
+
+def changed_values(client: ServerClient, declared: Iterable[VariableDef], given: FormInput) -> dict[str, VariableValue]:
+    """Returns the variables that the user has changed; an emptied one is NULL. Raises RequestError."""
+    values = Reading(variables_form(client, declared), given, {}).values
+    return {name: values.get(name, VariableValue()) for name in given.texts}
+
+
+def bulk_corrections(
+    client: ServerClient, declared: Iterable[VariableDef], version: WfSpec, given: FormInput
+) -> dict[str, VariableValue]:
+    """Like `changed_values`, for a repair that reruns the runs of a workflow."""
+    values = Reading(correction_form(client, declared, version, given.texts), given, {}).values
+    return {name: values.get(name, VariableValue()) for name in given.texts}
+
+
+def _answer(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+    """Saves or completes a user task with its saved results and the changes of the user. Both claim the task."""
+    found: InboxTask = client.call_admin("GetInboxTask", request.user_task_run_id)
+    if given.since not in (0, found.task.scheduled_time.ToMilliseconds()):  # 06/E-1801
+        raise RequestError(
+            404, "NOT_FOUND", "This task was deleted, and its run started again. Your input was not accepted."
+        )
+    is_complete = rpc == "CompleteUserTaskRun"
+    is_open = found.task.status in (ASSIGNED, UNASSIGNED)
+    _, form, saved = shown_task(found)
+    if not is_open:  # a repeated answer must not change the items of a list a second time
+        given = replace(given, texts={path: it for path, it in given.texts.items() if path in form.fields})
+    reading = Reading(form, given, saved, is_complete and is_open)
+    check_file_sizes(form.fields, reading.contents, given.texts)
+    answers = {name: value for name, value in reading.values.items() if value is not UNCHANGED}
+    change = ChangeInboxTaskRequest(
+        id=request.user_task_run_id,
+        action=ChangeInboxTaskRequest.COMPLETE if is_complete else ChangeInboxTaskRequest.SAVE,
+        user_id=request.user_id,
+        results={name: it for name, it in answers.items() if it.WhichOneof("value") or found.form_schema},
+    )
+    try:
+        with reading.refusals():
+            reply = change_in_inbox(client.call_admin, change)
+    except grpc.RpcError as error:
+        if error.code() is grpc.StatusCode.FAILED_PRECONDITION:
+            _require_available(client.call_admin("GetInboxTask", change.id).task, request.user_id)
+        raise
+    # The response is that of the RPC in the contract.
+    return reply if is_complete else client.call_admin("GetInboxTask", change.id).task
+
+
+def _require_available(task: UserTaskRun, user: str) -> None:
+    """Raises RequestError, in the words of the inbox, if a task has ended or another user has it."""
+    if task.status == CANCELLED:
+        state = "was cancelled"
+    elif task.status == DONE:
+        state = f"was already done by {task.user_id or 'another user'}"
+    elif task.status == ASSIGNED and user not in ("", task.user_id):
+        state = f"was taken by {task.user_id}"
+    else:
+        return
+    raise RequestError(409, "FAILED_PRECONDITION", f"This task {state}. Your input was not accepted.")
+
+
+FORMS: dict[str, Callable[[ServerClient, str, Any, FormInput], Any]] = {
+    "RunWf": _start,
+    "ScheduleWf": _schedule,
+    "ChangeSchedule": _change_schedule,
+    "PutExternalEvent": _post_event,
+    "PutCorrelatedEvent": _post_event,
+    "SetVariable": _set_variable,
+    "RerunWfRun": _rerun,
+    "SaveUserTaskRunProgress": _answer,
+    "CompleteUserTaskRun": _answer,
+}

@@ -1,0 +1,94 @@
+"""The page "Events": runs that wait for events, and events that no run has consumed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from littlehorse._text.run_ids import run_name
+from littlehorse._web.dashboard.gaps import first_results, omitting
+from littlehorse._web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.rows import key_values
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse.model import (
+    RUNNING,
+    CorrelatedEvent,
+    ExternalEvent,
+    ExternalEventDef,
+    ExternalEventDefId,
+    NodeRun,
+    SearchCorrelatedEventRequest,
+    SearchExternalEventDefRequest,
+    SearchExternalEventRequest,
+    SearchNodeRunRequest,
+)
+
+# Maximum number of definitions. Each costs one or two calls per request.
+_DEFINITIONS_MAX = 200
+# Maximum number of waiting runs and events per definition. Each costs one or two calls.
+MOST = 50
+
+
+def view(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Lists all events, or only `name`, with the runs that wait for them, and the posted events without a consumer."""
+    name = query.text("name")
+    if name:
+        chosen = [ExternalEventDefId(name=name)]
+    else:
+        search = SearchExternalEventDefRequest()
+        chosen = first_results(client, "SearchExternalEventDef", search, _DEFINITIONS_MAX, "kinds of events")
+    definitions: list[ExternalEventDef] = [client.call("GetExternalEventDef", id) for id in chosen]
+    waiting: list[dict[str, Any]] = []
+    with omitting("the runs that wait for events"):
+        waiting = [found for id in chosen for found in _waiting(client, id)]
+    loose: list[dict[str, Any]] = []
+    with omitting("the events that no run has consumed"):
+        loose = [found for id in chosen for found in _unconsumed(client, id)]
+    return {
+        "events": [_event(definition) for definition in definitions],
+        "waiting": sorted(waiting, key=lambda found: int(found["since"])),
+        "loose": sorted(loose, key=lambda found: -int(found["came"])),
+        "most": MOST,
+    }
+
+
+def _event(definition: ExternalEventDef) -> dict[str, Any]:
+    return {"name": definition.id.name, "hasKeys": definition.HasField("correlated_event_config")}
+
+
+def _waiting(client: ServerClient, id: ExternalEventDefId) -> list[dict[str, Any]]:
+    """Returns the runs at a step that waits for this event."""
+    found = []
+    for step in client.results("SearchNodeRun", SearchNodeRunRequest(status=RUNNING, external_event_def=id), MOST):
+        node: NodeRun | None = client.find("GetNodeRun", step)
+        run = client.find("GetWfRun", step.wf_run_id)
+        if node is None or run is None:
+            continue
+        waits = node.external_event
+        found.append(
+            {
+                "event": id.name,
+                "run": run_name(run.id),
+                "workflow": run.wf_spec_id.name,
+                "about": key_values(client, run),
+                "key": "*****" if waits.mask_correlation_key else to_json_value(waits.correlation_key, LIST_TEXT_MAX),
+                "since": to_milliseconds(node.arrival_time),
+            }
+        )
+    return found
+
+
+def _unconsumed(client: ServerClient, id: ExternalEventDefId) -> Iterator[dict[str, Any]]:
+    """Yields the events with a key for which no run has waited yet, then those of runs that no step has consumed."""
+    by_key = SearchCorrelatedEventRequest(external_event_def_id=id, has_external_events=False)
+    for event in client.find_each("GetCorrelatedEvent", client.results("SearchCorrelatedEvent", by_key, MOST)):
+        yield _unclaimed_event(id.name, event, key=event.id.key)
+    by_run = SearchExternalEventRequest(external_event_def_id=id, is_claimed=False)
+    for event in client.find_each("GetExternalEvent", client.results("SearchExternalEvent", by_run, MOST)):
+        yield _unclaimed_event(id.name, event, run=run_name(event.id.wf_run_id))
+
+
+def _unclaimed_event(name: str, event: CorrelatedEvent | ExternalEvent, key: str = "", run: str = "") -> dict[str, Any]:
+    content = to_json_value(event.content, LIST_TEXT_MAX)
+    return {"event": name, "key": key, "run": run, "came": to_milliseconds(event.created_at), "content": content}

@@ -1,0 +1,250 @@
+"""The start page "Now": current failures, queues without workers, and waiting runs."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from pathlib import PurePath
+from typing import Any
+
+from littlehorse._connection.admin.admin_pb2 import (
+    CountWfRunsRequest,
+    CountWfRunsResponse,
+    FailureCount,
+    ListFailedHandlersRequest,
+    ListFailedHandlersResponse,
+)
+from littlehorse._connection.admin.run_outcome_pb2 import OriginalFailure
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, if_permitted, ignoring
+from littlehorse._runs import failed_handlers
+from littlehorse._runs.calls.statements import Statements
+from littlehorse._runs.fallback.names import is_job_workflow, node_title
+from littlehorse._runs.fallback.tracebacks import place_in_task
+from littlehorse._runs.story.outcome import outcome_of
+from littlehorse._runs.story.program import Program
+from littlehorse._text.run_ids import run_id_of, run_name
+from littlehorse._web.dashboard.gaps import first_of, note_gap, note_unexamined
+from littlehorse._web.dashboard.incidents import (
+    Incident,
+    Version,
+    VersionShare,
+    incidents_of,
+    is_current,
+    ranked,
+    version_share,
+)
+from littlehorse._web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.rescue_choices import is_outdated
+from littlehorse._web.dashboard.run_pages import fetch_page, first_day_ms
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import repairs, servers
+from littlehorse._web.dashboard.views.limits import name_limits
+from littlehorse._web.dashboard.views.tasks import abandoned, failing, paused
+from littlehorse.model import (
+    ERROR,
+    EXCEPTION,
+    HALTED,
+    RUNNING,
+    LHStatus,
+    ListTaskRunsRequest,
+    SearchWfRunRequest,
+    WfRunId,
+    WfSpecId,
+)
+
+DAYS = 7
+# Maximum number of causes in a list.
+CAUSES_MAX = 50
+# Maximum number of TaskRuns that are read of a job (a task started on its own). Each rescue adds one.
+_JOB_TASKS_MAX = 100
+_OLDEST = 5
+_RECENT = 8
+# If child runs are among the latest runs, this many are read to find their parents.
+_RECENT_WITH_CHILDREN = 100
+
+
+def view(client: ServerClient, _query: Query) -> dict[str, Any]:
+    """Returns failures by cause, queues without workers, broken servers, the oldest waiting runs and the latest runs.
+
+    `known` has the failures whose cause was acknowledged. `exceptions` has the runs that ended with an exception of the
+    workflow, which is a result and no incident. `failed` counts neither, nor the `parents` of a cause: runs that failed
+    only because their child did. `share` belongs to the first of the `failures`.
+    """
+    first_day = first_day_ms(DAYS)
+    counted: CountWfRunsResponse = client.call_admin(
+        "CountWfRuns", CountWfRunsRequest(earliest_ms=first_day, by_cause=True)
+    )
+    note_unexamined(counted.failures_left_out)
+    now = time.time_ns() // 1_000_000
+    incidents = incidents_of(ranked(counted.failures, now))
+    errors = [it for it in incidents if it.cause.status == ERROR]
+    failures = [it for it in errors if not it.cause.HasField("acknowledged_ms")]
+    known = [it for it in errors if it.cause.HasField("acknowledged_ms")]
+    exceptions = [it for it in incidents if it.cause.status == EXCEPTION]
+    queues = if_permitted(lambda: abandoned(client), otherwise=None)
+    if queues is None:
+        note_gap("You may not see task queues, so queues without a worker are not included.")
+    paused_queues = [] if queues is None else paused(client)
+    paused_names = {queue["name"] for queue in paused_queues}
+    waiting, recent = _waiting(client), _recent(client)
+    name_limits(client, waiting + recent)
+    versions = failing_versions(counted)
+
+    def row(incident: Incident) -> dict[str, Any]:
+        cause = incident.cause
+        return cause_row(cause) | {
+            "bug": _bug(client, cause),
+            "isJob": is_job_workflow(cause.wf_spec, cause.step),
+            "isCurrent": is_current(cause, now),
+            "parents": [cause_row(parent) for parent in incident.parents],
+            "versions": sorted(versions.get((cause.wf_spec, cause.step), ())),
+        }
+
+    return {
+        "failed": sum(part.runs.get("ERROR", 0) for part in (*counted.counts, *counted.late_failures))
+        - sum(it.cause.runs for it in known)
+        - counted.taken_over
+        - sum(parent.runs for it in errors for parent in it.parents),
+        "failures": [row(it) for it in first_of(failures, CAUSES_MAX, "causes of failures")],
+        "share": _share(client, failures[0].cause, counted, first_day) if failures else None,
+        "known": [row(it) for it in known],
+        "exceptions": [row(it) for it in first_of(exceptions, CAUSES_MAX, "causes of exceptions")],
+        "leftOut": counted.failures_left_out,
+        "days": DAYS,
+        "servers": servers.urgent(client),
+        "repairs": repairs.unfinished(client),
+        "queues": [queue for queue in queues or () if queue["name"] not in paused_names],
+        "paused": paused_queues,
+        "failing": failing(client),
+        "handlers": _failed_handlers(client, first_day),
+        "halted": fetch_page(client, SearchWfRunRequest(status=HALTED), _OLDEST).rows,
+        "waiting": waiting,
+        "recent": recent,
+    }
+
+
+def _bug(client: ServerClient, cause: FailureCount) -> dict[str, str] | None:
+    """Returns the exception and the place of a failure in a job or in a workflow's own code; otherwise None."""
+    is_job = is_job_workflow(cause.wf_spec, cause.step)
+    if cause.step != cause.wf_spec and not is_job:
+        return None
+    run = client.find("GetWfRun", run_id_of(cause.last_run), PERMISSION_DENIED)
+    if run is None:
+        return None
+    original = outcome_of(run).original
+    place = _place_in_job(client, run.id) if is_job else _place_of(original, client.program(run.wf_spec_id))
+    return {"exception": original.exception.rpartition(".")[2] or original.name, "place": place} if place else None
+
+
+def _place_in_job(client: ServerClient, run_id: WfRunId) -> str:
+    """Returns where the last attempt of a job has raised an exception; nothing if that is unknown."""
+    request = ListTaskRunsRequest(wf_run_id=run_id)
+    tasks = if_permitted(lambda: list(client.results("ListTaskRuns", request, _JOB_TASKS_MAX)), otherwise=None)
+    if not tasks:
+        return ""
+    last = max(tasks, key=lambda task: task.scheduled_at.ToNanoseconds())
+    return place_in_task(last.attempts[-1].error.message, last.task_def_id.name) if last.attempts else ""
+
+
+def _place_of(original: OriginalFailure, program: Program | None) -> str:
+    """Returns where a workflow has raised an exception, such as `shop.py:42`; nothing if that is unknown."""
+    frame = None
+    if program is not None and original.HasField("place"):
+        frame = next(iter(program.frames_of_path([original.place])), None)
+    elif program is not None and original.line:
+        frame = Statements(program).frame_in(original.function, original.line)
+    if frame is not None and frame.file:
+        return f"{PurePath(frame.file).name}:{frame.line}"
+    return f"line {original.line} of {original.function}" if original.line else ""
+
+
+def _failed_handlers(client: ServerClient, first_day: int) -> list[dict[str, Any]]:
+    """Returns the events whose handlers have failed. Their runs go on, so no other list has them."""
+    found = ListFailedHandlersResponse()
+    with ignoring(UNIMPLEMENTED):  # an older server
+        found = client.call_admin("ListFailedHandlers", ListFailedHandlersRequest(earliest_ms=first_day))
+    if found.has_more:
+        note_gap("Only the latest failed handlers of events are included.")
+    return [
+        {
+            "workflow": incident.workflow,
+            "event": incident.event,
+            "isHeld": incident.is_held,
+            "state": incident.state.value,
+            "isOutdated": incident.is_held and is_outdated(client.call, run_id_of(incident.runs[-1])),
+            "text": incident.message,
+            "count": incident.count,
+            "last": incident.last_ms,
+            "runs": incident.runs,
+        }
+        for incident in first_of(failed_handlers.incidents_of(found.handlers), CAUSES_MAX, "failed handlers")
+    ]
+
+
+def failing_versions(counted: CountWfRunsResponse) -> dict[tuple[str, str], set[str]]:
+    """Returns the versions whose runs have failed at each step, by workflow and title of the step."""
+    found = defaultdict(set)
+    for part in (*counted.counts, *counted.late_failures):
+        for at in part.standing:
+            if at.status in (ERROR, EXCEPTION):
+                found[part.wf_spec, node_title(at.node, part.wf_spec)].add(f"{part.major_version}.{part.revision}")
+    return found
+
+
+def _share(
+    client: ServerClient, cause: FailureCount, counted: CountWfRunsResponse, first_day: int
+) -> dict[str, Any] | None:
+    """Returns how many runs have failed with this cause since the version with which it began, if there is one."""
+
+    def id_of(number: Version) -> WfSpecId:
+        return WfSpecId(name=cause.wf_spec, major_version=number[0], revision=number[1])
+
+    def read() -> VersionShare | None:
+        return version_share(cause, counted, first_day, lambda number: client.created_ms(id_of(number)))
+
+    share = if_permitted(read, otherwise=None)
+    if share is None:
+        return None
+    return {
+        "version": version(id_of(share.version)),
+        "failed": share.failed,
+        "runs": share.runs,
+        "isExact": share.is_exact,
+    }
+
+
+def _recent(client: ServerClient) -> list[dict[str, Any]]:
+    """Returns the latest runs. Child runs are folded into their parent's line, so they do not count."""
+    runs = fetch_page(client, SearchWfRunRequest(), _RECENT).runs
+    if any(run.found.wf_run.id.HasField("parent_wf_run_id") for run in runs):
+        runs = fetch_page(client, SearchWfRunRequest(), _RECENT_WITH_CHILDREN).runs
+    roots = [run_name(run.found.wf_run.id).partition("_")[0] for run in runs]
+    shown = list(dict.fromkeys(roots))[:_RECENT]
+    return [run.row() for run, root in zip(runs, roots, strict=True) if root in shown]
+
+
+def _waiting(client: ServerClient) -> list[dict[str, Any]]:
+    """Returns the oldest runs that are still running."""
+    return fetch_page(client, SearchWfRunRequest(status=RUNNING), _OLDEST, newest_first=False).rows
+
+
+def cause_row(found: FailureCount) -> dict[str, Any]:
+    """Returns the runs that failed at the same step for the same reason, with the last of them as a sample."""
+    return {
+        "workflow": found.wf_spec,
+        "status": LHStatus.Name(found.status),
+        "step": found.step,
+        "failure": found.failure_name,
+        "text": to_json_value(found.last_message, LIST_TEXT_MAX),
+        "cause": found.cause,
+        "causeId": found.cause_id,
+        "wrapsError": found.wraps_error,
+        "count": found.runs,
+        "first": found.first_ms,
+        "last": found.last_ms,
+        "sample": found.last_run,
+        "acknowledged": {"at": found.acknowledged_ms, "by": found.acknowledged_by}
+        if found.HasField("acknowledged_ms")
+        else None,
+    }

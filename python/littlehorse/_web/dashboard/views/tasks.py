@@ -1,0 +1,210 @@
+"""The page "Tasks": task queues, their workers, and the limits that let tasks wait."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any
+
+from littlehorse._connection.admin.admin_pb2 import ListOldestTasksResponse, SumTaskMetricsResponse
+from littlehorse._connection.admin.owners import Owners
+from littlehorse._connection.admin.task_queue_pb2 import ListFailingTasksRequest, ListFailingTasksResponse
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, ignoring
+from littlehorse._definitions.spec_extensions import COMPUTING_TASK
+from littlehorse._runs.fallback.names import queue_title
+from littlehorse._text.run_ids import run_id_of
+from littlehorse._values.schemas.annotations import annotation_text
+from littlehorse._web.dashboard.gaps import first_of, first_results, note_gap
+from littlehorse._web.dashboard.graph import type_name
+from littlehorse._web.dashboard.json_view import to_milliseconds
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.rows import key_values
+from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import limits
+from littlehorse.model import (
+    TASK_PENDING,
+    TASK_SCHEDULED,
+    CountTaskRunRequest,
+    ListTaskMetricsRequest,
+    SearchTaskDefRequest,
+    SearchTaskRunRequest,
+    SearchWfSpecRequest,
+    TaskDef,
+    TaskDefId,
+    TaskMetrics,
+)
+
+# Maximum number of TaskDefs per page. Each costs one or two calls.
+TASK_DEFS_MAX = 500
+_USED_BY_MAX = 200
+# Each failing task costs two calls for each run that it names.
+_FAILING_MAX = 20
+
+
+def view(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Lists all queues with the results of the last hour, and all limits.
+
+    For the task `name` it adds inputs and workflows, for the limit `limit` what runs and waits by value.
+    """
+    name, limit = query.text("name"), query.text("limit")
+    found = queues(client)
+    metrics: SumTaskMetricsResponse = client.call_admin("SumTaskMetrics", ListTaskMetricsRequest())
+    all_limits = limits.limits(client)
+    owners = Owners(client.call)
+    for queue in found:
+        queue["application"] = owners.of("task", queue["name"])
+        _add_pause(client, queue, all_limits)
+        queue["lately"] = _recent_results(metrics.sums.get(queue["name"], TaskMetrics()))
+    return {
+        "queues": [it for it in found if it["name"] == name or not _is_unused_fallback(it)],
+        "failing": failing(client),
+        "task": _task(client, name) if name else None,
+        "limits": [row for row in all_limits if not row["isPause"]],
+        "values": limits.values(client, limit) if limit else [],
+    }
+
+
+def _is_unused_fallback(queue: dict[str, Any]) -> bool:
+    """Each workflow has a queue of its own, so the common one is normally empty, and needs no worker."""
+    is_used = queue["waiting"] or queue["isPaused"] or queue["lately"]["done"] or queue["lately"]["failed"]
+    return queue["name"] == COMPUTING_TASK and not is_used
+
+
+def queues(client: ServerClient) -> list[dict[str, Any]]:
+    """Returns for each TaskDef the number of waiting tasks, the age of the oldest, and the workers."""
+    return [_queue(client, name, waiting) for name, waiting in _lengths(client)]
+
+
+def abandoned(client: ServerClient) -> list[dict[str, Any]]:
+    """Returns the queues with waiting tasks but without workers. Empty queues cost only one call each."""
+    return [
+        _queue(client, name, waiting) for name, waiting in _lengths(client) if waiting and not _workers(client, name)
+    ]
+
+
+def failing(client: ServerClient) -> list[dict[str, object]]:
+    """Returns the tasks that keep failing. Their runs still retry them, so no list of failures has them."""
+    found = ListFailingTasksResponse()
+    with ignoring(UNIMPLEMENTED):  # an older server
+        found = client.call_admin("ListFailingTasks", ListFailingTasksRequest())
+    if found.is_partial:
+        note_gap("Not all tasks have been examined for failing attempts yet.")
+    return [
+        {
+            "name": task.task,
+            "title": queue_title(task.task),
+            "calls": task.calls,
+            "hasMore": task.has_more,
+            "hasRetries": task.calls > task.caught_calls,
+            "text": task.error,
+            "first": task.first_ms,
+            "attempts": task.failed_attempts,
+            "workflows": list(task.workflows),
+            "runs": [_named_run(client, run) for run in task.runs],
+        }
+        for task in first_of(list(found.tasks), _FAILING_MAX, "tasks that keep failing")
+    ]
+
+
+def _named_run(client: ServerClient, name: str) -> dict[str, object]:
+    run = client.find("GetWfRun", run_id_of(name))
+    return {"id": name, "about": [] if run is None else key_values(client, run)}
+
+
+def paused(client: ServerClient) -> list[dict[str, Any]]:
+    """Returns the queues of the paused tasks."""
+    names = limits.paused_tasks(client)
+    if not names:
+        return []
+    found = [_queue(client, name, waiting) for name, waiting in _lengths(client) if name in names]
+    all_limits = limits.limits(client)
+    for queue in found:
+        _add_pause(client, queue, all_limits)
+    return found
+
+
+def _add_pause(client: ServerClient, queue: dict[str, Any], all_limits: list[dict[str, Any]]) -> None:
+    """Marks a queue as paused or not. The tasks of a paused queue wait at its limits, and are counted too."""
+    own = [limit for limit in all_limits if queue["name"] in limit["task"].split(", ")]
+    queue["isPaused"] = any(limit["isPause"] for limit in own)
+    if queue["isPaused"]:
+        queue["waiting"] += sum(limit["waiting"] for limit in own)
+        queue["oldest"] = _oldest(client, queue["name"])
+
+
+def _lengths(client: ServerClient) -> Iterator[tuple[str, int]]:
+    """Yields the number of waiting tasks by TaskDef."""
+    for id in first_results(client, "SearchTaskDef", SearchTaskDefRequest(), TASK_DEFS_MAX, "task queues"):
+        request = CountTaskRunRequest(task_def_name=id.name, status=TASK_SCHEDULED)
+        yield id.name, client.call("CountTaskRun", request).value
+
+
+def _queue(client: ServerClient, name: str, waiting: int) -> dict[str, Any]:
+    return {
+        "name": name,
+        "title": queue_title(name),
+        "isOfWorkflow": queue_title(name) != name,
+        "waiting": waiting,
+        "oldest": _oldest(client, name) if waiting else None,
+        "workers": _workers(client, name),
+    }
+
+
+def _oldest(client: ServerClient, name: str) -> int | None:
+    """Returns when the oldest waiting task was scheduled."""
+    request = SearchTaskRunRequest(task_def_name=name, status=TASK_SCHEDULED, limit=1)
+    found: ListOldestTasksResponse = client.call_admin("ListOldestTasks", request)
+    return found.rows[0].scheduled_ms if found.rows else None
+
+
+def _workers(client: ServerClient, name: str) -> list[dict[str, Any]]:
+    group = client.workers(name)
+    if group is None:
+        return []
+    return [
+        {"id": name, "heardOf": to_milliseconds(worker.latest_heartbeat)}
+        for name, worker in sorted(group.task_workers.items())
+    ]
+
+
+def _recent_results(metrics: TaskMetrics) -> dict[str, int | None]:
+    """Returns the attempts that ended within the last hour, with their average waiting and execution times in ms."""
+    sums: Counter[str] = Counter()
+    for field, timing in metrics.ListFields():
+        sums[field.name] = timing.count
+        sums[f"{field.name} ms"] = timing.total_latency_ms
+    ended = [sums[f"taskattempt_running_to_{end}"] for end in ("success", "error", "exception")]
+    worked = sum(sums[f"taskattempt_running_to_{end} ms"] for end in ("success", "error", "exception"))
+    started = sums["taskattempt_scheduled_to_running"]
+    return {
+        # A business exception is a result, as it is for runs.
+        "done": ended[0] + ended[2],
+        "failed": ended[1],
+        "waited": round(sums["taskattempt_scheduled_to_running ms"] / started) if started else None,
+        "worked": round(worked / sum(ended)) if sum(ended) else None,
+    }
+
+
+def _inputs(client: ServerClient, definition: TaskDef) -> list[dict[str, str]]:
+    """Returns the parameters of a task in Python with their annotations, and else with the types of the contract."""
+    stored = client.find("GetTaskDefSchema", definition.id, UNIMPLEMENTED, PERMISSION_DENIED)
+    inputs = json.loads((stored and stored.json) or "{}").get("inputs", {})
+    if "properties" in inputs:
+        return [{"name": name, "type": annotation_text(it, inputs)} for name, it in inputs["properties"].items()]
+    return [{"name": variable.name, "type": type_name(variable)} for variable in definition.input_vars]
+
+
+def _task(client: ServerClient, name: str) -> dict[str, Any]:
+    definition: TaskDef = client.call("GetTaskDef", TaskDefId(name=name))
+    search = SearchWfSpecRequest(task_def_name=name)
+    workflows = first_results(client, "SearchWfSpec", search, _USED_BY_MAX, "workflow versions that use this task")
+    pending = SearchTaskRunRequest(task_def_name=name, status=TASK_PENDING, limit=1)
+    return {
+        "name": name,
+        "description": definition.description,
+        "created": to_milliseconds(definition.created_at),
+        "inputs": _inputs(client, definition),
+        "workflows": sorted({id.name for id in workflows}),
+        "hasRetries": bool(client.call_admin("ListOldestTasks", pending).rows),
+    }

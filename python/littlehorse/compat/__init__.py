@@ -1,1 +1,0 @@
-"""Keeps imports working that were written for the published client or for an earlier release of this package."""

@@ -1,0 +1,150 @@
+"""Reads the values that `shows=` names from the variables of a run, for a signed form that opens (06/E-6500).
+
+Unlike a Variable, such a value is never shortened or only described: it is recorded whole, or the call raises.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import hashlib
+import math
+from collections.abc import Iterable, Mapping
+from datetime import datetime
+from types import CellType
+from typing import Any
+
+from littlehorse._connection.admin.signed_forms_pb2 import DeclaredValue
+from littlehorse._values.classes import is_installed, is_pydantic_model, record_fields
+from littlehorse._values.converter.json_values import TEXT_WRITERS, dump_json, to_json_step
+from littlehorse._values.converter.type_hints import json_value
+from littlehorse._values.notes.messages import passed_encoding
+from littlehorse._values.notes.stand_ins import StandIn, base_value
+from littlehorse._values.passing.answers import holds_secret
+from littlehorse.durable.activation.plan import VersionPlan
+from littlehorse.model import VariableValue
+from littlehorse.worker.calling.masked_texts import MASK
+
+VALUES_BYTES_MAX = 128 << 10
+"""Size of the values of one form without their files. Nobody reads more, and each signature has a copy."""
+FILES_BYTES_MAX = 2 << 20
+"""Size of the files that one form shows, which is also the most that people can upload in a form."""
+_DEPTH_MAX = 32
+"""Depth from which a value counts as circular."""
+_EXACT_INTS = range(-(2**63), 2**63)
+
+
+def declared_values(paths: Iterable[str], cells: Mapping[str, CellType], plan: VersionPlan) -> list[DeclaredValue]:
+    """Returns the values at these paths. Raises NameError, AttributeError, TypeError and ValueError."""
+    stored_names = {variable.name: variable.stored_name for variable in plan.variables.values()}
+    reader = _Reader()
+    declared = []
+    for path in paths:
+        name, _, field = path.partition(".")
+        value = _field_of(_content(name, cells), field.split(".") if field else [], name)
+        known_files = set(reader.files)
+        shown = _variable_value(reader.data(value, path))
+        files = {digest: content for digest, content in reader.files.items() if digest not in known_files}
+        declared.append(DeclaredValue(variable=stored_names[name], field=field, value=shown, files=files))
+    if sum(each.value.ByteSize() for each in declared) > VALUES_BYTES_MAX:
+        raise _too_large()
+    if sum(map(len, reader.files.values())) > FILES_BYTES_MAX:
+        raise ValueError(
+            f"The files in shows have more than {FILES_BYTES_MAX >> 20} MiB: show a link and a hash instead"
+        )
+    return declared
+
+
+def _too_large() -> ValueError:
+    return ValueError(f"The values in shows have more than {VALUES_BYTES_MAX >> 10} KiB: name fewer, or show a file")
+
+
+def _content(name: str, cells: Mapping[str, CellType]) -> object:
+    try:
+        return cells[name].cell_contents
+    except (KeyError, ValueError):
+        raise NameError(f"shows names {name}, which has no value yet") from None
+
+
+def _field_of(value: object, keys: list[str], path: str) -> object:
+    """Returns the field at `keys` of the value at `path`. A field inside a list gives a list."""
+    if not keys:
+        return value
+    key, *rest = keys
+    if isinstance(value, (list, tuple)) and not hasattr(value, "_fields"):
+        return [_field_of(item, keys, path) for item in value]
+    if isinstance(value, Mapping) and key in value:
+        return _field_of(value[key], rest, f"{path}.{key}")
+    if isinstance(value, Mapping) or not hasattr(value, key):
+        raise AttributeError(f"shows names {path}.{key}, but this {type(value).__name__} has no field {key}")
+    return _field_of(getattr(value, key), rest, f"{path}.{key}")
+
+
+def _variable_value(data: object) -> VariableValue:
+    if isinstance(data, dict):
+        return VariableValue(json_obj=dump_json(data))
+    return VariableValue(json_arr=dump_json(data)) if isinstance(data, list) else json_value(data)
+
+
+class _Reader:
+    """Converts values to JSON data, and collects their files."""
+
+    def __init__(self) -> None:
+        self.files: dict[str, bytes] = {}
+        """The contents by their SHA-256."""
+        self._remaining_parts = VALUES_BYTES_MAX
+
+    def data(self, value: object, path: str, depth: int = 0) -> object:
+        """Returns the JSON data of the value at `path`."""
+        self._remaining_parts -= 1
+        if self._remaining_parts < 0:
+            raise _too_large()
+        if depth > _DEPTH_MAX:
+            raise ValueError(f"shows cannot record {path}, which is nested too deeply or contains itself")
+        if isinstance(value, StandIn):
+            value = base_value(value)
+        if isinstance(value, enum.Enum):
+            value = value.value
+        if value is None or isinstance(value, (bool, str)):
+            return value
+        if isinstance(value, (int, float)):
+            is_exact = int(value) in _EXACT_INTS if isinstance(value, int) else math.isfinite(value)
+            return value if is_exact else str(value)
+        if isinstance(value, (bytes, bytearray)):
+            return self._file(bytes(value))
+        if isinstance(value, Mapping):
+            keys = (self.data(key, path, depth + 1) for key in value)
+            items = zip(keys, value.values(), strict=True)
+            return {
+                key if isinstance(key, str) else dump_json(key): self.data(it, path, depth + 1) for key, it in items
+            }
+        if isinstance(value, (list, tuple, set, frozenset)) and not hasattr(value, "_fields"):
+            parts = [self.data(item, path, depth + 1) for item in value]
+            return sorted(parts, key=dump_json) if isinstance(value, (set, frozenset)) else parts
+        return self.data(_simpler(value, path), path, depth + 1)
+
+    def _file(self, content: bytes) -> dict[str, object]:
+        digest = hashlib.sha256(content).hexdigest()
+        self.files[digest] = content
+        return {"size": len(content), "sha256": digest}
+
+
+def _simpler(value: Any, path: str) -> object:
+    """Returns the fields or the text of an object. Raises TypeError if it has neither."""
+    cls = type(value)
+    if is_pydantic_model(cls):
+        return value.model_dump()
+    if dataclasses.is_dataclass(cls):
+        return {name: getattr(value, name) for name in record_fields(cls)}
+    if isinstance(value, tuple):
+        return dict(zip(getattr(value, "_fields", ()), value, strict=True))
+    if holds_secret(value):
+        return MASK
+    if isinstance(value, (datetime, *TEXT_WRITERS)):
+        return to_json_step(value)
+    if encoding := passed_encoding(cls):
+        return encoding.to_data(value)
+    has_own_text = any("__str__" in vars(base) for base in cls.__mro__[:-1])
+    if is_installed(cls) and has_own_text:  # such as a URL or an IP address
+        return str(value)
+    raise TypeError(f"shows cannot record the {cls.__name__} in {path}: name its fields, or make it a dataclass")

@@ -1,8 +1,0 @@
-"""Registers the rows of sqlite3. They arrive as tuples with names."""
-
-from sqlite3 import Row
-
-from littlehorse.values.registry.encodings import add_later_encoding
-from littlehorse.values.registry.result_rows import ResultRow
-
-add_later_encoding("sqlite3.Row", Row, lambda row: ResultRow(row, row.keys()), None, tuple)

@@ -1,4 +1,0 @@
-"""Turns signed requests of other services into starts and correlated events (docs/connect/http-api.md).
-
-`deliveries.py` executes them. `littlehorse.web_settings` reads their file and checks their signatures.
-"""
