@@ -27,7 +27,7 @@ LISTEN = "127.0.0.1:2023"
 TIMEOUT_SECONDS = 60
 
 
-def start_server() -> tuple["subprocess.Popen[str]", str]:
+def start_server() -> tuple[subprocess.Popen[str], str]:
     """Starts `lh server start` on an empty directory; returns the process and its HOST:PORT once it serves."""
     shutil.rmtree(DATA, ignore_errors=True)
     DATA.mkdir()

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from types import CellType
-from typing import Any, TypeAlias, TypeVar, final
+from typing import Any, TypeAlias, final
 
 from littlehorse._server.cluster.membership.groups import GroupStatus
 from littlehorse._server.engine_values import (
@@ -20,8 +20,6 @@ from littlehorse._server.engine_values import (
     StartKey,
 )
 from littlehorse._server.ports import AuditRecord, ColdHandler, IdentityProvider, Store
-
-_T = TypeVar("_T")
 
 @final
 class EngineConfig:
@@ -549,8 +547,8 @@ class NativeHeap:
 # The counterparts of the functions in `littlehorse.durable.machine.recorder`, which describes them.
 def set_recording(is_recording: bool, /) -> None: ...
 def recorded_ids() -> tuple[list[int], list[int]] | None: ...
-def touch(value: _T, /) -> _T: ...
-def mark_changed(value: _T, /) -> _T: ...
+def touch[T](value: T, /) -> T: ...
+def mark_changed[T](value: T, /) -> T: ...
 
 @final
 class WhileRecording:

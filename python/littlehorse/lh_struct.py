@@ -174,7 +174,7 @@ def _field_type(python_type: Any) -> TypeDefinition:
         raise TypeError("Forbidden JSON type: JSON_ARR. A field of a StructDef cannot be a JSON array.")
     try:
         return TypeDefinition(primitive_type=_FIELD_TYPES[python_type])
-    except (KeyError, TypeError):  # TypeError: the annotation is not hashable
+    except KeyError, TypeError:  # TypeError: the annotation is not hashable
         raise TypeError(f"Unsupported type {python_type} for a field of a StructDef") from None
 
 

@@ -98,7 +98,7 @@ def _to_json_text(value: object) -> str:
             return storable_json(value, _content_of)
         except UnsupportedJson as unsupported:
             raise SerdeException(f"Error when serializing value: {unsupported}") from unsupported
-        except (TypeError, ValueError, RecursionError):
+        except TypeError, ValueError, RecursionError:
             raise SerdeException(f"Error when serializing value: '{value}' of type '{type(value)}'") from error
 
 

@@ -38,7 +38,7 @@ def print_names(kind: str, prefix: str = "") -> int:
     try:
         with Connection(ConnectionSettings.read()) as connection:
             names = _inputs(connection, words, prefix) if kind == "INPUT" else _names(connection, kind, prefix)
-    except (CliError, grpc.RpcError):
+    except CliError, grpc.RpcError:
         return 1
     for name in dict.fromkeys(names):
         if name.startswith(prefix) and _PLAIN_WORD.fullmatch(name):

@@ -5,15 +5,13 @@ from __future__ import annotations
 import argparse
 from collections import defaultdict
 from collections.abc import Callable, MutableSequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.display.output import Block, FieldList
 from littlehorse._cli.errors import CliError
 from littlehorse._connection.admin.owners import Owners, latest_calls
 from littlehorse._runs.fallback.names import is_job_workflow
-
-Row = TypeVar("Row")
 
 
 class Caller(NamedTuple):
@@ -39,7 +37,7 @@ def owners_with(connection: Connection, application: str = "") -> Owners:
     return owners
 
 
-def keep_owned(
+def keep_owned[Row](
     connection: Connection,
     application: str,
     rows: MutableSequence[Row],

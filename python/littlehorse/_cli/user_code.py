@@ -89,7 +89,7 @@ def with_user_location(what: str, file: str | None = None) -> Iterator[None]:
     """Converts exceptions of the user's code to CliError. `what` names the code, and `file` its file, if known."""
     try:
         yield
-    except (CliError, grpc.RpcError):
+    except CliError, grpc.RpcError:
         raise
     except Exception as error:
         kind, message = type(error).__name__, " ".join(str(error).split())

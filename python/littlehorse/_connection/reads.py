@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
 Call = Callable[[str, Any], Any]
 """Calls an RPC of the contract or an administrative one by name. Raises grpc.RpcError."""
 
-T = TypeVar("T")
 
 NOT_FOUND = grpc.StatusCode.NOT_FOUND
 PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED
@@ -39,7 +38,7 @@ def find(call: Call, rpc: str, request: Any, *others: grpc.StatusCode) -> Any:
     return None
 
 
-def if_permitted(read: Callable[[], T], otherwise: T) -> T:
+def if_permitted[T](read: Callable[[], T], otherwise: T) -> T:
     """Returns the result of `read`, or `otherwise` if the caller lacks the permission to read (08/A-4, A-7)."""
     with ignoring(PERMISSION_DENIED):
         return read()

@@ -138,7 +138,7 @@ def _check_pair(key: bytes, certificate: bytes) -> None:
         )
     try:
         fits = load_pem_private_key(key, None).public_key() == load_pem_x509_certificate(certificate).public_key()
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return  # gRPC may support the key nevertheless
     if not fits:
         raise ValueError("LHC_CLIENT_KEY is not the key of the certificate that LHC_CLIENT_CERT names")

@@ -25,7 +25,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from inspect import Parameter
 from types import NoneType
-from typing import Any, Final, Generic, NamedTuple, NotRequired, TypedDict, TypeVar, cast
+from typing import Any, Final, NamedTuple, NotRequired, TypedDict, TypeVar, cast
 
 from littlehorse._definitions.spec_extensions import is_resumable
 from littlehorse._values.notes.format import notes_of, with_notes
@@ -95,7 +95,7 @@ class Arguments(NamedTuple):
     kwargs: Mapping[str, object]
 
 
-class SplitCall(NamedTuple, Generic[T]):
+class SplitCall[T](NamedTuple):
     """The inputs that a call gives, by the names of their parameters, and its argument binding."""
 
     inputs: dict[str, T]

@@ -44,5 +44,5 @@ def _checked_out_commit(root: Path) -> str:
     command = ["git", "--git-dir", str(root / ".git"), "rev-parse", "HEAD"]
     try:
         return subprocess.run(command, capture_output=True, text=True, check=True).stdout[:_COMMIT_DIGITS]
-    except (OSError, subprocess.CalledProcessError):  # git is not installed, or the repository has no commit
+    except OSError, subprocess.CalledProcessError:  # git is not installed, or the repository has no commit
         return ""

@@ -25,4 +25,4 @@ Code below `services.py` gets `DataServices`: the metadata and the stores, witho
 import sys
 
 if sys.version_info >= (3, 15):  # the wheel is installed there for its SDK
-    raise ImportError("This needs the server, which runs only on Python 3.11 to 3.14.", name=__name__)
+    raise ImportError("This needs the server, which runs only on Python 3.14.", name=__name__)

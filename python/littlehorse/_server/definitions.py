@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from google.protobuf.empty_pb2 import Empty
 
@@ -94,7 +94,7 @@ class StoredDefinition:
 
 
 @dataclass(slots=True)
-class MetadataChange(Generic[Response]):
+class MetadataChange[Response]:
     """Decision of a handler: the response, and the writes that it requires (none if `writes` is empty).
 
     A write with the value None deletes its key. `expects` has the version that each key must still have, where 0 means

@@ -382,7 +382,7 @@ class Server:
         """Returns the problems of jobs that only the leader of the metadata group executes."""
         try:
             return [problem for job in jobs for problem in job.problems] if self._cluster.leads_metadata() else []
-        except (RpcError, EngineStopped):  # the engine has failed or is stopping, which `_monitor` reports
+        except RpcError, EngineStopped:  # the engine has failed or is stopping, which `_monitor` reports
             return []
 
     def _create_membership(self, definitions: Definitions, addresses: list[str]) -> Membership:

@@ -152,7 +152,7 @@ def _log(line: str) -> None:
     try:
         name, level, message = json.loads(line)
         logging.getLogger(name).log(level, "%s", message)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         logger.warning("web process: %s", line)
 
 

@@ -40,7 +40,7 @@ def parse_call(notes: str) -> ShownCall | None:
             arguments[name], end = json.JSONDecoder().raw_decode(line, end + len("="))
             start = end + len(", ")
         return ShownCall(tool, arguments, remark.strip()) if format_call(tool, arguments) == line else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 
@@ -54,7 +54,7 @@ def parse_question(notes: str) -> tuple[str, dict[str, object]] | None:
     question, separator, line = notes.rpartition(_SCHEMA_LINE)
     try:
         schema = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return (question, schema) if separator and isinstance(schema, dict) else None
 

@@ -6,17 +6,14 @@ import functools
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from littlehorse._text.stored_modules import present_module, stored_module
-
-T = TypeVar("T")
 
 FROZEN_MODULE = "__frozen_module__"
 """Attribute of a module of frozen code: the name that its file had at the deployment."""
 
 
-def cached_by_class(function: Callable[[type], T]) -> Callable[[type], T]:
+def cached_by_class[T](function: Callable[[type], T]) -> Callable[[type], T]:
     """Caches a function of a class. Type checkers do not know that classes are hashable."""
     return functools.lru_cache(maxsize=4096)(function)
 

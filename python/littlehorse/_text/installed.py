@@ -41,7 +41,7 @@ def _distributions(folder: Path) -> list[frozenset[str]]:
         try:
             lines = record.read_text("utf-8-sig").splitlines()
             paths = [row[0] for row in csv.reader(lines) if row and row[0].endswith(".py")]
-        except (OSError, ValueError, csv.Error):  # its packages then count as the program's own
+        except OSError, ValueError, csv.Error:  # its packages then count as the program's own
             continue
         distributions.append(frozenset(path.partition("/")[0].removesuffix(".py") for path in paths))
     return distributions

@@ -163,7 +163,7 @@ class LoopPass(ABC):
         """Returns the fields of the LoopState that say how the workflow continues."""
         try:
             return await self._outcome(prompt, deps)
-        except (JournalUnavailable, LHTaskException):
+        except JournalUnavailable, LHTaskException:
             raise
         except Exception as error:  # any code of the agent may raise anything
             if self.steps.is_parked:

@@ -82,7 +82,7 @@ class DurableLoop(AgentDefinition):
     def _output_type(self, function: Callable[..., object]) -> object:
         try:
             return get_type_hints(function).get("return", Any)
-        except (NameError, TypeError):  # a name that is imported for type checkers only, or a partial function
+        except NameError, TypeError:  # a name that is imported for type checkers only, or a partial function
             return Any
 
 

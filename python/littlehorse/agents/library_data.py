@@ -32,7 +32,7 @@ from types import (
     ModuleType,
     SimpleNamespace,
 )
-from typing import Any, TypedDict, TypeVar
+from typing import Any, TypedDict
 from xml.etree.ElementTree import Element, ElementTree
 
 from google.protobuf.message import Message
@@ -41,8 +41,6 @@ from pydantic import BaseModel
 from littlehorse._text.installed import is_in_library_folder
 from littlehorse.agents.database_rows import is_django_row, is_query_set, loaded_rows
 from littlehorse.agents.recorded_values import _class_named, _name_of, attributes_of, decode, encode_exactly
-
-Answer = TypeVar("Answer")
 
 RECORD_BYTES_MAX = 256 * 1024
 """Size up to which an object is recorded. Each step that changes it stores all of it, together with its result."""
@@ -162,7 +160,7 @@ _STORAGES: dict[type, _Storage] = {
 _ALWAYS_DATA = (ElementTree, *(kind for kind in _STORAGES if kind not in (object, SimpleNamespace)))
 
 
-def _cached(function: Callable[[type], Answer]) -> Callable[[type], Answer]:
+def _cached[Answer](function: Callable[[type], Answer]) -> Callable[[type], Answer]:
     return lru_cache(maxsize=1024)(function)
 
 
@@ -403,7 +401,7 @@ def _encode_constant(value: object) -> object:
         return None
     try:
         return {"constant": encode_exactly(value)}
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return None
 
 

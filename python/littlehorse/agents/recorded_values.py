@@ -157,7 +157,7 @@ def _decode_object(name: str, plain: Any) -> Any:
         return plain
     try:
         value = _adapter(kind).validate_json(to_json(plain))
-    except (ValidationError, PydanticUserError):
+    except ValidationError, PydanticUserError:
         return plain
     return value if _plain(value) == plain else plain
 
@@ -217,7 +217,7 @@ def _encode_or_describe(value: Any) -> Any:
     """Converts a part of an exception. Objects such as the request of an HTTP error become text."""
     try:
         return encode(value)
-    except (PydanticSerializationError, ValueError, RecursionError):
+    except PydanticSerializationError, ValueError, RecursionError:
         return repr(value)
 
 

@@ -321,7 +321,7 @@ class Steps:
                 await asyncio.wait(siblings)
 
 
-async def _as_thread_of_step(call: Coroutine[Any, Any, Result]) -> Result:
+async def _as_thread_of_step[Result](call: Coroutine[Any, Any, Result]) -> Result:
     if (outer := enclosing_step.get()) is None:
         return await call
     outer.is_in_thread = True

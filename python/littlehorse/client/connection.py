@@ -135,7 +135,7 @@ class Connection:
         """Returns an object; None if it does not exist or the client may not read it. Raises ClientError."""
         try:
             return self.call(rpc, id)
-        except (NotFound, NotAllowed):
+        except NotFound, NotAllowed:
             return None
 
     def results(self, rpc: Callable[..., Any], request: Any) -> Iterator[Any]:
@@ -242,7 +242,7 @@ class AsyncConnection:
         """Returns an object; None if it does not exist or the client may not read it. Raises ClientError."""
         try:
             return await self.call(rpc, id)
-        except (NotFound, NotAllowed):
+        except NotFound, NotAllowed:
             return None
 
     async def results(self, rpc: Callable[..., Awaitable[Any]], request: Any) -> AsyncIterator[Any]:

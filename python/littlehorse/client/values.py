@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from functools import lru_cache, partial
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -24,15 +24,13 @@ from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
 from littlehorse.utils import with_escaped_json
 
-T = TypeVar("T")
-
 _ANY_TYPE = TypeDefinition()
 _NATIVE_CONTAINERS = ("inline_array_def", "inline_map_def")
 _ANNOTATIONS_MAX = 1024
 """Annotations that a cache holds. A program may create new ones for each call."""
 
 
-def by_annotation(examine: Callable[[Any], T]) -> Callable[[Any], T]:
+def by_annotation[T](examine: Callable[[Any], T]) -> Callable[[Any], T]:
     """Caches a function of an annotation by its identity: some cannot be hashed, and unions are equal in any order."""
     known: dict[int, tuple[Any, T]] = {}  # it keeps each annotation, so that no other one gets its id
 

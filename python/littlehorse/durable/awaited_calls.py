@@ -17,7 +17,6 @@ from types import CodeType, FrameType
 from typing import Any
 
 from littlehorse._text.forgotten_awaits import explanation, unawaited_calls
-from littlehorse._text.python_syntax import parse_module
 
 _Position = tuple[int | None, int | None]
 """The line and the column at which a call ends. The start is not used, as it varies between versions of Python."""
@@ -27,8 +26,8 @@ _Position = tuple[int | None, int | None]
 def _unawaited_in(source: str) -> dict[_Position, ast.expr]:
     """Returns the callees of the calls that nothing awaits, by the ends of these calls."""
     try:
-        calls = unawaited_calls(parse_module(source))
-    except (SyntaxError, ValueError, RecursionError):  # the file has changed, or it is no Python
+        calls = unawaited_calls(ast.parse(source))
+    except SyntaxError, ValueError, RecursionError:  # the file has changed, or it is no Python
         return {}
     return {(call.end_lineno, call.end_col_offset): call.func for call in calls}
 

@@ -15,7 +15,6 @@ from typing import (
     TYPE_CHECKING,
     Any,
     Final,
-    Generic,
     NoReturn,
     ParamSpec,
     Protocol,
@@ -127,7 +126,7 @@ class _Implementation(partial[Any]):
         return getattr, (self.definition, "implementation")
 
 
-class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
+class TaskDefinition[**P, R](_Definition, DeclaredTask):
     """A function with the decorator `task` or `external_task`.
 
     In a deployed workflow, awaiting a call is a step that a worker executes. Any other call runs the function as plain
@@ -358,7 +357,7 @@ def _define_task(function: Any, options: TaskArguments, is_external: bool) -> Ta
     return (TaskMethod if is_method else TaskDefinition)(function, options, is_external)
 
 
-class WorkflowDefinition(_Definition, Generic[P, R]):
+class WorkflowDefinition[**P, R](_Definition):
     """A function with the decorator `workflow`.
 
     In a deployed workflow, awaiting a call starts a child run. Any other call runs the function as plain Python.
@@ -495,21 +494,23 @@ class _TaskDecorator(Protocol):
 
 
 @overload
-def task(function: _Method[P, Coroutine[Any, Any, T]], /, **options: Unpack[TaskArguments]) -> TaskMethod[P, T]: ...
+def task[**P, T](
+    function: _Method[P, Coroutine[Any, Any, T]], /, **options: Unpack[TaskArguments]
+) -> TaskMethod[P, T]: ...
 
 
 @overload
-def task(function: _Method[P, T], /, **options: Unpack[TaskArguments]) -> TaskMethod[P, T]: ...
+def task[**P, T](function: _Method[P, T], /, **options: Unpack[TaskArguments]) -> TaskMethod[P, T]: ...
 
 
 @overload
-def task(
+def task[**P, T](
     function: Callable[P, Coroutine[Any, Any, T]], /, **options: Unpack[TaskArguments]
 ) -> TaskDefinition[P, T]: ...
 
 
 @overload
-def task(function: Callable[P, T], /, **options: Unpack[TaskArguments]) -> TaskDefinition[P, T]: ...
+def task[**P, T](function: Callable[P, T], /, **options: Unpack[TaskArguments]) -> TaskDefinition[P, T]: ...
 
 
 @overload
@@ -547,11 +548,11 @@ def task(function: Any = None, /, **options: Unpack[TaskArguments]) -> Any:
 
 
 @overload
-def external_task(function: Callable[P, Coroutine[Any, Any, T]], /) -> TaskDefinition[P, T]: ...
+def external_task[**P, T](function: Callable[P, Coroutine[Any, Any, T]], /) -> TaskDefinition[P, T]: ...
 
 
 @overload
-def external_task(function: Callable[P, T], /) -> TaskDefinition[P, T]: ...
+def external_task[**P, T](function: Callable[P, T], /) -> TaskDefinition[P, T]: ...
 
 
 @overload
@@ -572,7 +573,7 @@ def external_task(function: Any = None, /, **options: Unpack[TaskArguments]) -> 
 
 
 @overload
-def workflow(function: Callable[P, Coroutine[Any, Any, T]], /) -> WorkflowDefinition[P, T]: ...
+def workflow[**P, T](function: Callable[P, Coroutine[Any, Any, T]], /) -> WorkflowDefinition[P, T]: ...
 
 
 @overload

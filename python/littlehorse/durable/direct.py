@@ -22,7 +22,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast, overload
 from weakref import WeakValueDictionary
 
 from littlehorse._connection.admin.scheduled_time import local_time
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from littlehorse._definitions.signers import SignedForm
     from littlehorse.durable.limit import Limit
 
-R = TypeVar("R")
 T = TypeVar("T")
 
 POLL_SECONDS = 0.01
@@ -337,7 +336,7 @@ def mailboxes() -> dict[str, Mailbox]:
     return {id: mailbox for (loop, id), mailbox in _mailboxes.items() if loop is asyncio.get_running_loop()}
 
 
-async def run_directly(name: str, key: str | None, call: Callable[[], Awaitable[R]]) -> R:
+async def run_directly[R](name: str, key: str | None, call: Callable[[], Awaitable[R]]) -> R:
     """Executes the call of a workflow. A child with a repeated key waits for the first child instead (03/E-5100)."""
     children = _keyed_children.get()
     if key is None or children is None:
@@ -350,7 +349,7 @@ async def run_directly(name: str, key: str | None, call: Callable[[], Awaitable[
     return cast(R, await child)
 
 
-async def _run_generations(name: str, key: str | None, call: Callable[[], Awaitable[R]]) -> R:
+async def _run_generations[R](name: str, key: str | None, call: Callable[[], Awaitable[R]]) -> R:
     """Executes the call of a workflow, and then each call with which it continues as new."""
     parent, mailbox, own = current_call.get(), current_mailbox.get(), key or uuid.uuid4().hex
     id = own if parent is None else f"{parent.run_id}_{own}" if parent.workflow else parent.run_id
@@ -386,7 +385,7 @@ def start_directly(call: Callable[[], Coroutine[Any, Any, Any]], key: str | None
     return run.id
 
 
-class DirectRun(Generic[R]):
+class DirectRun[R]:
     """Runs the call of a workflow in the current event loop, and gives it events and answers.
 
         run = DirectRun(subscription(customer))

@@ -40,7 +40,7 @@ class ExternalWorkflow(WorkflowDefinition[P, T]):
 
 
 @overload
-def external_workflow(function: Callable[P, Coroutine[Any, Any, T]], /) -> WorkflowDefinition[P, T]: ...
+def external_workflow[**P, T](function: Callable[P, Coroutine[Any, Any, T]], /) -> WorkflowDefinition[P, T]: ...
 
 
 @overload

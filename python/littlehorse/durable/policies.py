@@ -41,7 +41,7 @@ RETRY_FACTORIES = {
 class BackoffPolicy(TypedDict):
     """The arguments of `on_exception` or `on_predicate`."""
 
-    wait_gen: Callable[..., Generator[Any, object, None]]
+    wait_gen: Callable[..., Generator[Any, object]]
     wait_gen_kwargs: Mapping[str, object]
     max_tries: int | Callable[[], int] | None
     max_time: float | Callable[[], float] | None

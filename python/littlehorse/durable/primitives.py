@@ -36,7 +36,6 @@ from littlehorse.durable.direct import (
 from littlehorse.durable.values.signed import Signed, checked_rules, checked_shows, signed_answer
 from littlehorse.worker.task_definition import resolved_signature
 
-T = TypeVar("T")
 Handler = TypeVar("Handler", bound=Callable[[], object] | Callable[[Any], object])
 
 
@@ -80,7 +79,7 @@ async def receive(
 
 
 @overload
-async def receive(
+async def receive[T](
     name: str, annotation: type[T], /, *, key: Key | None = None, timeout: float | timedelta | None = None
 ) -> T: ...
 
@@ -260,7 +259,7 @@ async def until(condition: Callable[[], object], /) -> None:
                 await mailbox.wait_for_change()
 
 
-async def ask(
+async def ask[T](
     form: type[T],
     /,
     *,
@@ -302,7 +301,7 @@ async def ask(
     return cast(T, given.form)
 
 
-async def ask_signed(
+async def ask_signed[T](
     form: type[T],
     /,
     *,
@@ -394,7 +393,7 @@ async def emit(name: str, content: object = None, /) -> None:
         mailbox.emitted.append((name, content))
 
 
-async def each(calls: Iterable[Coroutine[Any, Any, T]], /, *, at_once: int) -> list[T]:
+async def each[T](calls: Iterable[Coroutine[Any, Any, T]], /, *, at_once: int) -> list[T]:
     """Awaits calls in order, at most `at_once` at a time, and returns their results in that order.
 
         pages = await each((count_pages(document) for document in documents), at_once=10)

@@ -18,7 +18,6 @@ from types import CodeType, NoneType, SimpleNamespace
 from typing import Annotated, Any, ForwardRef, NamedTuple, get_args, get_type_hints
 
 from littlehorse._definitions.calls import CallRules
-from littlehorse._text.python_syntax import parse_expression
 from littlehorse._values.notes.annotations import AnyArgument, accepts_anything, is_passable
 from littlehorse._values.notes.secrets import Path
 from littlehorse._values.passing.masked_fields import masked_paths
@@ -106,7 +105,7 @@ def _with_any_type(annotation: Any) -> Any:
     if hasattr(annotation, "__metadata__"):
         return Annotated[(Any, *annotation.__metadata__)]
     try:
-        tree = parse_expression(getattr(annotation, "__forward_arg__", str(annotation)))
+        tree = ast.parse(getattr(annotation, "__forward_arg__", str(annotation)), mode="eval").body
     except SyntaxError:
         return annotation
     match tree:

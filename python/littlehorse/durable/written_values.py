@@ -22,7 +22,6 @@ from inspect import Parameter
 from types import FunctionType
 from typing import NamedTuple
 
-from littlehorse._text.python_syntax import parse_module
 from littlehorse._values.classes import is_installed
 from littlehorse._values.notes.annotations import AnyArgument
 from littlehorse._values.schemas.settings import setting_finders
@@ -78,7 +77,7 @@ class _Expression(NamedTuple):
 def _definitions_in(source: str) -> dict[str, list[ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef]]:
     """Returns the functions and classes of a module by their names."""
     try:
-        pending: list[ast.AST] = [parse_module(source)]
+        pending: list[ast.AST] = [ast.parse(source)]
     except SyntaxError:  # the file has changed since it was imported
         return {}
     found: dict[str, list[ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef]] = {}

@@ -14,7 +14,7 @@ from collections.abc import (
     MutableSequence,
     Sequence,
 )
-from typing import Any, ClassVar, Generic, Self, SupportsIndex, TypeVar, overload
+from typing import Any, ClassVar, Self, SupportsIndex, TypeVar, overload
 
 import grpc
 import grpc.aio
@@ -23,8 +23,6 @@ from google.protobuf import message
 _T = TypeVar("_T")
 _K = TypeVar("_K")
 _E = TypeVar("_E", bound=int)
-_Request = TypeVar("_Request")
-_Response = TypeVar("_Response")
 _Metadata = Sequence[tuple[str, str | bytes]]
 
 class Message(message.Message):
@@ -95,71 +93,71 @@ class MessageMap(ScalarMap[_K, _T]):
 
     def get_or_create(self, key: _K) -> _T: ...
 
-class UnaryUnary(grpc.UnaryUnaryMultiCallable[_Request, _Response], Generic[_Request, _Response]):
+class UnaryUnary[Request, Response](grpc.UnaryUnaryMultiCallable[Request, Response]):
     """An RPC. Calling it with a request returns the response; raises grpc.RpcError."""
 
     def __call__(
         self,
-        request: _Request,
+        request: Request,
         timeout: float | None = None,
         metadata: _Metadata | None = None,
         credentials: Any = None,
         wait_for_ready: bool | None = None,
         compression: Any = None,
-    ) -> _Response: ...
+    ) -> Response: ...
     def with_call(
         self,
-        request: _Request,
+        request: Request,
         timeout: float | None = None,
         metadata: _Metadata | None = None,
         credentials: Any = None,
         wait_for_ready: bool | None = None,
         compression: Any = None,
-    ) -> tuple[_Response, Any]: ...
+    ) -> tuple[Response, Any]: ...
 
-class StreamStream(grpc.StreamStreamMultiCallable[_Request, _Response], Generic[_Request, _Response]):
+class StreamStream[Request, Response](grpc.StreamStreamMultiCallable[Request, Response]):
     """An RPC with a stream of requests and a stream of responses."""
 
     def __call__(
         self,
-        request_iterator: Iterator[_Request],
+        request_iterator: Iterator[Request],
         timeout: float | None = None,
         metadata: _Metadata | None = None,
         credentials: Any = None,
         wait_for_ready: bool | None = None,
         compression: Any = None,
-    ) -> Iterator[_Response]: ...
+    ) -> Iterator[Response]: ...
 
-class AsyncCall(grpc.aio.UnaryUnaryCall[_Request, _Response], Awaitable[_Response], Generic[_Request, _Response]):
+class AsyncCall[Request, Response](grpc.aio.UnaryUnaryCall[Request, Response], Awaitable[Response]):
     """A pending call. Awaiting it returns the response; raises grpc.aio.AioRpcError."""
 
-class AsyncUnaryUnary(grpc.aio.UnaryUnaryMultiCallable[_Request, _Response], Generic[_Request, _Response]):
+class AsyncUnaryUnary[Request, Response](grpc.aio.UnaryUnaryMultiCallable[Request, Response]):
     """An RPC. Awaiting the result of a call returns the response."""
 
     def __call__(
         self,
-        request: _Request,
+        request: Request,
         timeout: float | None = None,
         metadata: _Metadata | None = None,
         credentials: Any = None,
         wait_for_ready: bool | None = None,
         compression: Any = None,
-    ) -> AsyncCall[_Request, _Response]: ...
+    ) -> AsyncCall[Request, Response]: ...
 
-class AsyncStreamCall(grpc.aio.StreamStreamCall[_Request, _Response], Generic[_Request, _Response]):
+class AsyncStreamCall[Request, Response](grpc.aio.StreamStreamCall[Request, Response]):
     """An open stream."""
 
-    def __aiter__(self) -> AsyncIterator[_Response]: ...
+    def __aiter__(self) -> AsyncIterator[Response]: ...
 
-class AsyncStreamStream(grpc.aio.StreamStreamMultiCallable[_Request, _Response], Generic[_Request, _Response]):
+class AsyncStreamStream[Request, Response](grpc.aio.StreamStreamMultiCallable[Request, Response]):
     """An RPC with a stream of requests and a stream of responses."""
 
     def __call__(
         self,
-        request_iterator: AsyncIterator[_Request] | Iterator[_Request] | None = None,
+        request_iterator: AsyncIterator[Request] | Iterator[Request] | None = None,
         timeout: float | None = None,
         metadata: _Metadata | None = None,
         credentials: Any = None,
         wait_for_ready: bool | None = None,
         compression: Any = None,
-    ) -> AsyncStreamCall[_Request, _Response]: ...
+    ) -> AsyncStreamCall[Request, Response]: ...

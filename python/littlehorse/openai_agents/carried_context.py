@@ -68,7 +68,7 @@ class CarriedContext:
                 try:
                     part.assign(_read(field["json"], _annotation_of(part)))
                     restored[path] = field.get("links", [])
-                except (PydanticUserError, ValidationError):  # a release has changed the annotation
+                except PydanticUserError, ValidationError:  # a release has changed the annotation
                     losses.append(_loss_of(path, field))
         self._context.join(chain(*restored.values()), restored)
         return losses
@@ -155,7 +155,7 @@ def _field_of(part: Part) -> CarriedField:
         # As text, so that the server changes no number.
         text = json.dumps(adapter.dump_python(part.value, mode="json", round_trip=True, warnings=False))
         is_exact = adapter.validate_json(text, by_name=True) == part.value
-    except (PydanticUserError, ValueError):
+    except PydanticUserError, ValueError:
         is_exact = False
     return CarriedField(json=text) if is_exact else CarriedField(is_lost=True)
 

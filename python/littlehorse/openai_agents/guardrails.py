@@ -123,6 +123,6 @@ def _marker(content: str) -> str:
 def _encode_verdict(verdict: Any) -> object:
     try:
         return encode_exactly(verdict)
-    except (TypeError, ValueError, RecursionError):  # the decision does not depend on the additional information
+    except TypeError, ValueError, RecursionError:  # the decision does not depend on the additional information
         information = to_jsonable_python(verdict.output_info, bytes_mode="base64", fallback=repr)
         return encode_exactly(replace(verdict, output_info=information))

@@ -5,20 +5,16 @@ A tool may pass a copy, such as the `run_config` of its context, to another run.
 
 from __future__ import annotations
 
-from typing import TypeVar
-
-Copied = TypeVar("Copied")
-
 _ORIGINAL = "_littlehorse_original"
 
 
-def copy_of(original: Copied, copy: Copied) -> Copied:
+def copy_of[Copied](original: Copied, copy: Copied) -> Copied:
     """Marks a copy, and returns it."""
     vars(copy)[_ORIGINAL] = original
     return copy
 
 
-def original_of(value: Copied) -> Copied:
+def original_of[Copied](value: Copied) -> Copied:
     """Returns the original of a copy, and any other object as it is."""
     original: Copied = vars(value).get(_ORIGINAL, value)
     return original

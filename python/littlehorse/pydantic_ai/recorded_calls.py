@@ -139,7 +139,7 @@ class RecordedModel(WrapperModel):
                     stream = await stack.enter_async_context(opening)
                 try:
                     yield cast(StreamedResponse, LimitedStream(stream, step, deadline))
-                except (Exception, GeneratorExit):
+                except Exception, GeneratorExit:
                     record["partial"] = JSON_CODEC.dump(ModelResponse, stream.get())
                     raise
                 finally:

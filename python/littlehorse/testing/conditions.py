@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from typing import TypeVar
 
 SECONDS = 10.0
 """Default time limit, after which the test fails."""
@@ -12,10 +11,8 @@ SECONDS = 10.0
 _POLL_SECONDS_MIN = 0.005
 _POLL_SECONDS_MAX = 0.1
 
-T = TypeVar("T")
 
-
-def until(look: Callable[[], T], what: str = "", seconds: float = SECONDS) -> T:
+def until[T](look: Callable[[], T], what: str = "", seconds: float = SECONDS) -> T:
     """Calls `look` until it returns something true, and returns that. Raises AssertionError on timeout.
 
     Args:
@@ -31,7 +28,7 @@ def until(look: Callable[[], T], what: str = "", seconds: float = SECONDS) -> T:
         time.sleep(_next_delay(delays, what, result))
 
 
-async def async_until(look: Callable[[], Awaitable[T]], what: str = "", seconds: float = SECONDS) -> T:
+async def async_until[T](look: Callable[[], Awaitable[T]], what: str = "", seconds: float = SECONDS) -> T:
     """Like `until`, for an asynchronous function.
 
     Args:

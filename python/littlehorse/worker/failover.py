@@ -4,17 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TypeVar
 
 import grpc
-
-T = TypeVar("T")
 
 UNREACHABLE_CODES = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 """Codes of an unavailable server. It may have executed the call, so the call must be safe to repeat."""
 
 
-async def first_response(calls: Iterable[Callable[[], Awaitable[T]]], patience: float | None = None) -> T:
+async def first_response[T](calls: Iterable[Callable[[], Awaitable[T]]], patience: float | None = None) -> T:
     """Returns the response of the first available server. Each element of `calls` calls another server.
 
     After `patience` seconds without a response, the next server is called as well, because a frozen server cannot be

@@ -33,9 +33,9 @@ def shutdown_hook(*workers: LHTaskWorker) -> None:
         except NotImplementedError:  # an event loop without signal support, as on Windows
             try:
                 signal.signal(number, stop_in_handler)
-            except (ValueError, OSError):
+            except ValueError, OSError:
                 return
-        except (ValueError, RuntimeError):  # not in the main thread
+        except ValueError, RuntimeError:  # not in the main thread
             return
     isolate_forks(always=True)
 

@@ -7,13 +7,11 @@ Earlier releases compiled the computations of a Python workflow into *built-in s
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from google.protobuf.wrappers_pb2 import StringValue
 
 from littlehorse.model.service_pb2 import PollTaskRequest, RegisterTaskWorkerRequest
-
-Request = TypeVar("Request", PollTaskRequest, RegisterTaskWorkerRequest)
 
 _WORKFLOW_TAG = b"\xc2\x3e"
 """Tag of the text field 1000, which the server adds to both requests (rust/lh_proto/build.rs)."""
@@ -45,7 +43,7 @@ def built_in_steps_of(functions: object) -> Mapping[str, Callable[..., Any]]:
     return functions.built_in_steps if isinstance(functions, TaskFunctions) else {}
 
 
-def for_workflow(request: Request, workflow: str) -> Request:
+def for_workflow[Request: (PollTaskRequest, RegisterTaskWorkerRequest)](request: Request, workflow: str) -> Request:
     """Returns the request after limiting it to the built-in steps of a workflow, unless the name is empty."""
     if workflow:
         # The contract's messages lack the field, so it is appended as bytes. `[1:]` drops the wrapper's own tag.

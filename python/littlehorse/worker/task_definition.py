@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import inspect
 import re
-import sys
 import warnings
 from abc import ABC, abstractmethod
+from annotationlib import Format
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from inspect import Parameter, Signature
@@ -115,11 +115,7 @@ def written_signature(function: Callable[..., Any], follows_wrapped: bool = True
     A built-in without a signature takes any arguments. Raises TypeError for an object that is not callable.
     """
     try:
-        if sys.version_info >= (3, 14):
-            from annotationlib import Format
-
-            return inspect.signature(function, follow_wrapped=follows_wrapped, annotation_format=Format.FORWARDREF)
-        return inspect.signature(function, follow_wrapped=follows_wrapped)
+        return inspect.signature(function, follow_wrapped=follows_wrapped, annotation_format=Format.FORWARDREF)
     except ValueError:
         return _ANY_CALL
 
@@ -267,7 +263,7 @@ def _default_value(parameter: Parameter, definition: TypeDefinition) -> Variable
         return None
     try:
         value = default_value(parameter.default, parameter.annotation, definition)
-    except (SerdeException, TypeError, ValueError):  # e.g. a sentinel
+    except SerdeException, TypeError, ValueError:  # e.g. a sentinel
         return None
     # Every reader of a TaskDef sees its defaults, and a struct may have masked fields.
     may_be_secret = (definition.masked and bool(parameter.default)) or value.HasField("struct")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import math
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
@@ -18,7 +18,6 @@ from google.protobuf.struct_pb2 import Struct, Value
 
 from littlehorse._connection.admin.admin_pb2 import DESCRIPTOR
 
-M = TypeVar("M", bound=Message)
 Field: TypeAlias = Any
 """A `FieldDescriptor`. Its stubs declare attributes as optional that a field of this kind always has."""
 
@@ -52,7 +51,7 @@ def to_struct(message: Message, *, with_defaults: bool = True) -> Struct:
     return struct
 
 
-def from_struct(struct: Struct, kind: type[M], *, is_strict: bool = False) -> M:
+def from_struct[M: Message](struct: Struct, kind: type[M], *, is_strict: bool = False) -> M:
     """Converts a Struct to a message of this type. null = unset.
 
     Unknown fields and values of another kind are ignored, or raise InvalidStruct if `is_strict`.

@@ -46,7 +46,7 @@ def fetch_document(url: Any, what: str) -> dict[str, Any]:
         raise FetchError(connection_problem(error)) from error
     try:
         content = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         content = None
     if not isinstance(content, dict):
         raise FetchError(f"sends no JSON object as {what}")

@@ -60,7 +60,7 @@ def _signing_key(described: Any) -> Key | None:
     try:
         is_for_signatures = described.get("use", "sig") == "sig" and "verify" in described.get("key_ops", ["verify"])
         return JWKRegistry.import_key(described) if is_for_signatures else None
-    except (JoseError, ValueError, KeyError, TypeError):
+    except JoseError, ValueError, KeyError, TypeError:
         return None
 
 
@@ -72,6 +72,6 @@ def _is_signed_by(text: str, key: Key, algorithm: str) -> bool:
     registry.max_header_length = len(text)
     try:
         jws.deserialize_compact(text, key, registry=registry)
-    except (JoseError, ValueError, TypeError):
+    except JoseError, ValueError, TypeError:
         return False
     return True

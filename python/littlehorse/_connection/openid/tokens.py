@@ -39,7 +39,7 @@ class SignedToken:
             return None
         try:
             header, claims = (json.loads(base64.urlsafe_b64decode(f"{part}==")) for part in parts[:2])
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None
         return cls(text, header, claims) if isinstance(header, dict) and isinstance(claims, dict) else None
 

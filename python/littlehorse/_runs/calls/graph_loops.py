@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
-from typing import TypeVar
 
 from littlehorse._definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse._runs.step_order import drawn_edges, nodes_in_order
 from littlehorse.model import ThreadSpec
 
-T = TypeVar("T", bound=Hashable)
 # Names of the first nodes of all loops around a node, the outermost first. A loop contains its first node.
 LoopsOfNodes = dict[str, tuple[str, ...]]
 
@@ -37,7 +35,7 @@ def _add_loops(edges: dict[str, list[str]], nodes: list[str], found: LoopsOfNode
         _add_loops({name: [to for to in edges[name] if to != start] for name in members}, members, found)
 
 
-def cycles(edges: dict[T, list[T]]) -> list[set[T]]:
+def cycles[T: Hashable](edges: dict[T, list[T]]) -> list[set[T]]:
     """Returns the strongly connected components that contain a cycle (Tarjan's algorithm, without recursion)."""
     indexes: dict[T, int] = {}
     lows: dict[T, int] = {}

@@ -21,7 +21,7 @@ def with_named_files(value: VariableValue) -> VariableValue:
     try:
         data = read_stored_json(text)
         shown = _named(data)
-    except (json.JSONDecodeError, RecursionError):  # the server does not validate JSON
+    except json.JSONDecodeError, RecursionError:  # the server does not validate JSON
         return value
     if shown == data:
         return value

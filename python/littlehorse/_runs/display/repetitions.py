@@ -5,9 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
 from itertools import groupby
-from typing import TypeVar
-
-T = TypeVar("T")
 
 _REPETITIONS_MAX = 10
 """Number of equal parts up to which all are shown: about a screen of them."""
@@ -16,7 +13,7 @@ _FIRST, _LAST = 2, 2
 """Numbers of the first and last ones that are shown otherwise."""
 
 
-def folded(parts: Sequence[tuple[Hashable | None, T]]) -> Iterator[T | list[T]]:
+def folded[T](parts: Sequence[tuple[Hashable | None, T]]) -> Iterator[T | list[T]]:
     """Yields the parts to show, and lists of the consecutive others. Those with the key None are always shown."""
     totals, seen = Counter(key for key, _ in parts), Counter[Hashable]()
 

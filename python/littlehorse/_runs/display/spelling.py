@@ -9,11 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TypeVar
 
 from littlehorse._runs.display.statuses import STATUS_WORDS
-
-T = TypeVar("T")
 
 _IS_CURRENT = ContextVar("is_current_spelling", default=False)
 
@@ -70,6 +67,6 @@ def status_word(name: str) -> str:
     return word(STATUS_WORDS.get(name, name), name)
 
 
-def newest_first(items: Iterable[T], time: Callable[[T], int]) -> list[T]:
+def newest_first[T](items: Iterable[T], time: Callable[[T], int]) -> list[T]:
     """Returns the items in the order of the spelling. Of items with the same time, the last one is the newest."""
     return sorted(items, key=time)[::-1] if is_current() else list(items)

@@ -66,7 +66,7 @@ def _values_in(value: VariableValue) -> list[str]:
 def _values_in_json(text: str) -> list[str]:
     try:
         content = json.loads(text, parse_int=str, parse_float=str)
-    except (ValueError, RecursionError):  # the server does not validate the JSON of a builder's variable
+    except ValueError, RecursionError:  # the server does not validate the JSON of a builder's variable
         return []
     while isinstance(content, dict | list):
         members = list(content.values()) if isinstance(content, dict) else content

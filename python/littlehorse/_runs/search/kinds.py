@@ -68,7 +68,7 @@ def comparable(content: object, kind: Kind) -> Comparable | None:
         return None
     try:
         return _PARSERS[kind](content)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Sequence
-from typing import TypeVar
 
 from google.protobuf.message import Message
 
@@ -24,8 +23,6 @@ BOUNDS: dict[str, Comparison] = {"<": operator.lt, "<=": operator.le, ">": opera
 BOUNDS_BY_WORD = {"gt": ">", "ge": ">=", "lt": "<", "le": "<="}
 
 EARLIER_SERVER = "The server runs an earlier release, which cannot answer this search. Upgrade it first."
-
-M = TypeVar("M", bound=Message)
 
 
 def bound_filter(name: str, comparison: str, bound: VariableValue) -> VariableMatch:
@@ -68,7 +65,7 @@ def extension_of(message: Message) -> RunQueryExtension:
     return RunQueryExtension.FromString(message.SerializeToString())
 
 
-def with_result(response: M, result: RunQueryResult) -> M:
+def with_result[M: Message](response: M, result: RunQueryResult) -> M:
     """Returns a copy of a response that confirms the options of its request."""
     return _extended(response, RunQueryExtension(result=result))
 
@@ -86,5 +83,5 @@ def is_misunderstood(request: SearchWfRunRequest, response: Message) -> bool:
     return is_essential and result_in(response) is None
 
 
-def _extended(message: M, extension: Message) -> M:
+def _extended[M: Message](message: M, extension: Message) -> M:
     return type(message).FromString(message.SerializeToString() + extension.SerializeToString())

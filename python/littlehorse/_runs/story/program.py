@@ -17,7 +17,6 @@ from littlehorse._runs.fallback.names import (
     role_by_name,
 )
 from littlehorse._runs.story.resumable.step_context import TracebackEntry, context_of
-from littlehorse._text.python_syntax import parse_module
 from littlehorse.model import NodeRun
 
 _ROLES = {
@@ -48,8 +47,8 @@ class Function:
         text = "\n".join(("if True:" if self.lines[0][:1].isspace() else "", *self.lines))
         try:
             # The text has one added line above the function, which therefore begins at line 2.
-            return ast.increment_lineno(parse_module(text), self.first_line - 2)
-        except (SyntaxError, ValueError, RecursionError):
+            return ast.increment_lineno(ast.parse(text), self.first_line - 2)
+        except SyntaxError, ValueError, RecursionError:
             return None
 
 

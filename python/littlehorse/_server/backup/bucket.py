@@ -160,7 +160,7 @@ class Bucket:
                 try:
                     with closing(body):
                         return bytes(body.read())
-                except (IncompleteReadError, ReadTimeoutError, ResponseStreamingError):
+                except IncompleteReadError, ReadTimeoutError, ResponseStreamingError:
                     # The library repeats a request only until the headers of the response have arrived.
                     if attempts == ATTEMPTS:
                         raise

@@ -27,7 +27,7 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from littlehorse._process.loggers import logger_of
 from littlehorse._server.backup import bucket_copy
@@ -53,8 +53,6 @@ SHARDS, PIECE = "shards-for-backup", "backup-piece"
 """Names of the procedures."""
 ATTEMPTS = 5
 """How often a backup begins if moves or splits overtake it."""
-
-T = TypeVar("T")
 
 
 class ShardBackups:
@@ -213,7 +211,7 @@ class ShardBackups:
         return check
 
 
-def _repeated(back_up: Callable[[], T]) -> T:
+def _repeated[T](back_up: Callable[[], T]) -> T:
     for _ in range(ATTEMPTS - 1):
         try:
             return back_up()

@@ -170,7 +170,7 @@ class Membership:
         """Returns whether this server is known to have no other in its cluster."""
         try:
             return not self.has_peers or self.known_servers().keys() <= {self.this.number}
-        except (RpcError, RuntimeError):  # its copy of the metadata does not respond
+        except RpcError, RuntimeError:  # its copy of the metadata does not respond
             return False
 
     def start(self) -> None:

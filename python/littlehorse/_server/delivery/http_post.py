@@ -105,7 +105,7 @@ def _beginning(response: http.client.HTTPResponse) -> str:
     """Returns the first part of the body as one line."""
     try:
         text = response.read1(_REASON_BYTES_MAX).decode(errors="replace")
-    except (OSError, ValueError, http.client.HTTPException):
+    except OSError, ValueError, http.client.HTTPException:
         return "(the body cannot be read)"
     return " ".join("".join(it if it.isprintable() else " " for it in text).split())
 
@@ -120,7 +120,7 @@ def _exchange(
         # A receiver that limits the size of messages may respond before it has the whole message, or just stop reading.
         try:
             return connection.getresponse()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             raise MessageTooLarge(f"{connection.host} closed the connection during a message") from error
     return connection.getresponse()
 

@@ -12,5 +12,5 @@ def retry_after_ms(header: str) -> int:
         date = parsedate_tz(header)
         seconds = float(header) if date is None else mktime_tz(date) - time.time()
         return max(0, round(seconds * 1000))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0

@@ -6,7 +6,7 @@ import json
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import KW_ONLY, asdict, dataclass
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from littlehorse._process.loggers import logger_of
 from littlehorse._server.definitions import Kind, StoredDefinition
@@ -71,11 +71,8 @@ class Receiver:
         return {name: value for name, value in asdict(self).items() if name not in hidden}
 
 
-R = TypeVar("R", bound=Receiver)
-
-
 @dataclass(slots=True)
-class _Delivery(Generic[R]):
+class _Delivery[R: Receiver]:
     """A message in flight, with the receiver as it was stored, and the outcome."""
 
     stored: StoredDefinition
@@ -87,7 +84,7 @@ class _Delivery(Generic[R]):
     rejection: DeliveryRejected | None = None
 
 
-class RetryLoop(Generic[R]):
+class RetryLoop[R: Receiver]:
     """Delivers to the receivers of one kind in all tenants. Each step of its job calls `refresh`, then `start` for the
     receivers that are `due`. Only that thread accesses the metadata.
 

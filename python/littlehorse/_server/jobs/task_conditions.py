@@ -112,7 +112,7 @@ def _content(value: VariableValue) -> object:
     text = value.json_obj or value.json_arr
     try:
         return read_json(text) if text else extract_value(value)
-    except (ValueError, SerdeException):
+    except ValueError, SerdeException:
         return text
 
 

@@ -173,7 +173,7 @@ def _audited_fields(rpc: str, request: bytes, uses_struct: bool) -> dict[str, An
         if method is None:
             return _admin_fields(_admin_request(rpc, request, uses_struct))
         return _client_fields(GetMessageClass(method.input_type).FromString(request))
-    except (DecodeError, SerializeToJsonError, ValueError, RecursionError):  # an invalid timestamp, for example
+    except DecodeError, SerializeToJsonError, ValueError, RecursionError:  # an invalid timestamp, for example
         return {}
 
 

@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import Any
 
 from littlehorse._server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition, required
 from littlehorse._server.errors import not_found
 from littlehorse._server.services import Services
 from littlehorse.model import Principal, Tenant
 
-T = TypeVar("T", Principal, Tenant)
 
-
-def get(services: Services, kind: Kind, name: str, message: type[T]) -> T:
+def get[T: (Principal, Tenant)](services: Services, kind: Kind, name: str, message: type[T]) -> T:
     """Returns the object with this name. Raises NOT_FOUND."""
     stored = services.definitions.get(kind, CLUSTER_SCOPE, name)
     absent = not_found(f"Couldn't find specified {message.__name__} '{name}'.")
     return message.FromString(required(stored, absent).value)
 
 
-def put(
+def put[T: (Principal, Tenant)](
     services: Services, kind: Kind, message: T, before: StoredDefinition | None, change: MetadataChange[Any]
 ) -> None:
     """Adds the write of this object to a change. An object that exists (`before`) keeps the time of its creation."""

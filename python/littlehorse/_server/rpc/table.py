@@ -43,8 +43,8 @@ from littlehorse._server.rpc import (
     saved_view,
 )
 from littlehorse._server.rpc.definitions import (
-    _bulk_reads,
     applications,
+    bulk_reads,
     external_event_def,
     migration_plan,
     ownership,
@@ -60,7 +60,6 @@ from littlehorse._server.rpc.definitions import (
 )
 from littlehorse._server.rpc.definitions.unknown_fields import UnknownFields
 from littlehorse._server.rpc.runs import (
-    _signatures,
     inbox,
     node_run,
     purge,
@@ -71,6 +70,7 @@ from littlehorse._server.rpc.runs import (
     search_user_task_run,
     search_variable,
     search_wf_run,
+    signatures,
     wf_run,
 )
 from littlehorse._server.rpc.runs.erasure import deletion as erasure_deletion
@@ -170,11 +170,11 @@ ADMIN_TABLE = {
     "DeleteLimit": RpcEntry(admin.DeleteLimitRequest, limit.delete),
     "DeleteNotificationChannel": RpcEntry(admin.DeleteNotificationChannelRequest, notification_channel.delete),
     "DeleteSavedView": RpcEntry(admin.DeleteSavedViewRequest, saved_view.delete),
-    "DeleteSignatures": RpcEntry(signed_forms.DeleteSignaturesRequest, _signatures.delete, is_strict=True),
+    "DeleteSignatures": RpcEntry(signed_forms.DeleteSignaturesRequest, signatures.delete, is_strict=True),
     "DeleteWebhook": RpcEntry(admin.DeleteWebhookRequest, changes.delete_webhook),
     "DrainServer": RpcEntry(admin.DrainServerRequest, cluster.drain_server),
     "EraseWfRuns": RpcEntry(admin.EraseWfRunsRequest, erasure_deletion.erase, is_strict=True),
-    "ExportSignatures": RpcEntry(signed_forms.ExportSignaturesRequest, _signatures.export),
+    "ExportSignatures": RpcEntry(signed_forms.ExportSignaturesRequest, signatures.export),
     "FindWfRunsByValue": RpcEntry(admin.FindWfRunsByValueRequest, erasure_search.find, is_strict=True),
     "GetArchive": RpcEntry(admin.GetArchiveRequest, backup.get_archive),
     "GetInboxTask": RpcEntry(model.UserTaskRunId, inbox.get),
@@ -212,7 +212,7 @@ ADMIN_TABLE = {
     "PutWfSpecWithCode": RpcEntry(code.PutWfSpecWithCodeRequest, wf_spec_code.put),
     "PutWorkerTrust": RpcEntry(code.PutWorkerTrustRequest, wf_spec_code.put_worker_trust),
     "ReadChanges": RpcEntry(admin.ReadChangesRequest, changes.read, is_strict=True),
-    "ReadDefinitions": RpcEntry(owners.ReadDefinitionsRequest, _bulk_reads.read),
+    "ReadDefinitions": RpcEntry(owners.ReadDefinitionsRequest, bulk_reads.read),
     "RemoveServer": RpcEntry(admin.RemoveServerRequest, cluster.remove_server),
     "ResumeTask": RpcEntry(task_queue.ResumeTaskRequest, limit.resume_task),
     "RetryTaskNow": RpcEntry(task_queue.RetryTaskNowRequest, retries.retry_task, is_strict=True),

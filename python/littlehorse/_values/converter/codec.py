@@ -168,7 +168,7 @@ class TextCodec(TypeCodec):
     def matches(self, data: object) -> bool:
         try:
             return isinstance(data, str) and self._write(self._parse(data)) == data
-        except (ValueError, ArithmeticError):
+        except ValueError, ArithmeticError:
             return False
 
     def classes(self) -> tuple[type, ...]:

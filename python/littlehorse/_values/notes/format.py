@@ -109,7 +109,7 @@ def notes_of_member(notes: bytes, name: str) -> bytes:
                 note = note | {"rows": outer["rows"]} if "rows" in outer else note
                 note = note | {"files": True} if "files" in outer and isinstance(note, dict) else note
                 lines.append(compact({"hints": note} if is_hint else note))
-    except (AttributeError, LookupError, TypeError, ValueError, RecursionError):
+    except AttributeError, LookupError, TypeError, ValueError, RecursionError:
         return b""
     return notes[:1] + "\n".join(lines).encode() if lines else b""
 

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
 
-from littlehorse._text.python_syntax import parse_module
 from littlehorse._values.classes import is_library_module
 
 MUTATING_METHODS = frozenset((
@@ -40,7 +39,7 @@ def read_source(file: str) -> bytes:
 def syntax_tree(source: bytes) -> ast.Module:
     """Parses a source. Returns an empty tree for a file that is being edited, or is meant for another Python."""
     try:
-        return parse_module(source)
+        return ast.parse(source)
     except (SyntaxError, ValueError) as error:
         _log.debug("The source of a module cannot be parsed: %s", error)
         return ast.Module([], [])

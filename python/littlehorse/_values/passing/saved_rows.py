@@ -93,7 +93,7 @@ def may_have_rows(annotations: Iterable[Any]) -> bool:
     return any(cls is object or hasattr(cls, ORM.base_attribute) or records.is_plain_class(cls) for cls in classes)
 
 
-def _call_with(variable: ContextVar[Any], value: object, function: Callable[..., T], *arguments: object) -> T:
+def _call_with[T](variable: ContextVar[Any], value: object, function: Callable[..., T], *arguments: object) -> T:
     token = variable.set(value)
     try:
         return function(*arguments)
@@ -126,7 +126,7 @@ def _without_values(updates: Updates) -> Updates:
     return {ticket: {} if entry.keys() & {"columns", "related"} else entry for ticket, entry in bare.items()}
 
 
-def write_for_other_run(touch: Callable[[object], object], writer: Callable[..., T], *arguments: object) -> T:
+def write_for_other_run[T](touch: Callable[[object], object], writer: Callable[..., T], *arguments: object) -> T:
     """Calls the writer of another run's inputs, and returns its result.
 
     That run sends no receipt, so the rows in the inputs are marked as handed over. The mark changes each row, so the

@@ -83,6 +83,6 @@ def _cause(text: str, error: json.JSONDecodeError, is_file: bool) -> str:
 def _is_json(text: str) -> bool:
     try:
         _content(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True

@@ -14,7 +14,7 @@ import math
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from littlehorse._text.definition_names import folded_name
 from littlehorse._values.converter import ValueMismatch
@@ -23,8 +23,6 @@ from littlehorse._values.converter.json_values import require_supported
 from littlehorse._values.converter.unions import WRAPPER
 from littlehorse._values.readers.json_text import WrittenFloat, read_json, write_json
 from littlehorse.model import VariableType, VariableValue
-
-T = TypeVar("T")
 
 _JSON_TYPES = {type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string"}
 _WRAPPER_START = re.compile(rf'\s*\{{\s*"{WRAPPER}"')
@@ -305,7 +303,7 @@ def field_name(key: str, form: Schema) -> str:
     return key if key in fields else next((name for name, it in fields.items() if [key] in it.get(ALIASES, ())), key)
 
 
-def by_field_name(answers: Mapping[str, T], form: Schema) -> dict[str, T]:
+def by_field_name[T](answers: Mapping[str, T], form: Schema) -> dict[str, T]:
     """Returns answers or a prefill with each key replaced by its `field_name` (03/E-1354). Raises ValueMismatch."""
     named: dict[str, T] = {}
     for key, answer in answers.items():

@@ -203,7 +203,7 @@ def _in_zone(instant: datetime, zone: tzinfo | None) -> datetime:
     try:
         local = instant.astimezone(zone)
     # The first or last day of the calendar, which programs use for "never"; on Windows, all times before 1970.
-    except (OverflowError, OSError):
+    except OverflowError, OSError:
         return instant
     # Before standard time zones, offsets had seconds, which the format cannot represent.
     return instant if local.strftime("%z")[5:] else local

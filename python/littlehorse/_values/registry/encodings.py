@@ -11,12 +11,10 @@ import functools
 import typing
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from littlehorse._text.class_names import class_name, is_frozen
 from littlehorse._values.registry.hooks import load_library
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -89,7 +87,7 @@ def add_state_encoding(name: str, cls: type, to_data: Callable[[Any], Any], from
     add_encoding(TypeEncoding(name, cls, to_data, from_data, is_passed=False))
 
 
-def register_type(
+def register_type[T](
     cls: type[T], to_data: Callable[[T], Any], from_data: Callable[[Any], T] | None, *, name: str | None = None
 ) -> None:
     """Lets the instances of a class be arguments, results, attributes of exceptions, and variables of workflows.
@@ -120,7 +118,7 @@ def _result_annotation(function: Callable[..., Any]) -> Any:
         return function
     try:
         return typing.get_type_hints(function).get("return", Any)
-    except (NameError, TypeError):  # it names a later class, or it is a built-in function
+    except NameError, TypeError:  # it names a later class, or it is a built-in function
         return Any
 
 

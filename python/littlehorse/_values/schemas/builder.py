@@ -175,7 +175,7 @@ class SchemaBuilder:
             return schema
         try:
             return schema | {"default": json.loads(json_text(default))}
-        except (TypeError, ValueError, RecursionError):  # e.g. an infinity, which the reader supplies
+        except TypeError, ValueError, RecursionError:  # e.g. an infinity, which the reader supplies
             return schema
 
     def _record_field(self, annotation: object, default: object, info: Any = None, is_filled: bool = True) -> Schema:
@@ -195,7 +195,7 @@ class SchemaBuilder:
         # This is a form. It would take the text that a model in the default writes for its bytes for base64.
         try:
             is_written_alike = json.loads(json_text(writable_answer(default))) == data
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return False
         return is_written_alike and is_restored(annotation, default, data, with_base64(self._config), info)
 

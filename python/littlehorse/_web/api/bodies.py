@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 
 from littlehorse._values.readers.json_text import read_json
 from littlehorse._web.api.responses import Problem
@@ -16,7 +16,6 @@ DEPTH_MAX = 64
 INLINE_BYTES_MAX = 16 * 1024
 """Maximum size of a body that is converted on the event loop. It takes about 20 ms if it is all small numbers."""
 
-T = TypeVar("T")
 
 # Large bodies are converted one at a time, because a parsed body can take thirty times its size.
 _LARGE_BODIES = ThreadPoolExecutor(1, thread_name_prefix="large body")
@@ -46,7 +45,7 @@ def _is_too_deep(content: Any) -> bool:
     return bool(level)
 
 
-async def process(body: bytes, work: Callable[[], T]) -> T:
+async def process[T](body: bytes, work: Callable[[], T]) -> T:
     """Returns the result of `work`, whose cost grows with the body. For a large one, it runs in a thread."""
     if len(body) <= INLINE_BYTES_MAX:
         return work()

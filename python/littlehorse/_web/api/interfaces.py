@@ -9,7 +9,7 @@ import time
 from collections.abc import Awaitable, Callable
 from decimal import Decimal
 from functools import cached_property, partial
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from littlehorse._connection.admin.admin_pb2 import WfSpecSource
 from littlehorse._definitions.event_types import EventTypes, own_event_types, with_own_type
@@ -53,7 +53,6 @@ _ANY_VALUE = ExpectedValue({})
 _NAIVE_TIME = re.compile("[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{5,18}")
 _NOTES = ("default", "description")
 
-T = TypeVar("T")
 R = TypeVar("R")
 
 
@@ -275,7 +274,7 @@ async def _fetch_version(connection: CallerConnection, version: str) -> WfSpec:
     return await connection.read(connection.rpcs.GetWfSpec, id) or WfSpec()
 
 
-class InterfaceCache(Generic[T]):
+class InterfaceCache[T]:
     """Descriptions by caller and name, so that no caller sees one without the right to read it."""
 
     def __init__(self, fetch: Callable[[CallerConnection, str], Awaitable[T]]) -> None:
@@ -296,7 +295,7 @@ class InterfaceCache(Generic[T]):
             if fetched.exception() is None:
                 try:
                     return await attempt(fetched.result())
-                except (ValueMismatch, InvalidRequest):
+                except ValueMismatch, InvalidRequest:
                     pass  # a deployment may have changed the types; the second attempt reports the error
         began, fetched = self._entries.get(key, (0.0, None))
         # A fetch that another request has begun since this call started is recent enough to be shared.

@@ -77,7 +77,7 @@ class Services:
         """Returns the result of a start. The workflow of a task's jobs is updated if it refuses the inputs."""
         try:
             return await self.workflows.use(connection, name, start)
-        except (ValueMismatch, InvalidRequest):
+        except ValueMismatch, InvalidRequest:
             if not named_task(name):
                 raise
         await connection.fetch_with(lambda call: register_if_missing(call, name, creates=False))

@@ -44,7 +44,7 @@ def json_response(
     """Returns a response with a line of JSON. NaN and infinities, which JSON lacks, become text."""
     try:
         text = _ENCODER.encode(content)
-    except (TypeError, ValueError):  # it has a long number, or one that JSON lacks
+    except TypeError, ValueError:  # it has a long number, or one that JSON lacks
         text = dump_with_digits(content, separators=(",", ":"))
     return Response(f"{text}\n", status, headers, media_type)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cache, partial
-from typing import Any, TypeVar, get_args
+from typing import Any, get_args
 
 from starlette.responses import Response
 
@@ -24,7 +24,6 @@ from littlehorse.model import WfRunId, WfSpecId
 PAGE_SIZE = 10_000
 """Number of rows or entries in a response. The server reads the whole run for each."""
 
-T = TypeVar("T")
 
 _INTEGER = {"type": "integer"}
 _BOOKMARK = {"bookmark": schemas.PAGE["bookmark"]}
@@ -80,7 +79,7 @@ async def _log(call: Call) -> Response:
     return json_response({"entries": [entry.to_json() for entry in entries], **next_page})
 
 
-def _page(items: Sequence[T], call: Call) -> tuple[Sequence[T], dict[str, str]]:
+def _page[T](items: Sequence[T], call: Call) -> tuple[Sequence[T], dict[str, str]]:
     """Returns the items from the bookmark on, and the member of the response that continues them. Raises Problem."""
     bookmark = schemas.bookmark_in(call.query) or b"0"
     if not (bookmark.isdigit() and len(bookmark) < 10):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import replace
 from datetime import datetime
-from typing import TypeVar
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from starlette.responses import Response
@@ -29,8 +28,6 @@ from littlehorse.client.asynchronous.run_search import AsyncRunSearch
 from littlehorse.client.catalog.descriptions import leniency, listed_run
 from littlehorse.client.errors import InvalidRequest, NotFound
 from littlehorse.model import SearchWfRunRequest, VariableMatch, VariableValue
-
-T = TypeVar("T")
 
 _VARIABLE = "var."
 _FILTERS = {
@@ -86,7 +83,7 @@ async def _page(call: Call, workflow: str, order: str) -> Response:
     return await _read(call, workflow, page)
 
 
-async def _read(call: Call, name: str, read: Callable[[AsyncRunSearch], Awaitable[T]]) -> T:
+async def _read[T](call: Call, name: str, read: Callable[[AsyncRunSearch], Awaitable[T]]) -> T:
     """Returns a result of the search that the query describes."""
 
     async def search(workflow: WorkflowInterface | None) -> T:

@@ -75,7 +75,7 @@ def _cell(value: VariableValue, column: DeclaredValue, text_max: int) -> dict[st
 def _field_cell(value: VariableValue, keys: Sequence[str], text_max: int) -> dict[str, object]:
     try:
         content = json.loads(value_text(value), parse_int=str, parse_float=str)
-    except (ValueError, RecursionError):  # the server does not validate the JSON of a builder's variable
+    except ValueError, RecursionError:  # the server does not validate the JSON of a builder's variable
         content = None
     leaves = _leaves(content, keys)
     text = ", ".join(it if isinstance(it, str) else json.dumps(it, ensure_ascii=False) for it in leaves)

@@ -23,7 +23,7 @@ def cron_words(expression: str) -> str:
         minute, hour, day, month, weekday = expression.upper().split()
         parts = [_times(minute, hour), _days(day, weekday)]
         parts += [] if month == "*" else ["in " + _listed(month, lambda it: _named(it, _MONTHS))]
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return ""
     if parts[0].startswith("at") and not parts[1]:
         parts[1] = "every day"

@@ -9,13 +9,12 @@ import functools
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, TypeVar
+from typing import Any
 
 from littlehorse._connection.reads import PERMISSION_DENIED, ignoring
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.server_client import ServerClient
 
-T = TypeVar("T")
 View = Callable[[ServerClient, Query], dict[str, Any]]
 
 # The sentences of the view that this thread computes. Several views share the code that reaches a limit.
@@ -64,7 +63,7 @@ def omitting(noun: str) -> Iterator[None]:
     note_gap(f"You may not read {noun}, so they are left out.")
 
 
-def first_of(items: Sequence[T], most: int, noun: str) -> list[T]:
+def first_of[T](items: Sequence[T], most: int, noun: str) -> list[T]:
     """Returns the first items, and notes if there are more. `noun` is their name in the plural."""
     if len(items) > most:
         note_gap(f"Only {most:,} of {len(items):,} {noun} are included.")

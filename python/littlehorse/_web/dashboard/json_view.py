@@ -100,7 +100,7 @@ def _part(value: VariableValue) -> Any:
     try:
         parsed = json.loads(content)
         is_unchanged = json.dumps(parsed, ensure_ascii=False, indent=2, allow_nan=False) == content
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return content
     return parsed if is_unchanged else content
 
@@ -112,7 +112,7 @@ def _indented(text: str) -> str:
     """
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     parts: list[str] = []
     depth = 0

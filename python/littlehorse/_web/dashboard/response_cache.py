@@ -9,7 +9,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from littlehorse._web.dashboard.response import RequestError
 
@@ -24,8 +24,6 @@ RESPONSES_MAX = 500
 CONCURRENT_VIEWS = 2
 QUEUE_TIMEOUT = 20.0
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 T = TypeVar("T")
 
 
@@ -92,7 +90,7 @@ class ResponseCache:
         return CachedResponse(body, hashlib.blake2b(body, digest_size=12).hexdigest(), now)
 
 
-class ExpiringCache(Generic[K, V]):
+class ExpiringCache[K: Hashable, V]:
     """Caches values that rarely change: the most recently used ones, for a limited time."""
 
     def __init__(self, most: int, seconds: float = math.inf, clock: Callable[[], float] = time.monotonic) -> None:

@@ -5,9 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import AsyncIterator, Iterable
 from itertools import groupby
-from typing import Generic
 
-from littlehorse.client.asynchronous.run import AsyncRun, R
+from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_of_key import AsyncRunOfKey
 from littlehorse.client.connection import CALL_SECONDS
 from littlehorse.client.errors import ClientError, NotFound, TimedOut, Unreachable
@@ -24,7 +23,7 @@ CALL_SECONDS_MIN = 5.0
 """Deadline of the calls of a batch when little or nothing of the timeout is left."""
 
 
-class AsyncCompletionWait(Generic[R]):
+class AsyncCompletionWait[R]:
     """One call of `as_completed`."""
 
     def __init__(self, runs: Iterable[AsyncRun[R]], timeout: float | None) -> None:

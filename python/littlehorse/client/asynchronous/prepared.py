@@ -10,7 +10,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from littlehorse._connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse._connection.start_fields import with_key
@@ -19,7 +19,7 @@ from littlehorse._runs.fallback.names import is_job_workflow
 from littlehorse._runs.ignored_fields import ReceivedEvent
 from littlehorse._text.definition_names import definition_name, event_name
 from littlehorse.client.asynchronous.named_inputs import unambiguous
-from littlehorse.client.asynchronous.run import AsyncRun, R
+from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_end import start_and_read_at_end
 from littlehorse.client.asynchronous.run_of_key import find_after_outage, latest_of_key
 from littlehorse.client.asynchronous.sending import follow_event, log_fields_ignored_by_runs, receiver_in, warn_if_lost
@@ -66,7 +66,7 @@ def _require_unchanged(sent: RunWfRequest, again: RunWfRequest) -> None:
             raise InvalidRequest(f"{name} was changed before its run had started: give each run an object of its own")
 
 
-class AsyncPreparedStart(ABC, Generic[R]):
+class AsyncPreparedStart[R = Any](ABC):
     """A run or job that has not been started: an item for `start_many`, as `prepare` of a starter returns it.
 
     Its arguments are checked and converted when it is started, so they must not be changed until then.
@@ -228,7 +228,7 @@ class AsyncPreparedStart(ABC, Generic[R]):
         return AsyncRun(self._connection, WfRunId(id=run.id.id), result_type=self._result_type)._existing(run)
 
 
-class AsyncFunctionStart(AsyncPreparedStart[R]):
+class AsyncFunctionStart[R = Any](AsyncPreparedStart[R]):
     """The start of a decorated workflow."""
 
     def __init__(

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import suppress
 from functools import wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import grpc
 
 from littlehorse._connection.server_choice import had_no_effect
 from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
-from littlehorse.client.asynchronous.run import AsyncRun, R
+from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.sending import history_of, post_to_run
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, Unreachable
@@ -23,8 +23,6 @@ from littlehorse.client.other_versions import record_type
 from littlehorse.client.outgoing_events import Recipient
 from littlehorse.client.waiting import ENDS, Status, Wait, annotation_and_timeout, deadline
 from littlehorse.model import RunWfRequest, WfRun, WfRunId
-
-Method = TypeVar("Method", bound=Callable[..., Any])
 
 
 async def latest_of_key(connection: AsyncConnection, first: WfRunId) -> WfRunId:
@@ -49,7 +47,7 @@ async def find_after_outage(
     return None
 
 
-def _of_latest(method: Method) -> Method:
+def _of_latest[Method: Callable[..., Any]](method: Method) -> Method:
     @wraps(method)
     async def call(self: AsyncRunOfKey[Any], /, *args: Any, **named: Any) -> Any:
         return await method(await self._latest(), *args, **named)
@@ -57,7 +55,7 @@ def _of_latest(method: Method) -> Method:
     return cast(Method, call)
 
 
-def _iterating_over_latest(method: Method) -> Method:
+def _iterating_over_latest[Method: Callable[..., Any]](method: Method) -> Method:
     @wraps(method)
     async def iterate(self: AsyncRunOfKey[Any], /, *args: Any, **named: Any) -> AsyncIterator[Any]:
         is_waiting = method is AsyncRun.follow or named.get("follow")
@@ -67,7 +65,7 @@ def _iterating_over_latest(method: Method) -> Method:
     return cast(Method, iterate)
 
 
-class AsyncRunOfKey(AsyncRun[R]):
+class AsyncRunOfKey[R = Any](AsyncRun[R]):
     """The run of a key. Each method first looks up the latest run, so `id` is that of the previous call's run."""
 
     def __init__(self, connection: AsyncConnection, first: WfRunId, result_type: Any) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec
+from typing import Any
 
 from littlehorse.client.asynchronous.prepared import (
     AsyncFunctionStart,
@@ -11,7 +11,7 @@ from littlehorse.client.asynchronous.prepared import (
     AsyncNamedStart,
     AsyncPreparedStart,
 )
-from littlehorse.client.asynchronous.run import AsyncRun, R
+from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.keys import Key
 from littlehorse.client.starts.job_call import JobCall, Task
@@ -19,15 +19,8 @@ from littlehorse.client.starts.job_registry import JobRegistry
 from littlehorse.client.starts.start_options import check_options
 from littlehorse.durable.definitions import WorkflowDefinition
 
-if TYPE_CHECKING:
-    import typing_extensions
 
-    P = typing_extensions.ParamSpec("P", default=...)
-else:
-    P = ParamSpec("P")
-
-
-class AsyncWorkflowStarter(Generic[P, R]):
+class AsyncWorkflowStarter[**P = ..., R = Any]:
     """A workflow with the key of a run, as `client.workflow` returns it. Call it like the function to start the run."""
 
     def __init__(
@@ -55,7 +48,7 @@ class AsyncWorkflowStarter(Generic[P, R]):
         return AsyncNamedStart(self._connection, self._key, self._workflow, named)._with(self._options)
 
 
-class AsyncJobStarter(Generic[P, R]):
+class AsyncJobStarter[**P = ..., R = Any]:
     """A task with the options of its jobs, as `client.task` returns it. Call it like the function to start a job."""
 
     def __init__(

@@ -73,7 +73,7 @@ class Catalog:
         try:
             async with self._slots:
                 source: WfSpecSource = await self._connection.call_admin("GetWfSpecSource", request)
-        except (NotFound, NotAllowed):
+        except NotFound, NotAllowed:
             return WfSpecSource()
         return source
 

@@ -260,7 +260,7 @@ def _first_at(paths: list[list[Any]], data: Any) -> Any:
         try:
             for step in path:
                 value = value[step] if type(value) in (dict, list) else _ABSENT
-        except (LookupError, TypeError):  # TypeError: a name in an array
+        except LookupError, TypeError:  # TypeError: a name in an array
             continue
         if value is not _ABSENT:
             return value
@@ -316,7 +316,7 @@ def _formatted(format: str) -> Reader:
             raise ValueMismatch(f"must be {expected}")
         try:
             return stored(data)
-        except (ValueError, ArithmeticError):  # e.g. the 30th of February
+        except ValueError, ArithmeticError:  # e.g. the 30th of February
             raise ValueMismatch(f"must be {expected}, but is out of range") from None
 
     return read

@@ -8,11 +8,10 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Iterator
 from itertools import groupby
-from typing import Generic
 
 from littlehorse.client.connection import CALL_SECONDS
 from littlehorse.client.errors import ClientError, NotFound, TimedOut, Unreachable
-from littlehorse.client.synchronous.run import R, Run
+from littlehorse.client.synchronous.run import Run
 from littlehorse.client.synchronous.run_of_key import RunOfKey
 from littlehorse.client.waiting import ENDS, Wait, deadline, poll_delay
 from littlehorse.model import COMPLETED
@@ -27,7 +26,7 @@ CALL_SECONDS_MIN = 5.0
 """Deadline of the calls of a batch when little or nothing of the timeout is left."""
 
 
-class CompletionWait(Generic[R]):
+class CompletionWait[R]:
     """One call of `as_completed`."""
 
     def __init__(self, runs: Iterable[Run[R]], timeout: float | None) -> None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from littlehorse._connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse._connection.start_fields import with_key
@@ -31,7 +31,7 @@ from littlehorse.client.starts.job_registry import JobRegistry
 from littlehorse.client.starts.start_options import StartOptions, run_with_key, with_options
 from littlehorse.client.starts.workflow_call import inputs_of_call, inputs_with_aliases
 from littlehorse.client.synchronous.named_inputs import unambiguous
-from littlehorse.client.synchronous.run import R, Run
+from littlehorse.client.synchronous.run import Run
 from littlehorse.client.synchronous.run_end import start_and_read_at_end
 from littlehorse.client.synchronous.run_of_key import find_after_outage, latest_of_key
 from littlehorse.client.synchronous.sending import follow_event, log_fields_ignored_by_runs, receiver_in, warn_if_lost
@@ -69,7 +69,7 @@ def _require_unchanged(sent: RunWfRequest, again: RunWfRequest) -> None:
             raise InvalidRequest(f"{name} was changed before its run had started: give each run an object of its own")
 
 
-class PreparedStart(ABC, Generic[R]):
+class PreparedStart[R = Any](ABC):
     """A run or job that has not been started: an item for `start_many`, as `prepare` of a starter returns it.
 
     Its arguments are checked and converted when it is started, so they must not be changed until then.
@@ -231,7 +231,7 @@ class PreparedStart(ABC, Generic[R]):
         return Run(self._connection, WfRunId(id=run.id.id), result_type=self._result_type)._existing(run)
 
 
-class FunctionStart(PreparedStart[R]):
+class FunctionStart[R = Any](PreparedStart[R]):
     """The start of a decorated workflow."""
 
     def __init__(

@@ -10,7 +10,7 @@ import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, cast, overload
+from typing import Any, Literal, TypeVar, cast, overload
 
 from littlehorse._connection.admin.admin_pb2 import (
     CancelWfRunRequest,
@@ -100,18 +100,11 @@ from littlehorse.model import (
 
 T = TypeVar("T")
 
-if TYPE_CHECKING:
-    import typing_extensions
-
-    R = typing_extensions.TypeVar("R", covariant=True, default=Any)  # `typing` has defaults from Python 3.13 on
-else:
-    R = TypeVar("R", covariant=True)
-
 _MASK = VariableValue(str="*****")
 _HOW_TO_READ = "Only tasks get its value: pass it to one that uses it, or that returns it without a mask"
 
 
-class Run(Generic[R]):
+class Run[R = Any]:
     """A run of a workflow. It caches no data: each method requests the current state from the server."""
 
     def __init__(self, connection: Connection, id: WfRunId, is_new: bool = False, result_type: Any = Any) -> None:

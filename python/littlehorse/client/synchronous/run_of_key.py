@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import grpc
 
@@ -22,12 +22,10 @@ from littlehorse.client.errors import Conflict, Unreachable
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
 from littlehorse.client.outgoing_events import Recipient
-from littlehorse.client.synchronous.run import R, Run
+from littlehorse.client.synchronous.run import Run
 from littlehorse.client.synchronous.sending import history_of, post_to_run
 from littlehorse.client.waiting import ENDS, Status, Wait, annotation_and_timeout, deadline
 from littlehorse.model import RunWfRequest, WfRun, WfRunId
-
-Method = TypeVar("Method", bound=Callable[..., Any])
 
 
 def latest_of_key(connection: Connection, first: WfRunId) -> WfRunId:
@@ -50,7 +48,7 @@ def find_after_outage(connection: Connection, request: RunWfRequest, broken: Unr
     return None
 
 
-def _of_latest(method: Method) -> Method:
+def _of_latest[Method: Callable[..., Any]](method: Method) -> Method:
     @wraps(method)
     def call(self: RunOfKey[Any], /, *args: Any, **named: Any) -> Any:
         return method(self._latest(), *args, **named)
@@ -58,7 +56,7 @@ def _of_latest(method: Method) -> Method:
     return cast(Method, call)
 
 
-def _iterating_over_latest(method: Method) -> Method:
+def _iterating_over_latest[Method: Callable[..., Any]](method: Method) -> Method:
     @wraps(method)
     def iterate(self: RunOfKey[Any], /, *args: Any, **named: Any) -> Iterator[Any]:
         is_waiting = method is Run.follow or named.get("follow")
@@ -67,7 +65,7 @@ def _iterating_over_latest(method: Method) -> Method:
     return cast(Method, iterate)
 
 
-class RunOfKey(Run[R]):
+class RunOfKey[R = Any](Run[R]):
     """The run of a key. Each method first looks up the latest run, so `id` is that of the previous call's run."""
 
     def __init__(self, connection: Connection, first: WfRunId, result_type: Any) -> None:

@@ -131,7 +131,7 @@ def store_schedule(
     """Stores a schedule. After a rejection, converts lists and dicts to the declared types and retries."""
     try:
         return _store_or_find(connection, request, options)
-    except (InvalidRequest, Conflict):  # an existing schedule with the same key has inputs of the declared types
+    except InvalidRequest, Conflict:  # an existing schedule with the same key has inputs of the declared types
         declared = _declared(connection, request.wf_spec_name, inputs)
         if declared == dict(request.variables):
             raise

@@ -6,7 +6,7 @@ Made of `asynchronous/starts.py` by `python -m tests.client.make_twin`: change t
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec
+from typing import Any
 
 from littlehorse.client.connection import Connection
 from littlehorse.client.keys import Key
@@ -19,18 +19,11 @@ from littlehorse.client.synchronous.prepared import (
     NamedStart,
     PreparedStart,
 )
-from littlehorse.client.synchronous.run import R, Run
+from littlehorse.client.synchronous.run import Run
 from littlehorse.durable.definitions import WorkflowDefinition
 
-if TYPE_CHECKING:
-    import typing_extensions
 
-    P = typing_extensions.ParamSpec("P", default=...)
-else:
-    P = ParamSpec("P")
-
-
-class WorkflowStarter(Generic[P, R]):
+class WorkflowStarter[**P = ..., R = Any]:
     """A workflow with the key of a run, as `client.workflow` returns it. Call it like the function to start the run."""
 
     def __init__(
@@ -58,7 +51,7 @@ class WorkflowStarter(Generic[P, R]):
         return NamedStart(self._connection, self._key, self._workflow, named)._with(self._options)
 
 
-class JobStarter(Generic[P, R]):
+class JobStarter[**P = ..., R = Any]:
     """A task with the options of its jobs, as `client.task` returns it. Call it like the function to start a job."""
 
     def __init__(

@@ -30,7 +30,7 @@ def exception_of(outcome: OperationOutcome, form: str | None, program: Program) 
         return UserTaskCancelled(f"The user task {form} was cancelled")
     try:
         error = ExceptionReader(program).read(failure) if failure["classes"] else ServerFault(failure["message"])
-    except (AttributeError, LookupError, TypeError, ValueError):  # its fields do not have our workers' format
+    except AttributeError, LookupError, TypeError, ValueError:  # its fields do not have our workers' format
         error = ExceptionReader(program).read(failure | {"classes": ["Exception"], "fields": {}})
     failure["fields"] = {name: value for name, value in failure["fields"].items() if name == TASK_FRAMES}
     vars(error).update({SOURCE: (outcome.operation, json.dumps(failure)), MASKED_FAILURE: outcome.is_masked})

@@ -62,7 +62,7 @@ def _too_large() -> ValueError:
 def _content(name: str, cells: Mapping[str, CellType]) -> object:
     try:
         return cells[name].cell_contents
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise NameError(f"shows names {name}, which has no value yet") from None
 
 

@@ -316,7 +316,7 @@ def _annotation_of(value: Any) -> Any:
     """Returns an annotation that reads values of this value's type; Any if plain JSON suffices, or if there is none."""
     try:
         annotation = annotation_of(type_of_value(value))
-    except (UnsupportedAnnotation, RecursionError):
+    except UnsupportedAnnotation, RecursionError:
         return Any
     return annotation if is_checked(annotation) and annotation not in (bool, int, str) else Any
 

@@ -39,7 +39,7 @@ import weakref
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType, MethodType, ModuleType, SimpleNamespace
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from littlehorse._definitions.spec_extensions import FROZEN_MODULE, stable_module_name
 from littlehorse._text.stored_modules import present_module
@@ -51,8 +51,6 @@ from littlehorse.durable.state.instances import described, is_plain_instance
 from littlehorse.durable.state.list_members import REQUIRED, MemberIndex, Traits, traits_of
 from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable
-
-T = TypeVar("T")
 
 WORKER_PATH_PREFIX = "live:"
 _CALL = "()"
@@ -145,7 +143,7 @@ def missing_parameters(bundle: Bundle) -> Iterator[str]:
         module, _, name = path.rpartition(".")
         try:
             value = vars(module_named(module)).get(name)
-        except (ImportError, ValueError):  # a run that uses it reports that
+        except ImportError, ValueError:  # a run that uses it reports that
             continue
         signature = signature_of(value)
         if signature is None or any(
@@ -165,7 +163,7 @@ def _first(items: Iterable[Any]) -> list[Any]:
     return list(itertools.islice(items, _MEMBERS_MAX))
 
 
-def _per_activation(compute: Callable[[Any], T], container: object) -> T:
+def _per_activation[T](compute: Callable[[Any], T], container: object) -> T:
     """Returns `compute(container)`, cached for the activation, because a run may hold every member of the container."""
     key = compute, id(container)
     if key not in scope.paths:

@@ -110,7 +110,7 @@ def contradicts(node: ast.expr, value: object) -> bool:
     """Returns whether an expression is a literal that differs from `value`, so the program must have changed it."""
     try:
         return bool(ast.literal_eval(node) != value)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return False
 
 

@@ -16,7 +16,6 @@ from types import FunctionType
 from typing import NamedTuple, TypeGuard
 
 from littlehorse._text.installed import installed_with, is_in_library_folder
-from littlehorse._text.python_syntax import parse_module
 from littlehorse._values.notes.program_source import MUTATING_METHODS
 from littlehorse.durable.analysis.names import Function, first_line, imported_name
 from littlehorse.durable.analysis.trees import children, path_of, walk
@@ -37,7 +36,7 @@ class Module:
     def __init__(self, text: str) -> None:
         self.lines = text.splitlines(keepends=True)
         self.digest = hashlib.sha256(text.encode(errors="replace")).hexdigest()[:16]
-        self.tree = parse_module(text)
+        self.tree = ast.parse(text)
         self.has_lazy_annotations = any(map(_imports_lazy_annotations, self.tree.body))
         self.functions: dict[tuple[str, int], list[Function]] = {}
         """The functions by the name and the first line of their code."""

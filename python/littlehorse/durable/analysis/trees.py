@@ -60,7 +60,7 @@ def walk(root: ast.AST) -> list[ast.AST]:
     return nodes
 
 
-def copied(node: NodeT) -> NodeT:
+def copied[NodeT: ast.AST](node: NodeT) -> NodeT:
     """Returns a deep copy of a tree, with what `resolution.py` knows about its names."""
     if not (node._fields or node._attributes):  # an operator
         return node

@@ -15,7 +15,6 @@ import operator
 import random
 import re
 import statistics
-import sys
 import time
 import uuid
 from collections.abc import Callable
@@ -87,7 +86,7 @@ def _unpack(values: Any, before: int, after: int | None) -> list[Any]:
     except TypeError:
         raise TypeError(f"cannot unpack non-iterable {type(values).__name__} object") from None
     if after is None and len(items) > before:
-        has_count = sys.version_info >= (3, 14) and type(values) in (list, tuple, dict)
+        has_count = type(values) in (list, tuple, dict)
         raise ValueError(f"too many values to unpack (expected {before}{f', got {len(items)}' if has_count else ''})")
     if len(items) < (least := before + (after or 0)):
         expected = least if after is None else f"at least {least}"

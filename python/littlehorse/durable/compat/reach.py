@@ -28,7 +28,6 @@ import sysconfig
 from collections.abc import Iterator, Sequence
 from typing import Any, get_args
 
-from littlehorse._text.python_syntax import parse_module
 from littlehorse._values.converter import UnsupportedAnnotation
 from littlehorse._values.passing.annotations import known_fields, type_of
 from littlehorse._values.passing.contents import form_name
@@ -46,7 +45,7 @@ _JUMPS = (ast.Return, ast.Raise, ast.Break, ast.Continue)
 @functools.lru_cache(maxsize=16)
 def _bodies(source: str) -> dict[tuple[str, int], list[ast.stmt]]:
     """Returns the body of each `async def` of a module, by its name and its first line."""
-    trees = (node for node in ast.walk(parse_module(source)) if isinstance(node, ast.AsyncFunctionDef))
+    trees = (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.AsyncFunctionDef))
     return {
         (tree.name, min([tree.lineno, *(node.lineno for node in tree.decorator_list)])): tree.body for tree in trees
     }
@@ -137,7 +136,7 @@ class Reach:
     def _use_signature(self, function: Any) -> None:
         try:
             signature = resolved_signature(function)
-        except (TypeError, ValueError, NameError):  # it is written in C, or no step can have used its annotations
+        except TypeError, ValueError, NameError:  # it is written in C, or no step can have used its annotations
             return
         for parameter in signature.parameters.values():
             self._use_annotation(parameter.annotation)
@@ -146,7 +145,7 @@ class Reach:
     def _use_annotation(self, annotation: object) -> None:
         try:
             self._use_type(type_of(annotation))
-        except (UnsupportedAnnotation, TypeError, NameError):  # a run stores no such value, but perhaps its parts
+        except UnsupportedAnnotation, TypeError, NameError:  # a run stores no such value, but perhaps its parts
             for part in annotation if isinstance(annotation, list) else get_args(annotation):
                 self._use_annotation(part)
 

@@ -12,8 +12,6 @@ import contextlib
 from collections.abc import Mapping
 from typing import Any
 
-from littlehorse._text.python_syntax import parse_expression
-
 
 class Scope:
     """One call of a function. `constants` has the objects that each name may stand for."""
@@ -45,7 +43,7 @@ class Scope:
     def annotations(self, node: ast.expr | None) -> list[Any]:
         """Returns the type that an expression such as `list[Item]` stands for, if it is known."""
         if isinstance(node, ast.Constant) and isinstance(node.value, str):
-            node = parse_expression(node.value)
+            node = ast.parse(node.value, mode="eval").body
         if node is None or any(isinstance(each, ast.Call) for each in ast.walk(node)):
             return []
         names = {each.id: self.objects(each) for each in ast.walk(node) if isinstance(each, ast.Name)}

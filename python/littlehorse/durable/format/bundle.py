@@ -224,5 +224,5 @@ def digests_in(header: str) -> tuple[str, str]:
     try:
         digests = json.loads(header)
         return digests["code"], digests["data"]
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return "", ""

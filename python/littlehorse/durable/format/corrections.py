@@ -22,7 +22,6 @@ from collections import deque
 from collections.abc import Iterator
 
 from littlehorse._text.forgotten_awaits import unawaited_calls
-from littlehorse._text.python_syntax import parse_expression
 from littlehorse.durable.format.functions import STEP_NAME
 from littlehorse.durable.format.handlers import blocks_of, catchers_of, except_handlers
 from littlehorse.durable.format.host import RUNTIME
@@ -226,7 +225,7 @@ def _add_answers(step: ast.FunctionDef) -> None:
     blocks = blocks_of(step.body)
     for handler in list(except_handlers(blocks)):
         catchers = copy.deepcopy(catchers_of(blocks, handler))
-        is_asked = parse_expression(f"_v_ is {CORRECTIONS}.QUESTION")
+        is_asked = ast.parse(f"_v_ is {CORRECTIONS}.QUESTION", mode="eval").body
         answer = ast.If(is_asked, [ast.Return(None if catchers is None else ast.Tuple(catchers, ast.Load()))], [])
         for node in ast.walk(answer):
             ast.copy_location(node, blocks[handler][0])

@@ -46,7 +46,7 @@ class Flows(TypedDict):
     """The sources of all values that each `FILE:LINE` computes with. An exception from that line may quote them."""
     unnamed: list[Source]
     """The operations whose results a shortcut may keep outside the variables."""
-    by_field: NotRequired["Flows"]
+    by_field: NotRequired[Flows]
     """The same flows for single fields (`compiler/masking/fields.py`), if the workflow gets masked fields."""
     partly_masked: NotRequired[list[Source]]
     """The operations that are masked only because a masked variable derives from them (03/E-1285)."""

@@ -94,7 +94,7 @@ class FrozenTask(FrozenFuture, Protocol):
 class FrozenHandle(Protocol):
     """What `library/` uses of a `Handle(callback, arguments)` beyond the interface of asyncio."""
 
-    def at(self, when: float, place: int | None, limited: FrozenTask | None = None) -> "FrozenHandle":
+    def at(self, when: float, place: int | None, limited: FrozenTask | None = None) -> FrozenHandle:
         """Starts the timer. `limited` is the task that the callback cancels."""
 
 

@@ -440,9 +440,7 @@ def awaitable(value: Any) -> Any:
     return value.__await__()
 
 
-_NOT_AWAITABLE = "object {} can't be used in 'await' expression"
-if sys.version_info >= (3, 14):
-    _NOT_AWAITABLE = "'{}' object can't be awaited"
+_NOT_AWAITABLE = "'{}' object can't be awaited"
 
 
 def as_exception(error: Any, value: Any = None) -> BaseException:
@@ -488,7 +486,7 @@ class Resumable(Tracked):
         """Runs the `finally` blocks."""
         try:
             self._next(None, GeneratorExit())
-        except (GeneratorExit, StopIteration):
+        except GeneratorExit, StopIteration:
             return
         raise RuntimeError(f"{self.noun} ignored GeneratorExit")
 

@@ -43,7 +43,7 @@ class _Playing(threading.local):
 playing = _Playing()
 
 
-def drawn(kind: str, value: Number) -> Number:
+def drawn[Number: (int, float)](kind: str, value: Number) -> Number:
     """Records a fresh clock reading or random value, and returns it. A replay gets the originally recorded value."""
     if not scope.now:  # outside an activation
         return value

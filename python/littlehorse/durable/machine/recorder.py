@@ -8,10 +8,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar
-
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
+from typing import TYPE_CHECKING, Any
 
 
 class _Recording(threading.local):
@@ -36,21 +33,21 @@ def recorded_ids() -> tuple[list[int], list[int]] | None:
     return list(_recording.touched), list(_recording.changed)
 
 
-def touch(value: T, /) -> T:
+def touch[T](value: T, /) -> T:
     """Records that the workflow may change a value or any object that the value leads to. Returns the value."""
     if (touched := _recording.touched) is not None:
         touched.add(id(value))
     return value
 
 
-def mark_changed(value: T, /) -> T:
+def mark_changed[T](value: T, /) -> T:
     """Records that a value itself may change, but not the objects inside it. Returns the value."""
     if _recording.touched is not None:
         _recording.changed.add(id(value))
     return value
 
 
-def while_recording(function: F, /) -> F:
+def while_recording[F: Callable[..., Any]](function: F, /) -> F:
     """Decorates a function so that it runs only during a recording, and otherwise just returns its first argument."""
 
     def call(value: Any, *details: Any) -> Any:

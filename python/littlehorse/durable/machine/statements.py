@@ -84,7 +84,7 @@ def leave_contexts() -> None:
     while scope.entered:
         try:
             scope.entered.popitem()[1](Fault, Fault("The run cannot continue"), None)
-        except (Exception, Fault):
+        except Exception, Fault:
             logging.getLogger("littlehorse.workflow").exception("A context manager of a failed run could not be left")
 
 
@@ -146,9 +146,7 @@ class Star:
             ids = {id(leaf) for each in kept for leaf in leaves(each)}
             kept = [self.whole.subgroup(lambda error: id(error) in ids)]
         if errors := self.new + kept:
-            # Before 3.11.4, CPython wraps even a single new exception, if the statement has caught a group.
-            is_wrapped = sys.version_info < (3, 11, 4) and self.new and isinstance(self.whole, BaseExceptionGroup)
-            _raise_as_it_is(errors[0] if len(errors) == 1 and not is_wrapped else BaseExceptionGroup("", errors))
+            _raise_as_it_is(errors[0] if len(errors) == 1 else BaseExceptionGroup("", errors))
 
 
 def _raise_as_it_is(error: BaseException) -> NoReturn:

@@ -74,7 +74,7 @@ def reads() -> Reads | None:
 
 
 @while_recording
-def inspected(value: T) -> T:
+def inspected[T](value: T) -> T:
     """Reports a value whose length, truth or members are about to be tested, and returns it.
 
     Such a test cannot change a built-in container, so only other values are touched.
@@ -83,7 +83,7 @@ def inspected(value: T) -> T:
 
 
 @while_recording
-def holder(value: T, name: str, is_updated: bool = False) -> T:
+def holder[T](value: T, name: str, is_updated: bool = False) -> T:
     """Reports an object whose attribute `name` is about to be read or assigned, and returns the object.
 
     For a plain attribute, only the object itself is marked as changed, and the lowered code touches the value that it

@@ -29,7 +29,7 @@ def field_annotations(cls: type) -> dict[str, object]:
             holder = types.SimpleNamespace(__annotations__={name: annotation})
             try:
                 found |= typing.get_type_hints(holder, names)
-            except (NameError, AttributeError, TypeError, SyntaxError):
+            except NameError, AttributeError, TypeError, SyntaxError:
                 found[name] = Any
     return found
 

@@ -132,7 +132,7 @@ def _only_reads(expression: ast.expr) -> bool:
 def _is_literal(expression: ast.expr) -> bool:
     try:
         ast.literal_eval(expression)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return False
     return True
 

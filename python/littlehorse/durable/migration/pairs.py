@@ -219,7 +219,7 @@ def _starting_nodes(version: Version) -> dict[str, str]:
     return {alias: name for name, node in version.nodes.items() for alias in (name, node["awaited"])}
 
 
-def _grouped(
+def _grouped[T](
     version: Version, items: Iterable[T], key: Callable[[Version, T], Hashable | None]
 ) -> defaultdict[Hashable, list[T]]:
     groups: defaultdict[Hashable, list[T]] = defaultdict(list)

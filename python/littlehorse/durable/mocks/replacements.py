@@ -28,7 +28,6 @@ from types import BuiltinMethodType, FunctionType, MethodType, ModuleType
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
-from littlehorse._text.python_syntax import parse_module
 from littlehorse.durable.analysis.objects import is_mock
 from littlehorse.durable.declarations import declared
 from littlehorse.durable.definitions import TaskDefinition
@@ -93,7 +92,7 @@ def _unwrapped_names(source: str) -> set[str]:
     """Returns the names that a module binds only once, by an import or with `@task` as the first decorator."""
     counts = Counter[str]()
     names = set()
-    pending: list[ast.AST] = [parse_module(source)]
+    pending: list[ast.AST] = [ast.parse(source)]
     for node in pending:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
             counts[node.name] += 1
@@ -173,7 +172,7 @@ def _imported_names(source: str) -> list[_ImportedName]:
     """Returns the names of each `from ... import`."""
     return [
         _ImportedName("." * statement.level + (statement.module or ""), alias.name, alias.asname or alias.name)
-        for statement in ast.walk(parse_module(source))
+        for statement in ast.walk(ast.parse(source))
         if isinstance(statement, ast.ImportFrom)
         for alias in statement.names
     ]

@@ -263,7 +263,7 @@ class _Search:
                 try:
                     stored = RunState.load(self.script.old, self._read_state(activation))
                     played = original.state_before(following)
-                except (CannotExecute, DamagedRows, Fault):  # only the input can rescue a run without a readable state
+                except CannotExecute, DamagedRows, Fault:  # only the input can rescue a run without a readable state
                     return None
                 return None if values_of_state(stored) == values_of_state(played) else activation
         return None

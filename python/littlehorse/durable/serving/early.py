@@ -263,7 +263,7 @@ class EarlyActivation(ActivationPreview):
         self._has_begun_code = True
         try:
             result = self._outcome = yield from self._activations.activate(self, version, state, request, pauses)
-        except (ProgramChanged, GeneratorExit):  # the ordinary activation will repeat it
+        except ProgramChanged, GeneratorExit:  # the ordinary activation will repeat it
             return b""
         except BaseException as error:  # the ordinary activation will report it
             self._outcome = error

@@ -108,7 +108,7 @@ def _parts(owner: object) -> Iterable[tuple[object, object]]:
         return ()
     try:
         return list(object.__getattribute__(owner, "__dict__").items())  # `vars` would load a lazy proxy
-    except (AttributeError, RuntimeError):  # it has no attributes, or is a proxy without a target
+    except AttributeError, RuntimeError:  # it has no attributes, or is a proxy without a target
         return ()
 
 

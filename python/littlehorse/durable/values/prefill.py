@@ -46,7 +46,7 @@ def prefilled_results(form: Any, prefill: Any) -> dict[str, VariableValue]:
             if holds_secret(value):
                 continue  # the user must not see it, and stars would come back as the answer
             results[name] = answer_value(read_json(json_text(writable_answer(value))), fields[name], schema)
-        except (TypeError, ValueError, RecursionError):
+        except TypeError, ValueError, RecursionError:
             raise TypeError(f"{form.__name__}.{name} cannot be filled in with this {type(value).__name__}") from None
     return results
 

@@ -6,10 +6,6 @@ import unicodedata
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 
 EXCLUDED_MAX = 1000
 """Number of the people that a form can exclude. Each inbox of its group compares them all."""
@@ -18,7 +14,7 @@ NAME_CHARS_MAX = 320
 
 
 @dataclass(frozen=True)
-class Signed(Generic[T_co]):
+class Signed[T_co]:
     """The answer to a form, with who gave it and when."""
 
     answer: T_co
@@ -30,7 +26,7 @@ class Signed(Generic[T_co]):
     """The person or program that answered on behalf of `user`, if any."""
 
 
-def signed_answer(answer: T, user: str, actor: str, time_ms: int) -> Signed[T]:
+def signed_answer[T](answer: T, user: str, actor: str, time_ms: int) -> Signed[T]:
     """Returns an answer with the fields of its `FormSignature`."""
     time = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=time_ms)
     return Signed(answer, user, time, actor or None)

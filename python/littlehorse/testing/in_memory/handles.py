@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from littlehorse._definitions.spec_extensions import REPLY_PREFIX, REQUEST_PREFIX
 from littlehorse._runs.fallback.closed_handlers import is_closed
@@ -25,8 +25,6 @@ from littlehorse.testing.in_memory.rescues import can_rescue, rescue
 from littlehorse.testing.in_memory.runs import ServedRun, Status
 from littlehorse.testing.in_memory.sizes import require_acceptable
 
-R = TypeVar("R")
-
 _request_numbers = itertools.count(1)
 
 
@@ -47,7 +45,7 @@ def answer_of(form: object, user: str | None, group: str | None = None, actor: s
     )
 
 
-class WorldRun(Generic[R]):
+class WorldRun[R]:
     """A run in a world. Unlike a client, it also shows masked values.
 
     Each method that changes the run returns when everything has happened that needs no time.

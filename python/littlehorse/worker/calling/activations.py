@@ -57,7 +57,7 @@ class CallFailed(CannotExecute):
     """A call to the server has failed, so the next attempt of this worker may succeed."""
 
 
-def run_to_end(stages: Stages[T]) -> T:
+def run_to_end[T](stages: Stages[T]) -> T:
     """Executes all stages at once."""
     try:
         while True:

@@ -110,7 +110,7 @@ def public_attributes(error: BaseException) -> dict[str, Any]:
             continue
         try:
             text = json.dumps({name: value}, allow_nan=False)
-        except (TypeError, ValueError, RecursionError):
+        except TypeError, ValueError, RecursionError:
             continue
         if len(text) <= remaining and json.loads(text)[name] == value:  # a tuple would come back as a list
             kept[name] = value

@@ -6,11 +6,9 @@ import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, ExitStack
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from littlehorse.model.service_pb2 import ScheduledTask
-
-F = TypeVar("F")
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +80,7 @@ def check_hooks(hooks: Iterable[Hook]) -> tuple[Hook, ...]:
     return tuple(check_manager_function(hook, "hook") for hook in hooks)
 
 
-def check_manager_function(function: F, role: str) -> F:
+def check_manager_function[F](function: F, role: str) -> F:
     """Returns a hook or a lifespan. Raises ValueError if it can never return a context manager."""
     if not callable(function):
         raise ValueError(f"the {role} {function!r} is not callable: give a function that returns a context manager")

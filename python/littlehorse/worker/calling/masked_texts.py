@@ -45,7 +45,7 @@ class MaskedTexts:
                 found.add(text)
                 if len(found) > TEXTS_MAX:
                     return None
-        except (ValueError, OverflowError):  # such as a time after the year 9999
+        except ValueError, OverflowError:  # such as a time after the year 9999
             return None
         return sorted(filter(str.strip, found), key=len, reverse=True)
 

@@ -104,7 +104,7 @@ class _Process:
                 if must_kill() and not self._pipe.poll():
                     raise AttemptCancelled
             return self._pipe.recv_bytes()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             raise self._crash() from None
 
     def exceeds(self, megabytes: int) -> bool:
@@ -112,7 +112,7 @@ class _Process:
         try:
             self._pipe.send_bytes(pool_process.MEASURE)
             used = int(self.receive())
-        except (OSError, BrokenProcessPool):  # the result of its last task is still valid
+        except OSError, BrokenProcessPool:  # the result of its last task is still valid
             return True
         if used > megabytes:
             _log.info("Pool process %s is being replaced, because it uses %s MB", self._process.pid, used)

@@ -74,7 +74,7 @@ class TaskThreads(ThreadPoolExecutor):
             _wait_for_calls()
 
 
-def _make_call(future: Future[T], call: Callable[[], T]) -> Callable[[], object]:
+def _make_call[T](future: Future[T], call: Callable[[], T]) -> Callable[[], object]:
     """Makes a call unless its future is cancelled, and returns the function that completes the future."""
     if not future.set_running_or_notify_cancel():
         return future.cancelled

@@ -91,7 +91,7 @@ class OwnStatus:
         try:
             loop.call_soon_threadsafe(lambda: status.set_result(_status_of(workers)))
             return status.result(LOOP_ANSWER_SECONDS)
-        except (TimeoutError, RuntimeError):  # RuntimeError: the loop has just been closed
+        except TimeoutError, RuntimeError:  # RuntimeError: the loop has just been closed
             problem = f"its event loop has not answered for {LOOP_ANSWER_SECONDS} s"
             return ProcessStatus("stuck", [problem], processor_seconds=time.process_time())
 

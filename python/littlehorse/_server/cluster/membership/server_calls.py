@@ -57,7 +57,7 @@ class ServerCalls:
             raise RpcError(Code.UNAVAILABLE, "The server is stopping.") from error
 
 
-def call(
+def call[Response: Message](
     engine: CallingEngine, server: int, request: Message, response: type[Response], timeout_ms: int = TIMEOUT_MS
 ) -> Response:
     """Calls a procedure of another server. Raises RpcError."""
@@ -65,7 +65,7 @@ def call(
     return response.FromString(engine.call_server(server, name, request.SerializeToString(), timeout_ms))
 
 
-def call_leader(
+def call_leader[Response: Message](
     engine: LeaderCallingEngine, server: int, request: Any, response: type[Response], timeout_ms: int = TIMEOUT_MS
 ) -> Response:
     """Calls the leader of `request.shard`. Raises RpcError; UNAVAILABLE as soon as another server leads."""
@@ -73,7 +73,7 @@ def call_leader(
     return response.FromString(engine.call_leader(request.shard, server, name, serialized, timeout_ms))
 
 
-def call_each(
+def call_each[Response: Message](
     engine: FanOutEngine, requests: Mapping[int, Message], response: type[Response], timeout_ms: int
 ) -> dict[int, Response]:
     """Calls one procedure of several servers at once; returns the responses that arrive in time, by server."""

@@ -16,7 +16,6 @@ from __future__ import annotations
 import statistics
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import TypeVar
 
 from littlehorse._process.loggers import logger_of
 from littlehorse._server.cluster.membership.group_plan import CAUGHT_UP_ENTRIES, PlannedReplicas
@@ -45,7 +44,6 @@ from littlehorse._server.internal.server_calls_pb2 import LedGroup, ServerReport
 
 logger = logger_of(__name__)
 
-Amount = TypeVar("Amount", int, float)
 
 INTERVAL_SECONDS = 3.0
 GAP_SECONDS = 60.0
@@ -280,7 +278,7 @@ def _with_slow_disks(reports: Mapping[int, ServerReport]) -> set[int]:
     return {server for server, report in reports.items() if report.log_write_seconds > limit}
 
 
-def _largest(reported: Iterable[Mapping[int, Amount]]) -> dict[int, Amount]:
+def _largest[Amount: (int, float)](reported: Iterable[Mapping[int, Amount]]) -> dict[int, Amount]:
     """Returns the largest amount that any server has reported for each shard."""
     largest: dict[int, Amount] = {}
     for amounts in reported:

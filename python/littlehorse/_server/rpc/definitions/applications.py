@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
-from typing import TypeVar
 
 from littlehorse._connection.admin.definition_owners_pb2 import Application, CloseApplicationRequest, Ownership
 from littlehorse._connection.admin.owners import APPLICATION_PREFIX
@@ -23,8 +22,6 @@ from littlehorse._server.rpc.definitions.store_definition import earlier_members
 from littlehorse._server.services import Services
 from littlehorse.model import Principal
 
-Response = TypeVar("Response")
-
 RELEASES_SINCE = 21
 """First machine version whose servers remember releases and keys, and respect closed applications."""
 
@@ -32,7 +29,7 @@ KEYS_MAX = 32
 """Most keys of an application. It has two during a rotation."""
 
 
-def _read(services: Services, call: Call, name: str, change: MetadataChange[Response]) -> Application:
+def _read[Response](services: Services, call: Call, name: str, change: MetadataChange[Response]) -> Application:
     """Returns an application, and makes `change` valid only while the application stays unchanged."""
     stored = services.definitions.get(Kind.APPLICATION, call.tenant, name)
     key = services.definitions.key(Kind.APPLICATION, call.tenant, name)
@@ -40,7 +37,9 @@ def _read(services: Services, call: Call, name: str, change: MetadataChange[Resp
     return Application.FromString(stored.value) if stored else Application(name=name)
 
 
-def _write(services: Services, call: Call, application: Application, change: MetadataChange[Response]) -> None:
+def _write[Response](
+    services: Services, call: Call, application: Application, change: MetadataChange[Response]
+) -> None:
     key = services.definitions.key(Kind.APPLICATION, call.tenant, application.name)
     change.writes.append((key, application.SerializeToString()))
 
@@ -68,7 +67,7 @@ def require_admission(services: Services, call: Call, name: str, key_proofs: Seq
         )
 
 
-def record_keys(
+def record_keys[Response](
     services: Services, call: Call, name: str, key_proofs: Sequence[str], change: MetadataChange[Response]
 ) -> None:
     """Replaces an application's keys by the keys of a deployment. A deployment without keys changes nothing."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 from littlehorse._server.definitions import MetadataChange
 from littlehorse._server.engine_port import METADATA_SHARD, RunStore
@@ -18,10 +17,8 @@ from littlehorse._server.search.store_views import SEARCH_SECONDS, open_stores
 from littlehorse._server.services import Services
 from littlehorse._server.storage.stored_state import read_applied
 
-Response = TypeVar("Response")
 
-
-def deploy(services: Services, evaluate: Callable[[], MetadataChange[Response]]) -> Response:
+def deploy[Response](services: Services, evaluate: Callable[[], MetadataChange[Response]]) -> Response:
     """Changes metadata like `Definitions.change`; returns once all working shards have the change (02/G-4)."""
     if services.metadata_store is None or services.cluster is None or not services.cluster.has_peers:
         return services.definitions.change(evaluate)

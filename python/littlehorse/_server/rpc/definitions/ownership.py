@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import cached_property
-from typing import TypeVar, get_args
+from typing import get_args
 
 from littlehorse._connection.admin.admin_pb2 import Limit
 from littlehorse._connection.admin.definition_owners_pb2 import (
@@ -32,8 +32,6 @@ from littlehorse._server.search.schedules import stored_schedules
 from littlehorse._server.services import Services
 from littlehorse.model import DeleteScheduledWfRunRequest, PutTaskDefRequest, PutWfSpecRequest
 
-Response = TypeVar("Response")
-
 APPLICATIONS_SINCE = 20
 """First machine version whose servers respect owners, and share a limit between several definitions."""
 
@@ -51,7 +49,7 @@ def _key(services: Services, call: Call, kind: str, name: str) -> bytes:
     return services.definitions.key(Kind.OWNERSHIP, call.tenant, f"{kind}/{name}")
 
 
-def owner_of(
+def owner_of[Response](
     services: Services, call: Call, kind: str, name: str, change: MetadataChange[Response] | None = None
 ) -> str:
     """Returns the application of a definition; empty if it has none.
@@ -64,7 +62,9 @@ def owner_of(
     return Ownership.FromString(stored.value).application if stored else ""
 
 
-def require_owner(services: Services, call: Call, deployed: Ownership, change: MetadataChange[Response]) -> None:
+def require_owner[Response](
+    services: Services, call: Call, deployed: Ownership, change: MetadataChange[Response]
+) -> None:
     """Raises FAILED_PRECONDITION if a definition belongs to another application than the one that deploys it."""
     owner = owner_of(services, call, deployed.kind, deployed.name, change)
     if owner not in ("", deployed.application):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
@@ -14,8 +14,6 @@ from littlehorse._server.internal.cluster_pb2 import SERVER_REMOVED
 from littlehorse._server.rpc.definitions.deployment import deploy
 from littlehorse._server.search.definition_lookup import struct_defs_in
 from littlehorse._server.services import Services
-
-Definition = TypeVar("Definition", bound=Message)
 
 # The entries that are deleted with a definition.
 _PARTS = {Kind.TASK_DEF: (Kind.TASK_DEF_SCHEMA,), Kind.WF_SPEC: (Kind.WF_SPEC_SOURCE, Kind.WF_SPEC_CODE)}
@@ -41,7 +39,9 @@ def delete_definition(services: Services, call: Call, kind: Kind, name: str, *nu
     return deploy(services, evaluate)
 
 
-def store_once(services: Services, tenant: str, key: bytes, definition: Definition) -> MetadataChange[Definition]:
+def store_once[Definition: Message](
+    services: Services, tenant: str, key: bytes, definition: Definition
+) -> MetadataChange[Definition]:
     """Returns the change that stores `definition` under `key`; empty if exactly that is stored already (02/G-3).
 
     The checks return either the stored object or a new one, so the key must be unused when a new one is written, and

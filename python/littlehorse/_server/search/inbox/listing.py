@@ -155,7 +155,7 @@ def _text_of(value: VariableValue) -> str:
     text: str = getattr(value, kind)
     try:
         return " ".join(_leaves(json.loads(text)))
-    except (ValueError, RecursionError):  # a long value was shortened
+    except ValueError, RecursionError:  # a long value was shortened
         return text
 
 

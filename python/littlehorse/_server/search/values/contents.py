@@ -22,7 +22,7 @@ def scalar_in(value: VariableValue) -> object:
     if case == "utc_timestamp":
         try:
             return value.utc_timestamp.ToDatetime(tzinfo=UTC)
-        except (ValueError, OverflowError):  # it is outside the calendar, and so equals no time
+        except ValueError, OverflowError:  # it is outside the calendar, and so equals no time
             return None
     return getattr(value, case) if case in SCALAR_CASES else None
 
@@ -31,7 +31,7 @@ def json_in(value: VariableValue) -> object:
     """Returns the content of a JSON value; None if it is another value or invalid."""
     try:
         return json.loads(value.json_obj or value.json_arr or "null")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

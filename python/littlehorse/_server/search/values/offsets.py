@@ -20,7 +20,7 @@ def times_with_offsets(value: VariableValue) -> VariableValue | None:
     try:
         restored = (_with_offsets(value, note) for note in decode_notes(notes))
         return next(filter(None, restored), None)
-    except (LookupError, OverflowError, RecursionError, TypeError, ValueError):
+    except LookupError, OverflowError, RecursionError, TypeError, ValueError:
         return None  # the server stores notes unchecked, and a run with invalid notes must not spoil the list
 
 

@@ -51,7 +51,7 @@ def _messages_of(value: VariableValue) -> Sequence[JsonMessage]:
         return ()
     try:
         return messages_in(json.loads(value.json_arr or value.json_obj or value_text(value)))
-    except (ValueError, RecursionError):  # the server does not validate JSON, and the page shows such a text as it is
+    except ValueError, RecursionError:  # the server does not validate JSON, and the page shows such a text as it is
         return ()
 
 

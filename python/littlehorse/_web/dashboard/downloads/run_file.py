@@ -44,7 +44,7 @@ def _files_in(variable: str, value: VariableValue) -> list[FormFile]:
     text = value.json_obj or value.json_arr
     try:
         return list(_named_files(variable, read_stored_json(text))) if '"content"' in text else []
-    except (json.JSONDecodeError, RecursionError):  # the server does not validate JSON
+    except json.JSONDecodeError, RecursionError:  # the server does not validate JSON
         return []
 
 

@@ -99,7 +99,7 @@ def _question(plain: ShownTask) -> ShownTask:
     root: Schema = record_schema({"answer": schema}, ["answer"]) | {"$defs": schema.get("$defs", {})}
     try:
         field = replace(fields_of(root)["answer"], title=plain.form.fields["answer"].title, is_nullable=False)
-    except (LookupError, TypeError, AttributeError, RecursionError):  # a graph can give any dict as a schema
+    except LookupError, TypeError, AttributeError, RecursionError:  # a graph can give any dict as a schema
         return plain
     if schema.get("type") == "string":
         return ShownTask(question, replace(plain.form, fields={"answer": field}), plain.saved)

@@ -66,7 +66,7 @@ def _zip_members(data: bytes) -> set[str]:
     try:
         with zipfile.ZipFile(io.BytesIO(data)) as archive:
             return set(archive.namelist())
-    except (zipfile.BadZipFile, ValueError, NotImplementedError, OverflowError):
+    except zipfile.BadZipFile, ValueError, NotImplementedError, OverflowError:
         return set()
 
 
@@ -80,7 +80,7 @@ def file_data(content: object) -> bytes | None:
     """Returns the file in the JSON of a field; None for other content, which a draft may have."""
     try:
         return base64.b64decode(content, altchars=b"-_", validate=True) if isinstance(content, str) else None
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return None
 
 

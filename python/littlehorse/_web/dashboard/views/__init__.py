@@ -10,7 +10,6 @@ from littlehorse._web.dashboard import conversation, diagram, forms
 from littlehorse._web.dashboard.gaps import View, with_gaps
 from littlehorse._web.dashboard.search import find, suggestions
 from littlehorse._web.dashboard.views import (
-    _signature_export,
     access,
     calls,
     compare,
@@ -28,6 +27,7 @@ from littlehorse._web.dashboard.views import (
     runs,
     saved_views,
     servers,
+    signature_export,
     steps,
     tasks,
     timeline,
@@ -45,7 +45,7 @@ _VIEWS: dict[str, View] = {
     "log": calls.view_log,
     "step": run.view_step,
     "moment": run_history.view_moment,
-    "signature-export": _signature_export.view,
+    "signature-export": signature_export.view,
     "signatures": run_history.view_signatures,
     "text": run.view_text,
     "diagram": diagram.view,

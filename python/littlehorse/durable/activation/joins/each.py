@@ -71,7 +71,7 @@ class Announcer:
                 break
             try:
                 node, arguments = REQUESTS[TASK](call, self._host)
-            except (Exception, Fault):  # the lane that makes the call gets this error again
+            except Exception, Fault:  # the lane that makes the call gets this error again
                 scope.fault = None
                 break
             self._size += len(arguments)

@@ -93,7 +93,7 @@ def _members(value: object, limit: int | None = None) -> _Members:
     else:
         try:
             _, *parts = INSTANCE.parts(value)
-        except (AttributeError, RuntimeError):  # a proxy hides its `__dict__`, or another thread is changing it
+        except AttributeError, RuntimeError:  # a proxy hides its `__dict__`, or another thread is changing it
             return []
         pairs = zip(parts[::2], parts[1::2], strict=True)
     return list(itertools.islice(pairs, limit))

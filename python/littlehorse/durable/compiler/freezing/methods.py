@@ -15,8 +15,6 @@ import ast
 from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple, cast
 
-from littlehorse._text.python_syntax import parse_module
-
 ANY_METHOD = "*"
 """Stands for a method whose name the code computes, as with `getattr`. All methods are then frozen."""
 
@@ -73,7 +71,7 @@ class Methods:
         for owner, tree, _ in self.deferred:
             remaining = [statement for statement in owner.body if statement is not tree]
             if tree.name in kept_names:
-                placeholder = parse_module(f"def {tree.name}(*_, **__): raise NotImplementedError").body[0]
+                placeholder = ast.parse(f"def {tree.name}(*_, **__): raise NotImplementedError").body[0]
                 remaining.append(ast.increment_lineno(placeholder, tree.lineno - 1))
             owner.body = remaining or [ast.copy_location(ast.Pass(), owner)]
         for name, refuse in self.refusals:

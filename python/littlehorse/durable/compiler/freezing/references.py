@@ -21,7 +21,6 @@ import os
 from functools import partial
 from types import ModuleType
 
-from littlehorse._text.python_syntax import parse_expression
 from littlehorse.durable.analysis.names import Definition, Function, NamedFunction, is_lowered
 from littlehorse.durable.analysis.trees import NodeT, Replacement, children, path_of, walk, without_call
 from littlehorse.durable.analysis.variables import Global, is_unbound_proxy
@@ -141,7 +140,7 @@ class References(DecoratorUses):
             form = path_of(node.value)[-1:] if isinstance(node, ast.Subscript) else ()
             if isinstance(node, ast.Constant) and isinstance(node.value, str):
                 with contextlib.suppress(SyntaxError):  # it is no type
-                    parsed = ast.increment_lineno(parse_expression(node.value), node.lineno - 1)
+                    parsed = ast.increment_lineno(ast.parse(node.value, mode="eval").body, node.lineno - 1)
                     node.value = ast.unparse(self._annotation(parsed))
             elif isinstance(node, ast.Subscript) and form == ("Annotated",):  # the texts in its metadata are no types
                 if isinstance(node.slice, (ast.Tuple, ast.List)):

@@ -10,7 +10,6 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
-from littlehorse._text.python_syntax import parse_expression
 from littlehorse._values.converter import UnsupportedAnnotation
 from littlehorse._values.passing.annotations import type_of
 from littlehorse._values.passing.losses import Unstorable
@@ -32,7 +31,7 @@ def evaluated(node: ast.AST | None, unit: Unit, with_bounds: bool = False) -> An
     `with_bounds` allows calls such as `Field(gt=0)` in an `Annotated`, whose results only a schema can keep.
     """
     if isinstance(node, ast.Constant) and isinstance(node.value, str):
-        node = parse_expression(node.value)
+        node = ast.parse(node.value, mode="eval").body
     if node is None:
         return UNKNOWN
     parts = walk(node)
@@ -60,7 +59,7 @@ def passed_type(annotation: Annotation) -> Type:
     """Returns how the values of an annotation are passed. An unknown or unsupported annotation counts as `Any`."""
     try:
         return type_of(Any if annotation is UNKNOWN else annotation)
-    except (UnsupportedAnnotation, Unstorable):
+    except UnsupportedAnnotation, Unstorable:
         return type_of(Any)
 
 

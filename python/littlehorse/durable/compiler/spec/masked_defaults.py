@@ -12,7 +12,6 @@ from __future__ import annotations
 import ast
 import inspect
 
-from littlehorse._text.python_syntax import parse_module
 from littlehorse.durable.analysis.names import defaults_of
 from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.constants import call_rules
@@ -45,7 +44,7 @@ def hidden_defaults(definition: AnyDefinition) -> list[str]:
         return []
     try:
         written = _defaults_in(inspect.getsource(definition.function))
-    except (OSError, TypeError):  # without the source, every default counts as computed
+    except OSError, TypeError:  # without the source, every default counts as computed
         return masked
     return [name for name in masked if not isinstance(written.get(name), ast.Constant)]
 
@@ -69,7 +68,7 @@ def _defaults_in(source: str) -> dict[str, ast.expr]:
     """Returns the defaults of the first function in a text, which may be indented, in their order."""
     opening = "if True:\n" if source[0].isspace() else "\n"
     try:
-        tree = parse_module(opening + source)
+        tree = ast.parse(opening + source)
     except SyntaxError:  # a lambda in a part of a statement
         return {}
     return next((defaults_of(node) for node in walk(tree) if isinstance(node, ast.arguments)), {})

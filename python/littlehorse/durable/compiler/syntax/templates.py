@@ -15,13 +15,12 @@ import functools
 from collections.abc import Mapping, Sequence
 from typing import cast
 
-from littlehorse._text.python_syntax import parse_module
 from littlehorse.durable.analysis.trees import FIELDS
 
 Filling = ast.AST | Sequence[ast.stmt] | str | None
 """What takes the place of a name. None is for a hole that a template does not have."""
 
-_parse = functools.lru_cache(maxsize=4096)(parse_module)
+_parse = functools.lru_cache(maxsize=4096)(ast.parse)
 
 
 def statements(template: str, at: ast.AST, **fillings: Filling) -> list[ast.stmt]:

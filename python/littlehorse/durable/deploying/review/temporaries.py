@@ -14,7 +14,6 @@ import re
 from collections.abc import Iterator
 from functools import partial
 
-from littlehorse._text.python_syntax import parse_module
 from littlehorse.durable.analysis.names import Comprehension, Definition, own_nodes
 from littlehorse.durable.analysis.trees import replace_children
 from littlehorse.durable.compiler.lowering.statements import ASYNC_WITH_TEMPLATE, WITH_TEMPLATE
@@ -29,7 +28,7 @@ _NEXT = "(ITEM := _rt_.next(T, _rt_.END)) is not _rt_.END"
 _ASYNC_NEXT = "(ITEM := await _rt_.Awaiting(T.__anext__(), StopAsyncIteration, _rt_.END)) is not _rt_.END"
 
 _RULES = [
-    (parse_module(lowered).body, written)
+    (ast.parse(lowered).body, written)
     for lowered, written in (
         (WITH_TEMPLATE.replace("BODY", "X = VALUE; BODY"), "with E as X: BODY"),
         (WITH_TEMPLATE, "with E: BODY"),
@@ -50,10 +49,10 @@ _RULES = [
 
 A name in capitals is a *hole*: a placeholder that matches any expression, or for BODY and ELSE, any statements.
 """
-_NAMED_CLAUSE = parse_module("N = _rt_.exception()\ntry: BODY\nfinally: N = None; del N").body
-_STAR_HANDLER = parse_module("T = _rt_.Star(); T.finish()").body
-_STAR_CLAUSE = parse_module("if T.match(C):\n try: BODY\n except _rt_.BaseException: T.add_raised()").body
-_STAR_PART = parse_module("T.raise_part()").body
+_NAMED_CLAUSE = ast.parse("N = _rt_.exception()\ntry: BODY\nfinally: N = None; del N").body
+_STAR_HANDLER = ast.parse("T = _rt_.Star(); T.finish()").body
+_STAR_CLAUSE = ast.parse("if T.match(C):\n try: BODY\n except _rt_.BaseException: T.add_raised()").body
+_STAR_PART = ast.parse("T.raise_part()").body
 
 
 def folded(body: Body) -> Body:

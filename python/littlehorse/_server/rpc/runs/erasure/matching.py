@@ -156,7 +156,7 @@ class Evidence:
         try:
             for name, value in stored_objects.values_in(text):
                 self._add_json(value, (name if name == self.subject.names[-1] else "",), place, False)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             self._add_text(text.decode(errors="replace"), (), place)
 
     def _add_field(self, content: object, place: str, *, is_variable: bool) -> None:
@@ -196,7 +196,7 @@ class Evidence:
                 text = value.json_obj or value.json_arr
                 try:
                     self._add_json(json.loads(text), names, place, is_variable)
-                except (ValueError, RecursionError):
+                except ValueError, RecursionError:
                     self._add_text(text, names, place)
             case "bytes":
                 self._add_text(value.bytes.decode(errors="replace"), names, place)

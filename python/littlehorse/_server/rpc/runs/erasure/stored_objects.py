@@ -39,7 +39,7 @@ def _with_long_texts(text: bytes, behind: bytes) -> bytes:
         for number, length, _ in header["texts"]:
             rows[number] = ["str", behind[start : start + length].decode(errors="replace")]
             start += length
-    except (ValueError, TypeError, LookupError, RecursionError):
+    except ValueError, TypeError, LookupError, RecursionError:
         return text + behind
     return json.dumps([header, rows]).encode()
 
