@@ -5,6 +5,7 @@ new process, and the response is its pid. When the socket closes, the forks that
 """
 
 import contextlib
+import ctypes
 import importlib
 import json
 import os
@@ -18,6 +19,9 @@ from pathlib import Path
 from typing import TypedDict
 
 MESSAGE_BYTES_MAX = 1 << 17
+# A Python that was compiled against old headers, such as conda-forge's, has no functions for these system calls.
+_PIDFD_SEND_SIGNAL = 424
+_PIDFD_OPEN = 434
 
 
 class Request(TypedDict):
@@ -27,6 +31,13 @@ class Request(TypedDict):
     """What follows `python` on its command line: a script or `-m MODULE`, and the program's own arguments."""
     environment: dict[str, str]
     directory: str
+
+
+def _system_call(*arguments: int) -> int:
+    result: int = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, arguments))
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
 
 
 def _fork_orphan() -> int:
@@ -59,7 +70,7 @@ def _fork_on_request() -> Request:
         if not message:
             for fork in forks:
                 with contextlib.suppress(ProcessLookupError):  # it has just ended
-                    signal.pidfd_send_signal(fork, signal.SIGKILL)
+                    _system_call(_PIDFD_SEND_SIGNAL, fork, signal.SIGKILL, 0, 0)
             os._exit(0)
         pid = _fork_orphan()
         if pid == 0:
@@ -72,7 +83,7 @@ def _fork_on_request() -> Request:
             return request
         for stream in streams:
             os.close(stream)
-        forks.add(os.pidfd_open(pid))
+        forks.add(_system_call(_PIDFD_OPEN, pid, 0))
         requests.send(str(pid).encode())
 
 
