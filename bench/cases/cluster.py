@@ -10,14 +10,15 @@ from functools import partial
 from typing import Any
 
 import grpc
-from google.protobuf.json_format import MessageToDict
-from google.protobuf.struct_pb2 import Struct
+from google.protobuf.message import Message
 
 from bench.cases.throughput import alternate, drive_case
 from bench.contract import TIMEOUT_S
 from bench.server import BenchError, Server, running_server
 from bench.setting import Setting
 from bench.summary import Durability, Summary, ratio, summarize
+from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest, TransferShardRequest
+from littlehorse._connection.admin.client import AdminClient
 from littlehorse.config import LHConfig
 
 SERVERS = 3
@@ -57,8 +58,8 @@ def three_servers(
             servers.append(running.enter_context(server))
         with config.establish_channel(servers[0].address) as channel:
             wait_until(lambda: _is_replicated(channel), f"{SERVERS} servers vote")
-            # Earlier releases transfer one of the two groups after a minute, during a drive.
-            _call_admin(channel, "TransferShard", shard="metadata")
+            # Otherwise the servers would transfer one of the two groups during a drive.
+            _call_admin(channel, "TransferShard", TransferShardRequest(shard="metadata"))
             wait_until(
                 lambda: _leaders(channel)["metadata"] != _leaders(channel)["0"], "another server leads the metadata"
             )
@@ -68,27 +69,20 @@ def three_servers(
 def _is_replicated(channel: grpc.Channel) -> bool:
     """Returns whether all servers vote for every shard and have all entries."""
     return all(
-        len(shard["voters"]) == SERVERS
-        and not shard["isChanging"]
-        and all(other["isHeard"] and other["matched"] == shard["last"] for other in shard["others"])
-        for shard in _call_admin(channel, "ClusterStatus")["shards"]
+        len(shard.voters) == SERVERS
+        and not shard.is_changing
+        and all(other.is_heard and other.matched == shard.last for other in shard.others)
+        for shard in _call_admin(channel, "ClusterStatus", ClusterStatusRequest()).shards
     )
 
 
 def _leaders(channel: grpc.Channel) -> dict[str, int]:
-    return {shard["shard"]: int(shard["leader"]) for shard in _call_admin(channel, "ClusterStatus")["shards"]}
+    return {shard.shard: shard.leader for shard in _call_admin(channel, "ClusterStatus", ClusterStatusRequest()).shards}
 
 
-def _call_admin(channel: grpc.Channel, rpc: str, **fields: Any) -> dict[str, Any]:
-    request = Struct()
-    request.update(fields)
-    call = channel.unary_unary(
-        f"/littlehorse.admin.Admin/{rpc}",
-        request_serializer=Struct.SerializeToString,
-        response_deserializer=Struct.FromString,
-    )
+def _call_admin(channel: grpc.Channel, rpc: str, request: Message) -> Any:
     try:
-        return MessageToDict(call(request, timeout=TIMEOUT_S))
+        return AdminClient(channel).call(rpc, request, TIMEOUT_S)
     except grpc.RpcError as error:
         raise BenchError(f"{rpc}: {error}") from error
 

@@ -64,7 +64,7 @@ class EngineFixture:
         self.engine = engine.create(
             settings,
             stores=list(self.stores),
-            cold=lambda rpc, _request, _tenant, _principal, _uses_struct, _groups: self.handler(rpc),
+            cold=lambda rpc, _request, _tenant, _principal, _groups: self.handler(rpc),
         )
         (address,) = self.engine.start()
         anonymous = Principal(id=PrincipalId(id="anonymous"), global_acls=all_rights())

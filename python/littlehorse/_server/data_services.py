@@ -20,8 +20,6 @@ class Call:
 
     tenant: str
     principal: str
-    # Whether the request came as a `google.protobuf.Struct`, as those of older programs do.
-    uses_struct: bool = False
     profile: CallerProfile = field(default_factory=CallerProfile)
     # If only the on-call role allows the call: the workflows whose runs it may concern (08/E-5420).
     own_workflows: frozenset[str] | None = None

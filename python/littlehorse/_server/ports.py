@@ -1,7 +1,7 @@
 """Interfaces that Python implements for the extension: stores, cold handlers, listeners, identity providers."""
 
 from pathlib import Path
-from typing import Any, NamedTuple, NotRequired, Protocol, TypedDict
+from typing import Any, NamedTuple, Protocol, TypedDict
 
 
 class Store(Protocol):
@@ -36,12 +36,9 @@ class Store(Protocol):
 class ColdHandler(Protocol):
     """Handles the infrequent RPCs: those of deployments, searches and administration."""
 
-    def __call__(
-        self, rpc: str, request: bytes, tenant: str, principal: str, uses_struct: bool, profile: bytes, /
-    ) -> bytes:
+    def __call__(self, rpc: str, request: bytes, tenant: str, principal: str, profile: bytes, /) -> bytes:
         """Handles the RPC `rpc` (e.g. "PutTaskDef") on a thread for cold handlers and returns the serialized response.
 
-        `uses_struct`: a `google.protobuf.Struct` replaces the messages of administrative RPCs.
         `profile`: the serialized CallerProfile.
         Raises `littlehorse._server.errors.RpcError(code, message)` for an error status; any other exception is a bug.
         """
@@ -94,5 +91,3 @@ class AuditRecord(TypedDict):
     reason: str
     request: bytes
     """Serialized, without its large fields; empty if the request was rejected before it was read."""
-    uses_struct: NotRequired[bool]
-    """Whether a `google.protobuf.Struct` replaces the request of an administrative RPC; the default is True."""

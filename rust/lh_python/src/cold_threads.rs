@@ -184,7 +184,7 @@ fn run(calls: &Mutex<Receiver<ColdRequest>>, handler: &Py<PyAny>) {
 
 fn handle(py: Python<'_>, handler: &Bound<'_, PyAny>, call: &ColdRequest) -> Result<Vec<u8>, Status> {
     let (request, profile) = (PyBytes::new(py, &call.request), PyBytes::new(py, &call.profile));
-    let arguments = (call.rpc, request, &call.tenant, &call.principal, call.uses_struct, profile);
+    let arguments = (call.rpc, request, &call.tenant, &call.principal, profile);
     let response = handler.call1(arguments).and_then(|response| copy_response(&response));
     response.map_err(|error| errors::status_of(py, &error).unwrap_or_else(|| internal_error(py, call.rpc, &error)))
 }

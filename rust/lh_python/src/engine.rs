@@ -202,7 +202,6 @@ fn audit_record<'py>(py: Python<'py>, record: &AuditRecord) -> PyResult<Bound<'p
     row.set_item("time_ms", record.time_ms)?;
     row.set_item("times", record.count)?;
     row.set_item("rpc", event.rpc)?;
-    row.set_item("uses_struct", event.uses_struct)?;
     row.set_item("tenant", &caller.tenant)?;
     row.set_item("principal", &caller.principal)?;
     row.set_item("identity", caller.identity.as_deref())?;

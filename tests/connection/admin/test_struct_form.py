@@ -1,4 +1,4 @@
-"""Tests requests with fields that no message has, at both paths of administrative RPCs."""
+"""Tests the JSON form of administrative messages, and requests with fields that no message has."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from google.protobuf.struct_pb2 import Struct
 
 from littlehorse._connection.admin import admin_pb2 as admin
 from littlehorse._connection.admin.admin_pb2 import ServerHealth
-from littlehorse._connection.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
+from littlehorse._connection.admin.struct_form import InvalidStruct, from_struct, to_struct
 from littlehorse._server.errors import Code, RpcError
 from littlehorse._server.internal.cluster_pb2 import ServerEntry
 from littlehorse._server.internal.record_pb2 import Changes
@@ -28,14 +28,26 @@ def struct_of(**fields: Any) -> Struct:
 def test_unknown_fields_are_rejected(rpc: str) -> None:
     """A misspelt filter is no missing filter, and neither is one of a newer release."""
     server = FakeServer()
-    if has_struct_form(ADMIN_TABLE[rpc].request):
-        with pytest.raises(RpcError, match="There is no field 'colour'; the fields are ") as error:
-            server.rpcs(rpc, struct_of(colour="red").SerializeToString(), TENANT, "anonymous", True)
-        assert error.value.code == Code.INVALID_ARGUMENT
     field_100 = b"\xa2\x06\x01a"
     with pytest.raises(RpcError, match=r"older release than the client.*\.100") as error:
-        server.rpcs(rpc, field_100, TENANT, "anonymous", False)
+        server.rpcs(rpc, field_100, TENANT, "anonymous")
     assert error.value.code == Code.INVALID_ARGUMENT
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({"nodes": "charge"}, "There is no field 'nodes'; the fields are wf_spec, does, node"),
+        ({"skips": "yes"}, "skips must be true or false"),
+        ({"search": "status: ERROR"}, "search must be an object"),
+        ({"search": {"colour": "red"}}, "search is not a SearchWfRunRequest"),
+        ({"node": 3}, "node must be a text"),
+    ],
+)
+def test_json_with_other_fields_is_rejected(fields: dict[str, Any], message: str) -> None:
+    """The dashboard reads requests in this form, where a misspelt filter would repair all runs."""
+    with pytest.raises(InvalidStruct, match=message):
+        from_struct(struct_of(**fields), admin.CreateRepairRequest)
 
 
 @pytest.mark.parametrize("number", [-1, 1.5, float("inf"), float("nan")])

@@ -36,9 +36,9 @@ class Scene:
         self.server, self.kind, self.receiver, self.services = server, kind, receiver, server.services
         self.job = (webhooks.WebhookSender if kind is Kind.WEBHOOK else notifier.Notifier)(server.services)
 
-    def put(self, uses_struct: bool = False, **fields: str) -> Any:
+    def put(self, **fields: str) -> Any:
         """Calls the handler of the RPC."""
-        call, url = Call(TENANT, "admin", uses_struct), self.receiver.url
+        call, url = Call(TENANT, "admin"), self.receiver.url
         if self.kind is Kind.WEBHOOK:
             request = PutWebhookRequest(name="shop", url=url, position=change_feed.OLDEST, **fields)
             return changes.put_webhook(self.services, call, request)
@@ -86,12 +86,12 @@ def test_new_receivers_get_standard_webhooks(scene: Scene) -> None:
 
 def test_existing_receivers_keep_their_signature(scene: Scene) -> None:
     """Until another one is requested. Servers of earlier releases can read what is stored."""
-    assert scene.put(uses_struct=True).signature == scene.put().signature == "hex"
+    assert scene.put(signature="hex").signature == scene.put().signature == "hex"
     scene.requests_after()
     assert scene.receiver.requests[0][1]["Webhook-Signature"].startswith("v1=")
     assert not scene.stored().keys() & {"signature", "format"}
     assert scene.put(signature="standard").secret.startswith("whsec_")
-    assert scene.put(uses_struct=True).signature == "standard"
+    assert scene.put().signature == "standard"
     with pytest.raises(RpcError, match="not a signature"):
         scene.put(signature="rsa")
 

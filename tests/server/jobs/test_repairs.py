@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from google.protobuf.json_format import MessageToDict
-from google.protobuf.struct_pb2 import Struct
+from google.protobuf.message_factory import GetMessageClass
 
+from littlehorse._connection.admin.client import SERVICE
 from littlehorse._server.cluster.placement.slot_plan import SLOTS
 from littlehorse._server.definitions import Kind
 from littlehorse._server.errors import Code, RpcError
@@ -20,6 +20,7 @@ from littlehorse._server.rpc.table import ADMIN_TABLE
 from littlehorse.model import ERROR, RUNNING, STARTING, Failure, LHStatus, NodeRun, NodeRunId, WfRun, WfRunId
 from littlehorse.shard.scan import FORMAT
 from tests.server.fakes import NOW_MS, TENANT, FakeServer
+from tests.support.admin_json import as_json, request_of
 
 
 class RepairFixture:
@@ -52,10 +53,9 @@ class RepairFixture:
 
     def call(self, handler: Any, **fields: Any) -> dict[str, Any]:
         """Calls an RPC such as CreateRepair."""
-        request = Struct()
-        request.update(fields)
         name = next(name for name, entry in ADMIN_TABLE.items() if entry.handler is handler)
-        return MessageToDict(self.server.call(name, request, Struct))
+        response = GetMessageClass(SERVICE.methods_by_name[name].output_type)
+        return as_json(self.server.call(name, request_of(name, fields), response))
 
     def now(self, repair: dict[str, Any]) -> dict[str, Any]:
         """Returns the present state of the repair."""
@@ -225,10 +225,6 @@ def test_old_repairs_are_deleted(server: FakeServer) -> None:
 @pytest.mark.parametrize(
     ("fields", "message"),
     [
-        ({"nodes": "charge"}, "There is no field 'nodes'; the fields are wf_spec, does, node"),
-        ({"search": "status: ERROR"}, "search must be an object"),
-        ({"skips": "yes"}, "skips must be true or false"),
-        ({"node": 3}, "node must be a text"),
         ({"failure": "x" * 20_000}, "too long"),
     ],
 )

@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse._connection.admin.admin_pb2 import PutWebhookRequest
+from littlehorse._connection.admin.admin_pb2 import BackupRequest, CreateRepairRequest, PutWebhookRequest
 from littlehorse._server.monitoring.audit import AuditLog, as_json
 from littlehorse._server.ports import AuditRecord
 from littlehorse.model import (
@@ -90,8 +90,7 @@ def test_ids_and_rights_but_no_values(rpc: str, request_: Message, expected: dic
 
 def test_administrative_rpcs() -> None:
     """Administrative RPCs are logged, too, for example with the target of a backup."""
-    request = Struct()
-    request.update({"directory": "/backup"})
+    request = BackupRequest(directory="/backup")
     written = json.loads(as_json(line("Backup", request, code=1)))
     assert (written["request"], written["result"]) == ({"directory": "/backup"}, "CANCELLED")
     assert written["time"] == "2027-01-15T08:00:00.042Z"
@@ -99,34 +98,26 @@ def test_administrative_rpcs() -> None:
 
 def test_credentials_in_the_address_of_a_bucket_are_not_logged() -> None:
     """The server refuses such an address, but refused calls are logged, too."""
-    request = Struct()
-    request.update({"directory": "s3://key:se/cret@bucket/path"})
+    request = BackupRequest(directory="s3://key:se/cret@bucket/path")
     assert json.loads(as_json(line("Backup", request)))["request"] == {"directory": "(hidden)"}
 
 
 def test_only_the_host_of_a_webhook_is_logged() -> None:
     """The host of a webhook is logged; the path of its URL may be a secret."""
-    request = Struct()
-    request.update({"name": "shop", "url": f"https://example.com/{SECRET}", "secret": SECRET})
+    request = PutWebhookRequest(name="shop", url=f"https://example.com/{SECRET}", secret=SECRET)
     assert json.loads(as_json(line("PutWebhook", request)))["request"] == {"name": "shop", "host": "example.com"}
 
 
-def test_both_paths_of_administrative_rpcs_are_logged_alike() -> None:
-    """A line does not depend on the form of the request."""
-    struct = Struct()
-    struct.update({"name": "shop", "url": f"https://example.com/{SECRET}", "secret": SECRET})
-    typed = PutWebhookRequest(name="shop", url=f"https://example.com/{SECRET}", secret=SECRET)
-    assert as_json(line("PutWebhook", typed) | {"uses_struct": False}) == as_json(line("PutWebhook", struct))
-    refused = line("", Struct(), code=16) | {"uses_struct": False}
-    assert json.loads(as_json(refused))["event"] == "refusal"
+def test_a_refused_connection_is_logged() -> None:
+    """It has neither an RPC nor a request."""
+    assert json.loads(as_json(line("", Struct(), code=16)))["event"] == "refusal"
 
 
 def test_invalid_requests_are_logged() -> None:
-    """Requests are logged whatever they contain: invalid timestamps, and lists in place of texts."""
+    """Requests are logged whatever they contain: invalid timestamps, and objects among the fields."""
     job = CreateBulkJobRequest(id="a", bulk_delete_wf_run=BulkDeleteWfRun(earliest_start=Timestamp(nanos=-1)))
     assert "request" not in json.loads(as_json(line("CreateBulkJob", job, code=3)))
-    request = Struct()
-    request.update({"wf_spec": "order", "node": {"a": [1]}, "rate": float("nan")})
+    request = CreateRepairRequest(wf_spec="order", search={"status": "ERROR"})
     assert json.loads(as_json(line("CreateRepair", request, code=3)))["request"] == {"wf_spec": "order"}
 
 

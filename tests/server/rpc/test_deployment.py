@@ -96,7 +96,7 @@ class Scene:
         return step
 
     def call(self, rpc: str, request: Message) -> bytes:
-        return self.server.rpcs(rpc, request.SerializeToString(), TENANT, "anonymous", False)
+        return self.server.rpcs(rpc, request.SerializeToString(), TENANT, "anonymous")
 
     def put(self) -> TaskDef:
         return self.server.call("PutTaskDef", PutTaskDefRequest(name="charge"), TaskDef)

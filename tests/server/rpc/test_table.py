@@ -56,7 +56,7 @@ def test_the_status_of_the_cluster_waits_for_the_end_of_the_start(
     monkeypatch.setitem(ADMIN_TABLE, "ClusterStatus", entry)
     monkeypatch.setattr("littlehorse._server.rpc.table.CLUSTER_START_SECONDS", 60)
     threading.Timer(0.05, server.rpcs.serve, [replace(server.services, cluster=cluster)]).start()
-    assert ClusterStatusResponse.FromString(server.rpcs("ClusterStatus", b"", TENANT, "anonymous", False)).server == 1
+    assert ClusterStatusResponse.FromString(server.rpcs("ClusterStatus", b"", TENANT, "anonymous")).server == 1
 
 
 def test_a_slow_write_ends_with_deadline_exceeded(server: FakeServer) -> None:

@@ -161,13 +161,12 @@ def test_permissions_are_limited_to_the_tenant(callers: Callers) -> None:
     assert not check_each(problems)
 
 
-@pytest.mark.parametrize("service", ["lhadmin.Admin", "littlehorse.admin.Admin"])
-def test_admin_rpcs_need_their_permissions(callers: Callers, service: str) -> None:
+def test_admin_rpcs_need_their_permissions(callers: Callers) -> None:
     """Each needs the permission for its purpose; access to files or the network of the server is for admins only."""
     assert ADMIN_RPCS.keys() == ADMIN_TABLE.keys() - WATCH_RPCS.keys()
 
     def problems(rpc: str, needed: tuple[str, str] | None) -> list[str]:
-        path = f"{service}/{rpc}"
+        path = f"lhadmin.Admin/{rpc}"
         opened = [grant for grant in SINGLE_PERMISSIONS if callers.code(principal_with(grant), path) != REFUSED]
         sufficient = () if rpc in NEED_A_SECOND_PERMISSION else (needed, ALTERNATIVES.get(rpc))
         expected = [grant for grant in SINGLE_PERMISSIONS if grant in sufficient]
@@ -185,4 +184,4 @@ def test_admin_rpcs_need_their_permissions(callers: Callers, service: str) -> No
             found.append(f"{rpc} is open without authentication")
         return found
 
-    assert not check_each(problems, ADMIN_RPCS | (WATCH_RPCS if service == "lhadmin.Admin" else {}))
+    assert not check_each(problems, ADMIN_RPCS | WATCH_RPCS)

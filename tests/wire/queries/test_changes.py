@@ -12,7 +12,6 @@ from typing import Any
 
 import grpc
 import pytest
-from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.model import OutputTopicConfig, PutTenantRequest
 from littlehorse.workflow import WorkflowThread
@@ -26,9 +25,7 @@ Changes = list[dict[str, Any]]
 
 def read_changes(client: Client, **fields: Any) -> dict[str, Any]:
     """Calls ReadChanges."""
-    request = Struct()
-    request.update(fields)
-    return ask(client, "ReadChanges", request)
+    return ask(client, "ReadChanges", fields)
 
 
 def enable_changes(client: Client) -> None:
@@ -173,8 +170,7 @@ def test_a_webhook_gets_everything(fresh_server: ServerProcess, loop_thread: Eve
         enable_changes(client)
         wf_spec = deploy(client)
         received.answers = [500, 302]
-        request = Struct()
-        request.update({"name": "shop", "url": url})
+        request = {"name": "shop", "url": url, "signature": "hex"}
         secret = ask(client, "PutWebhook", request)["secret"]
         first = client.run(wf_spec, name="ann").id.id
 
@@ -198,15 +194,14 @@ def test_a_webhook_gets_everything(fresh_server: ServerProcess, loop_thread: Eve
             signed = f"{headers['Webhook-Timestamp']}.".encode() + body
             expected = hmac.new(secret.encode(), signed, hashlib.sha256).hexdigest()
             assert headers["Webhook-Signature"] == f"v1={expected}"
-        (listed,) = ask(client, "ListWebhooks", Struct())["webhooks"]
+        (listed,) = ask(client, "ListWebhooks", {})["webhooks"]
         place = url.partition("changes")[0]
         # Path and query may contain credentials, so the server does not show them.
         assert (listed["name"], listed["url"], listed["failures"]) == ("shop", f"{place}*****", 0)
         assert "secret" not in listed
-        request = Struct()
-        request.update({"name": "shop"})
+        request = {"name": "shop"}
         ask(client, "DeleteWebhook", request)
-        assert not ask(client, "ListWebhooks", Struct()).get("webhooks")
+        assert not ask(client, "ListWebhooks", {}).get("webhooks")
 
 
 @pytest.mark.slow
@@ -215,8 +210,7 @@ def test_a_receiver_that_limits_the_size_of_messages(fresh_server: ServerProcess
     with Client(fresh_server.start(), loop_thread, "hook") as client, receiver() as (received, url):
         enable_changes(client)
         received.answers, received.bytes_max = [500], 4000
-        request = Struct()
-        request.update({"name": "shop", "url": url})
+        request = {"name": "shop", "url": url}
         ask(client, "PutWebhook", request)
         wf_spec = deploy(client)
         runs = [client.run(wf_spec, name="ann").id.id for _ in range(20)]
@@ -232,7 +226,7 @@ def test_a_receiver_that_limits_the_size_of_messages(fresh_server: ServerProcess
         large = client.run(wf_spec, name="x" * 5000).id.id
 
         def problem() -> str:
-            (listed,) = ask(client, "ListWebhooks", Struct())["webhooks"]
+            (listed,) = ask(client, "ListWebhooks", {})["webhooks"]
             return str(listed.get("error", ""))
 
         eventually(lambda: re.search(f"a single change: [a-z_]+ of {large}", problem()), "the error names the change")
@@ -258,8 +252,7 @@ def test_a_receiver_that_is_too_slow_for_a_message(fresh_server: ServerProcess, 
         run = client.run(deploy(client), name="ann").id.id
         eventually(lambda: "wfRun COMPLETED" in of_run(read_all(client, "oldest")[0], run), "the feed has the run")
         received.is_slow_once = True
-        request = Struct()
-        request.update({"name": "shop", "url": url, "position": "oldest"})
+        request = {"name": "shop", "url": url, "position": "oldest"}
         ask(client, "PutWebhook", request)
         _, body = eventually(lambda: received.taken, "a message is delivered", seconds=60)[0]
     first, second = json.loads(received.unanswered)["changes"], json.loads(body)["changes"]

@@ -7,9 +7,7 @@ from typing import Annotated, Any
 
 import grpc
 import pytest
-from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
-from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.model import (
@@ -42,20 +40,18 @@ from littlehorse.model import (
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import LHType
 from littlehorse.workflow import WorkflowThread
-from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
 
 pytestmark = pytest.mark.once
 
 
-def ask(client: Client, method: str, request: Message) -> dict[str, Any]:
-    """Calls `/littlehorse.admin.Admin/METHOD`."""
+def ask(client: Client, method: str, request: Message | dict[str, Any]) -> dict[str, Any]:
+    """Calls an administrative RPC, and returns the JSON form of its response."""
+    # The published client, with which this folder is collected too, lacks the administrative messages.
+    from tests.support.admin_json import call_admin
+
     with grpc.insecure_channel(client.address) as channel:
-        rpc = channel.unary_unary(
-            f"/littlehorse.admin.Admin/{method}",
-            request_serializer=type(request).SerializeToString,
-            response_deserializer=Struct.FromString,
-        )
-        return MessageToDict(rpc(request))
+        return call_admin(channel, method, request, DEADLINE_SECONDS)
 
 
 def rows(client: Client, **filters: Any) -> dict[str, Any]:
@@ -264,8 +260,7 @@ def test_what_tasks_did_is_added_up(client: Client) -> None:
 def test_runs_are_counted_by_status_and_step(client: Client, runs: tuple[str, list[WfRun]]) -> None:
     """By the step at which they failed; a deleted run does not count."""
     wf_spec, started = runs
-    request = Struct()
-    request.update({"wf_spec": wf_spec})
+    request = {"wf_spec": wf_spec}
 
     def counted() -> list[Any]:
         found = ask(client, "CountWfRuns", request)["counts"]
@@ -293,8 +288,7 @@ def test_what_starts_next(client: Client) -> None:
         client.stub.ScheduleWf(request)
 
     def schedules(**filters: Any) -> list[dict[str, Any]]:
-        request = Struct()
-        request.update({"exact": True} | filters)
+        request = {"exact": True} | filters
         return ask(client, "ListSchedules", request)["schedules"]  # type: ignore[no-any-return]
 
     soon, late = schedules(wf_spec=wf_spec)
@@ -306,6 +300,5 @@ def test_what_starts_next(client: Client) -> None:
     assert len(schedules(limit=1)) == 1
     for name in ("late", "soon", "else"):
         client.stub.DeleteScheduledWfRun(DeleteScheduledWfRunRequest(id=ScheduledWfRunId(id=client.name(name))))
-    request = Struct()
-    request.update({"wf_spec": wf_spec, "exact": True})
+    request = {"wf_spec": wf_spec, "exact": True}
     assert not ask(client, "ListSchedules", request).get("schedules")

@@ -4,7 +4,6 @@ from typing import Any
 
 import grpc
 import pytest
-from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.model import COMPLETED, ERROR
 from littlehorse.workflow import WorkflowThread
@@ -38,9 +37,7 @@ class Shop:
 
     def ask(self, method: str, **fields: Any) -> dict[str, Any]:
         """Calls an RPC about repairs."""
-        request = Struct()
-        request.update(fields)
-        return ask(self.client, method, request)
+        return ask(self.client, method, fields)
 
     def becomes(self, repair: dict[str, Any], state: str) -> dict[str, Any]:
         """Waits until the repair has this state."""
@@ -161,7 +158,6 @@ def test_bad_requests_are_refused(client: Client) -> None:
         ("CreateRepair", {}, "INVALID_ARGUMENT"),
         ("CreateRepair", {"wf_spec": "x", "rate": 0}, "INVALID_ARGUMENT"),
         ("CreateRepair", {"wf_spec": "x", "does": "paint"}, "INVALID_ARGUMENT"),
-        ("CreateRepair", {"wf_spec": "x", "search": {"colour": "red"}}, "INVALID_ARGUMENT"),
         ("CreateRepair", {"wf_spec": "x", "does": "rerun", "search": {"status": "ERROR"}}, "INVALID_ARGUMENT"),
         ("CreateRepair", {"wf_spec": "x", "does": "rerun", "step": "pay"}, "INVALID_ARGUMENT"),
         ("CreateRepair", {"wf_spec": "x", "does": "stop", "step": "pay"}, "INVALID_ARGUMENT"),
@@ -169,8 +165,6 @@ def test_bad_requests_are_refused(client: Client) -> None:
         ("ChangeRepair", {"id": "x"}, "NOT_FOUND"),
         ("GetRepair", {"id": "x"}, "NOT_FOUND"),
     ]:
-        request = Struct()
-        request.update(fields)
         with pytest.raises(grpc.RpcError) as refused:
-            ask(client, method, request)
+            ask(client, method, fields)
         assert refused.value.code().name == code

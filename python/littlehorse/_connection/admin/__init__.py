@@ -1,5 +1,4 @@
 """Administrative RPCs, which are no part of the contract: their messages (`admin_pb2`) and a client.
 
-`proto/admin/admin.proto` declares them. `struct_form` converts their messages for programs and servers that use
-`google.protobuf.Struct`.
+`proto/admin/admin.proto` declares them. `struct_form` gives their messages a JSON form.
 """

@@ -8,17 +8,13 @@ from typing import Any
 import grpc
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
-from google.protobuf.struct_pb2 import Struct
 
 from littlehorse._connection.admin.admin_pb2 import DESCRIPTOR
-from littlehorse._connection.admin.struct_form import from_struct, has_struct_form, to_struct
 from littlehorse._connection.reads import Call
 from littlehorse.model import service_pb2
 
 SERVICE = DESCRIPTOR.services_by_name["Admin"]
 _CONTRACT = service_pb2.DESCRIPTOR.services_by_name["LittleHorse"]
-STRUCT_PATH = "/littlehorse.admin.Admin/"
-"""Path prefix at which a Struct replaces the messages. Servers of older releases have no other one."""
 
 
 def is_admin_rpc(rpc: str) -> bool:
@@ -51,36 +47,10 @@ class AdminClient:
 
     def __init__(self, channel: grpc.Channel) -> None:
         self._channel = channel
-        # Whether the server has an older release. Newer ones have the old path, too, so this never has to be undone.
-        self._uses_struct = False
 
     def call(self, rpc: str, request: Message, seconds: float, metadata: Sequence[tuple[str, str]] = ()) -> Any:
         """Calls an RPC with this timeout; returns its response, a message as `proto/admin/admin.proto` declares it."""
         method = SERVICE.methods_by_name[rpc]
         if request.DESCRIPTOR.full_name != method.input_type.full_name:
             raise TypeError(f"the request of {rpc} is a {method.input_type.name}, not a {request.DESCRIPTOR.name}")
-        response = GetMessageClass(method.output_type)
-        if not self._uses_struct:
-            try:
-                return self._send(f"/{SERVICE.full_name}/{rpc}", request, response, seconds, metadata)
-            except grpc.RpcError as error:
-                if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
-                    raise
-        old_request = to_struct(request, with_defaults=False) if has_struct_form(type(request)) else request
-        old_response = Struct if has_struct_form(response) else response
-        reply = self._send(f"{STRUCT_PATH}{rpc}", old_request, old_response, seconds, metadata)
-        self._uses_struct = True
-        return from_struct(reply, response) if isinstance(reply, Struct) else reply
-
-    def _send(
-        self,
-        path: str,
-        request: Message,
-        response: type[Message],
-        seconds: float,
-        metadata: Sequence[tuple[str, str]],
-    ) -> Any:
-        call = self._channel.unary_unary(
-            path, request_serializer=type(request).SerializeToString, response_deserializer=response.FromString
-        )
-        return call(request, timeout=seconds, metadata=tuple(metadata))
+        return rpc_on(self._channel, rpc)(request, timeout=seconds, metadata=tuple(metadata))

@@ -1,4 +1,4 @@
-"""Converts administrative messages to `google.protobuf.Struct` and back, for the path `/littlehorse.admin.Admin/`.
+"""Converts administrative messages to `google.protobuf.Struct` and back, which is their JSON form.
 
 The keys are the JSON names of the fields. Numbers stay numbers, bytes become base64, enum values become their names.
 Messages of the contract are in protobuf's JSON form, or serialized where that form would be too large.
@@ -40,7 +40,7 @@ class InvalidStruct(ValueError):
 
 
 def has_struct_form(kind: type[Message]) -> bool:
-    """Returns whether a Struct replaces messages of this type. All others are the same at both paths."""
+    """Returns whether messages of this type have this form. All others have protobuf's JSON form."""
     return bool(kind.DESCRIPTOR.file.name == DESCRIPTOR.name)
 
 
@@ -51,13 +51,13 @@ def to_struct(message: Message, *, with_defaults: bool = True) -> Struct:
     return struct
 
 
-def from_struct[M: Message](struct: Struct, kind: type[M], *, is_strict: bool = False) -> M:
+def from_struct[M: Message](struct: Struct, kind: type[M]) -> M:
     """Converts a Struct to a message of this type. null = unset.
 
-    Unknown fields and values of another kind are ignored, or raise InvalidStruct if `is_strict`.
+    Raises InvalidStruct for unknown fields and for values of another kind.
     """
     message = kind()
-    _fill(message, struct, is_strict)
+    _fill(message, struct)
     return message
 
 
@@ -93,7 +93,7 @@ def _from_value(field: Field, kind: Field, value: Any, with_defaults: bool) -> A
     return base64.b64encode(value).decode() if isinstance(value, bytes) else value
 
 
-def _fill(message: Message, struct: Struct, is_strict: bool) -> None:
+def _fill(message: Message, struct: Struct) -> None:
     fields = {field.json_name: field for field in message.DESCRIPTOR.fields}
     for name, value in struct.fields.items():
         kind = value.WhichOneof("kind")
@@ -101,13 +101,10 @@ def _fill(message: Message, struct: Struct, is_strict: bool) -> None:
             continue
         field = fields.get(name)
         if field is None:
-            if is_strict:
-                raise InvalidStruct(f"There is no field {name[:50]!r}; the fields are {', '.join(fields)}.")
-        elif kind != _kind_of(field):
-            if is_strict:
-                raise InvalidStruct(f"{name} must be {_WORDS[_kind_of(field)]}.")
-        else:
-            _set(message, field, value, is_strict)
+            raise InvalidStruct(f"There is no field {name[:50]!r}; the fields are {', '.join(fields)}.")
+        if kind != _kind_of(field):
+            raise InvalidStruct(f"{name} must be {_WORDS[_kind_of(field)]}.")
+        _set(message, field, value)
 
 
 def _kind_of(field: Field) -> str:
@@ -116,7 +113,7 @@ def _kind_of(field: Field) -> str:
     return _TEXT if field.message_type is not None and _is_serialized(field) else _KINDS.get(field.cpp_type, _NUMBER)
 
 
-def _set(message: Message, field: Field, value: Value, is_strict: bool) -> None:
+def _set(message: Message, field: Field, value: Value) -> None:
     target = getattr(message, field.name)
     if _is_map(field):
         kind = field.message_type.fields_by_name["value"]
@@ -126,29 +123,28 @@ def _set(message: Message, field: Field, value: Value, is_strict: bool) -> None:
             if kind.message_type is None:
                 target[name] = _to_scalar(kind, one)
             else:
-                target[name].CopyFrom(_to_message(field, kind, one, is_strict))
+                target[name].CopyFrom(_to_message(field, kind, one))
     elif field.is_repeated:
         is_message = field.message_type is not None
         target.extend(
-            _to_message(field, field, one, is_strict) if is_message else _to_scalar(field, one)
-            for one in value.list_value.values
+            _to_message(field, field, one) if is_message else _to_scalar(field, one) for one in value.list_value.values
         )
     elif field.message_type is not None:
-        target.CopyFrom(_to_message(field, field, value, is_strict))
+        target.CopyFrom(_to_message(field, field, value))
         target.SetInParent()
     else:
         setattr(message, field.name, _to_scalar(field, value))
 
 
-def _to_message(field: Field, kind: Field, value: Value, is_strict: bool) -> Message:
+def _to_message(field: Field, kind: Field, value: Value) -> Message:
     message: Message = GetMessageClass(kind.message_type)()
     if _is_serialized(field):
         message.ParseFromString(base64.b64decode(value.string_value))
     elif has_struct_form(type(message)) and field.full_name not in _PROTOBUF_JSON:
-        _fill(message, value.struct_value, is_strict)
+        _fill(message, value.struct_value)
     else:
         try:
-            ParseDict(MessageToDict(value.struct_value), message, ignore_unknown_fields=not is_strict)
+            ParseDict(MessageToDict(value.struct_value), message)
         except ParseError as error:
             raise InvalidStruct(f"{field.json_name} is not a {kind.message_type.name}: {error}") from error
     return message

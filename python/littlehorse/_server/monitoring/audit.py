@@ -27,7 +27,7 @@ from google.rpc import code_pb2
 
 from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest
 from littlehorse._connection.admin.client import SERVICE
-from littlehorse._connection.admin.struct_form import has_struct_form, to_struct
+from littlehorse._connection.admin.struct_form import to_struct
 from littlehorse._process.loggers import logger_of
 from littlehorse._server.monitoring.log import redirect_descriptor
 from littlehorse._server.ports import AuditRecord
@@ -152,7 +152,7 @@ def as_json(record: AuditRecord) -> str:
         "time": _time(record["time_ms"]),
         "event": "refusal" if result in REFUSALS else "change",
         "rpc": record["rpc"],
-        "request": _audited_fields(record["rpc"], record["request"], record.get("uses_struct", True)),
+        "request": _audited_fields(record["rpc"], record["request"]),
         "tenant": record["tenant"],
         "principal": record["principal"],
         "identity": record["identity"],
@@ -164,30 +164,24 @@ def as_json(record: AuditRecord) -> str:
     return _json({name: value for name, value in entry.items() if value})
 
 
-def _audited_fields(rpc: str, request: bytes, uses_struct: bool) -> dict[str, Any]:
+def _audited_fields(rpc: str, request: bytes) -> dict[str, Any]:
     """Returns the logged fields of a request; none if it cannot be parsed."""
     method = DESCRIPTOR.services_by_name["LittleHorse"].methods_by_name.get(rpc)
     try:
         if rpc == "ChangeInboxTask":  # an administrative RPC, but its id is a message of the contract
             return _client_fields(ChangeInboxTaskRequest.FromString(request))
         if method is None:
-            return _admin_fields(_admin_request(rpc, request, uses_struct))
+            return _admin_fields(_admin_request(rpc, request))
         return _client_fields(GetMessageClass(method.input_type).FromString(request))
     except DecodeError, SerializeToJsonError, ValueError, RecursionError:  # an invalid timestamp, for example
         return {}
 
 
-def _admin_request(rpc: str, request: bytes, uses_struct: bool) -> Struct:
-    """Returns the request of an administrative RPC as a Struct.
-
-    `uses_struct` says that the client has sent a `google.protobuf.Struct` in place of the typed message, as it can for
-    some RPCs. A typed message is converted, so that both kinds of request are logged alike.
-    """
+def _admin_request(rpc: str, request: bytes) -> Struct:
+    """Returns the request of an administrative RPC as a Struct."""
     if not rpc:  # a rejected connection
         return Struct()
     kind = GetMessageClass(SERVICE.methods_by_name[rpc].input_type)
-    if uses_struct and has_struct_form(kind):
-        return Struct.FromString(request)
     return to_struct(kind.FromString(request), with_defaults=False)
 
 

@@ -46,7 +46,7 @@ def put(services: Services, call: Call, request: PutNotificationChannelRequest) 
         channel = _changed(before, request, services.dashboard_url())
         if channel.is_webhook:
             signed = before if before is not None and before.secret else None
-            channel.signature = choose_signature(services, call, request.signature, signed)
+            channel.signature = choose_signature(services, request.signature, signed)
             keeps_secret = signed is not None and signed.signature == channel.signature
             channel.secret = signed.secret if signed and keeps_secret else new_secret(channel.signature)
         elif request.signature:

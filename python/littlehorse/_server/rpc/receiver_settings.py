@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from littlehorse._server.data_services import Call
 from littlehorse._server.delivery.retry_loop import Receiver
 from littlehorse._server.delivery.signature import Signature, is_standard_secret
 from littlehorse._server.errors import invalid
@@ -13,11 +12,11 @@ from littlehorse._server.services import Services
 SETTINGS_SINCE = 9
 
 
-def choose_signature(services: Services, call: Call, requested: str, before: Receiver | None, secret: str = "") -> str:
+def choose_signature(services: Services, requested: str, before: Receiver | None, secret: str = "") -> str:
     """Returns the requested scheme, else that which the receiver has, else the default for a new one.
 
-    The default is Standard Webhooks, except for callers that expect the earlier scheme: those that send a Struct, or a
-    `secret` in another form. Raises INVALID_ARGUMENT, or FAILED_PRECONDITION during an upgrade.
+    The default is Standard Webhooks, except with a `secret` in another form.
+    Raises INVALID_ARGUMENT, or FAILED_PRECONDITION during an upgrade.
     """
     if requested and requested not in list(Signature):
         raise invalid(f"{requested[:50]!r} is not a signature scheme: choose from {', '.join(Signature)}.")
@@ -29,4 +28,4 @@ def choose_signature(services: Services, call: Call, requested: str, before: Rec
         return Signature.HEX
     if before is not None:
         return before.signature
-    return Signature.HEX if call.uses_struct or earlier_members(services, SETTINGS_SINCE) else Signature.STANDARD
+    return Signature.HEX if earlier_members(services, SETTINGS_SINCE) else Signature.STANDARD

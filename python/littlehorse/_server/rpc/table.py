@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from google.protobuf.message import DecodeError, Message
-from google.protobuf.struct_pb2 import Struct
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from littlehorse import model
@@ -21,7 +20,6 @@ from littlehorse._connection.admin import definition_owners_pb2 as owners
 from littlehorse._connection.admin import signed_forms_pb2 as signed_forms
 from littlehorse._connection.admin import task_queue_pb2 as task_queue
 from littlehorse._connection.admin import workflow_code_pb2 as code
-from littlehorse._connection.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
 from littlehorse._connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
 from littlehorse._server.cluster.membership.server_calls import ServerCalls
 from littlehorse._server.data_services import Call
@@ -263,26 +261,21 @@ class ColdRpcs:
             raise RpcError(Code.UNAVAILABLE, "The server is starting: try again in a moment.")
         return self.server_calls.handle(rpc, request)
 
-    def __call__(
-        self, rpc: str, request: bytes, tenant: str, principal: str, uses_struct: bool = True, profile: bytes = b"", /
-    ) -> bytes:
+    def __call__(self, rpc: str, request: bytes, tenant: str, principal: str, profile: bytes = b"", /) -> bytes:
         """Handles `rpc`. Raises RpcError for an error status; any other exception is a bug, which the frontend logs."""
         if self._services is None:
             raise RpcError(Code.UNAVAILABLE, "Server Initializing: try again in a moment.")
         if rpc in CLUSTER_RPCS:
             self._has_cluster.wait(CLUSTER_START_SECONDS)
         entry = TABLE.get(rpc) or ADMIN_TABLE[rpc]
-        message = _parse(rpc, entry, request, uses_struct)
+        message = _parse(rpc, entry, request)
         if rpc in DEFINITION_RPCS:
             self._unknown_fields.check(rpc, message)
-        call = Call(tenant, principal, uses_struct, admin.CallerProfile.FromString(profile))
+        call = Call(tenant, principal, admin.CallerProfile.FromString(profile))
         try:
             if call.profile.is_confined:
                 call = on_call.confine(self._services, call, rpc, message)
-            response = entry.handler(self._services, call, message)
-            if uses_struct and has_struct_form(type(response)):
-                response = to_struct(response)
-            return response.SerializeToString()
+            return entry.handler(self._services, call, message).SerializeToString()
         except CopyError as error:
             raise RpcError(Code.FAILED_PRECONDITION, str(error)) from error
         except TimeoutError as error:
@@ -290,18 +283,13 @@ class ColdRpcs:
             raise RpcError(Code.DEADLINE_EXCEEDED, text) from error
 
 
-def _parse(rpc: str, entry: RpcEntry, request: bytes, uses_struct: bool) -> Message:
+def _parse(rpc: str, entry: RpcEntry, request: bytes) -> Message:
     """Returns the request as the handler takes it. Raises INVALID_ARGUMENT."""
-    is_struct = uses_struct and has_struct_form(entry.request)
-    kind = Struct if is_struct else entry.request
+    kind = entry.request
     try:
         message = kind.FromString(request)
-        if isinstance(message, Struct):
-            return from_struct(message, entry.request, is_strict=entry.is_strict)
     except DecodeError as error:
         raise invalid(f"The request of {rpc} is not a valid {kind.DESCRIPTOR.name}.") from error
-    except InvalidStruct as error:
-        raise invalid(str(error)) from error
     if entry.is_strict and len(unknown := UnknownFieldSet(message)):
         name = f"{kind.DESCRIPTOR.name}.{unknown[0].field_number}"
         raise invalid(f"This server has an older release than the client, and does not support the field {name}.")

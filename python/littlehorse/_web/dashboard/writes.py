@@ -82,7 +82,7 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
         )
         logger.info("%s asks for %s of %s", user, rpc, ascii(summary)[1:-1][:_LOG_LENGTH_MAX])
         try:
-            message = from_struct(request, request_class(rpc), is_strict=True)
+            message = from_struct(request, request_class(rpc))
         except InvalidStruct as error:
             raise RequestError(400, "INVALID_ARGUMENT", str(error)) from error
         if "variables" in request:  # a Struct cannot carry their type notes

@@ -12,8 +12,6 @@ use crate::{frontend::call_memory::MemoryReservation, ports::ShardError};
 pub struct ColdRequest {
     /// Name of the RPC, e.g. `PutTaskDef`.
     pub rpc: &'static str,
-    /// Whether `google.protobuf.Struct` replaces the messages of `lhadmin` in request and response.
-    pub uses_struct: bool,
     /// The serialized request.
     pub request: bytes::Bytes,
     /// Tenant of the caller.

@@ -44,7 +44,6 @@ pub async fn call(
     let (reply, response) = oneshot::channel();
     let call = ColdRequest {
         rpc: route.name,
-        uses_struct: route.uses_struct,
         request,
         principal: caller.principal_id().to_owned(),
         profile: profile.encode_to_vec(),

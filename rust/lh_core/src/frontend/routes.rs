@@ -16,9 +16,6 @@ pub const SERVICE_PATH: &str = "/littlehorse.LittleHorse/";
 /// Path prefix of administrative RPCs, which are no part of the contract (`proto/admin/admin.proto`).
 pub const ADMIN_PATH: &str = "/lhadmin.Admin/";
 
-/// Path prefix of the same RPCs for programs that use `google.protobuf.Struct` instead of the messages of `lhadmin`.
-pub const STRUCT_ADMIN_PATH: &str = "/littlehorse.admin.Admin/";
-
 /// RPCs that are handled in Rust, each in a file of `frontend/hot/`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names are the contract's")]
@@ -127,8 +124,6 @@ pub struct Route {
     pub handler: Handler,
     /// Grant that a caller needs; `None` = every caller may use the RPC.
     pub grant: Option<(AclResource, AclAction)>,
-    /// Whether `google.protobuf.Struct` replaces the messages of `lhadmin`.
-    pub uses_struct: bool,
 }
 
 impl Route {
@@ -190,7 +185,7 @@ const fn row(
     handler: Handler,
     grant: Option<(AclResource, AclAction)>,
 ) -> Route {
-    Route { name, class, handler, grant, uses_struct: false }
+    Route { name, class, handler, grant }
 }
 
 const fn grant(resource: AclResource, action: AclAction) -> Option<(AclResource, AclAction)> {
@@ -422,58 +417,10 @@ pub const ADMIN_ROUTES: [Route; 92] = [
     row("WorkerSession", DATA_WRITE, Session, grant(AclTask, Run)),
 ];
 
-/// RPCs in Python that no released program calls at [`STRUCT_ADMIN_PATH`].
-const TYPED_ONLY: &[&str] = &[
-    "ClaimDefinitions",
-    "ClaimReleases",
-    "CloseApplication",
-    "DeleteSignatures",
-    "ExportSignatures",
-    "GetInboxTask",
-    "GetTaskDefSchema",
-    "GetWfSpecCode",
-    "GetWfSpecSource",
-    "ListChildWorkflows",
-    "ListFailedHandlers",
-    "ListFailingTasks",
-    "ListOwners",
-    "ListWfSpecCode",
-    "ListWorkflowCalls",
-    "PauseTask",
-    "PurgeTask",
-    "PutTaskDefWithSchema",
-    "PutWfSpecSource",
-    "PutWfSpecWithCode",
-    "PutWorkerTrust",
-    "ReadDefinitions",
-    "ResumeTask",
-    "RetryTaskNow",
-    "RetryWfRunNow",
-    "SearchInbox",
-    "SetCopies",
-    "SignWfSpecCode",
-    "TestNotificationChannel",
-    "TransferDefinition",
-];
-
-/// The RPCs at [`STRUCT_ADMIN_PATH`], except that those in Rust and in [`TYPED_ONLY`] are not available there.
-const STRUCT_ADMIN_ROUTES: [Route; ADMIN_ROUTES.len()] = {
-    let (mut routes, mut index) = (ADMIN_ROUTES, 0);
-    while index < routes.len() {
-        routes[index].uses_struct = true;
-        index += 1;
-    }
-    routes
-};
-
 /// Returns the row of an administrative RPC by its path.
 pub fn find_admin(path: &str) -> Option<&'static Route> {
-    let find = |routes: &'static [Route], name| routes.iter().find(|route| route.name == name);
-    match path.strip_prefix(ADMIN_PATH) {
-        Some(name) => find(&ADMIN_ROUTES, name),
-        None => find(&STRUCT_ADMIN_ROUTES, path.strip_prefix(STRUCT_ADMIN_PATH)?)
-            .filter(|route| !matches!(route.handler, Hot(_) | Session) && !TYPED_ONLY.contains(&route.name)),
-    }
+    let name = path.strip_prefix(ADMIN_PATH)?;
+    ADMIN_ROUTES.iter().find(|route| route.name == name)
 }
 
 /// Returns the row of an RPC of the contract by its name.

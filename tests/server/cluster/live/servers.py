@@ -15,13 +15,12 @@ from pathlib import Path
 from typing import Any
 
 import grpc
-from google.protobuf.json_format import MessageToDict
-from google.protobuf.struct_pb2 import Struct
 
 from littlehorse._server.cluster.membership.group_plan import METADATA_VOTERS
 from tests.faults.tracing import TracedServer
 from tests.server.cluster.live.links import Links
 from tests.server.cluster.live.probe import ALONE
+from tests.support.admin_json import call_admin
 from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
 from tests.support.ports import free_port
 
@@ -225,15 +224,8 @@ class Cluster:
 
 
 def _call_admin(server: ServerProcess, rpc: str, fields: dict[str, Any], seconds: float) -> dict[str, Any]:
-    request = Struct()
-    request.update(fields)
     with grpc.insecure_channel(server.address, options=ALONE) as channel:
-        call = channel.unary_unary(
-            f"/littlehorse.admin.Admin/{rpc}",
-            request_serializer=Struct.SerializeToString,
-            response_deserializer=Struct.FromString,
-        )
-        return MessageToDict(call(request, timeout=seconds))
+        return call_admin(channel, rpc, fields, seconds)
 
 
 def wait_expelled(server: ServerProcess) -> None:

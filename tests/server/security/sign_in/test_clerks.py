@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from littlehorse._cli.input.acls import inbox_acl
-from littlehorse._connection.admin.client import SERVICE, STRUCT_PATH
+from littlehorse._connection.admin.client import SERVICE
 from littlehorse.model import (
     ASSIGNED,
     COMPLETED,
@@ -33,12 +33,11 @@ ACTIONS = ("CLAIM", "RELEASE", "SAVE", "COMPLETE", "COMMENT")
 
 
 def test_a_clerk_can_call_nothing_else(office: Office) -> None:
-    """08/A-11: every RPC of the contract and of both administrative paths."""
+    """08/A-11: every RPC of the contract and every administrative one."""
     clerk = office.clerk("ann", "warehouse")
-    admin = [f"{path}{method.name}" for method in SERVICE.methods for path in ("lhadmin.Admin/", STRUCT_PATH[1:])]
+    admin = [f"lhadmin.Admin/{method.name}" for method in SERVICE.methods]
     codes = {rpc: office.callers.code(clerk, rpc) for rpc in [*grants(), *admin]}
     passed = {rpc for rpc, code in codes.items() if code != "PERMISSION_DENIED"}
-    passed -= {rpc for rpc in passed if rpc.startswith(STRUCT_PATH[1:]) and codes[rpc] == "UNIMPLEMENTED"}
     own = ("GetCallerProfile", "SearchInbox", "GetInboxTask", "ChangeInboxTask")
     assert passed == {"GetServerVersion", "Whoami", *(f"lhadmin.Admin/{name}" for name in own)}
 

@@ -45,8 +45,6 @@ pub struct AuditRecord {
 pub struct AuditEvent {
     /// Name of the RPC; empty for a connection that was refused.
     pub rpc: &'static str,
-    /// Whether the request is a `google.protobuf.Struct` instead of a message of `lhadmin`.
-    pub uses_struct: bool,
     /// Caller, as far as known.
     pub caller: AuditCaller,
     /// Outcome. `CANCELLED` means that the client disconnected; its request may have taken effect.
@@ -62,7 +60,7 @@ impl AuditEvent {
     pub fn connection_refused(address: IpAddr, reason: String) -> Self {
         let caller = AuditCaller { address, identity: None, principal: String::new(), tenant: String::new() };
         let (code, request) = (Code::Unauthenticated, Bytes::new());
-        Self { rpc: "", uses_struct: false, caller, code, reason, request }
+        Self { rpc: "", caller, code, reason, request }
     }
 }
 
@@ -197,8 +195,7 @@ impl Drop for CallAudit {
         let is_always_recorded = self.route.class == RouteClass::AdminWrite || *self.is_always_recorded.get_mut();
         if is_refusal(code) || is_always_recorded {
             let request = self.request.take().unwrap_or_default();
-            let Route { name: rpc, uses_struct, .. } = *self.route;
-            self.audit.push(AuditEvent { rpc, uses_struct, caller: self.caller.clone(), code, reason, request });
+            self.audit.push(AuditEvent { rpc: self.route.name, caller: self.caller.clone(), code, reason, request });
         }
     }
 }

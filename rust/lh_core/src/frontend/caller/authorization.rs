@@ -327,7 +327,7 @@ mod tests {
                 && allowed_names(&one, "default", (AclTask, Run)).is_err()
         );
         assert!(allowed_names(&one, "acme", (AclTenant, Read)).is_err());
-        let backup = routes::find_admin("/littlehorse.admin.Admin/Backup").unwrap();
+        let backup = routes::find_admin("/lhadmin.Admin/Backup").unwrap();
         assert!(authorize(backup, &one, "acme").is_err(), "a backup has the data of all tenants");
         let admin = principal(vec![acl(AclAllResources, AllActions)], Some(vec![]));
         assert!(is_admin(&admin) && allowed_names(&admin, "acme", (AclTask, Run)).is_ok());

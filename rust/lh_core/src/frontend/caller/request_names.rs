@@ -47,11 +47,7 @@ static REQUEST_TYPES: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
 /// grant is for (08 section 4); they may name a run, for example. Then ACLs for certain names do not allow the RPC.
 pub fn name_extractor(route: &Route) -> Option<NameExtractor> {
     let (resource, _) = route.grant?;
-    let (package, request) = REQUEST_TYPES.get(route.name)?.rsplit_once('.')?;
-    // At the path of older programs, a Struct arrives in place of an administrative message.
-    if route.uses_struct && package == ".lhadmin" {
-        return None;
-    }
+    let (_, request) = REQUEST_TYPES.get(route.name)?.rsplit_once('.')?;
     let field = NAME_FIELDS.iter().find(|field| field.request == request && field.resource == resource);
     field.map(|field| field.extractor).or_else(|| computed_name(request, resource))
 }
@@ -213,7 +209,7 @@ fn computed_name(request: &str, resource: AclResource) -> Option<NameExtractor> 
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::frontend::routes::{self, ADMIN_PATH, ADMIN_ROUTES, ROUTES, STRUCT_ADMIN_PATH};
+    use crate::frontend::routes::{self, ADMIN_PATH, ADMIN_ROUTES, ROUTES};
 
     fn extractor_of(rpc: &str) -> Option<NameExtractor> {
         name_extractor(routes::find(rpc).or_else(|| routes::find_admin(&format!("{ADMIN_PATH}{rpc}"))).unwrap())
@@ -238,11 +234,9 @@ mod tests {
     }
 
     #[test]
-    fn a_name_counts_only_for_its_own_kind_and_message() {
+    fn a_name_counts_only_for_its_own_kind() {
         assert!(extractor_of("GetCorrelatedEvent").is_some() && extractor_of("ListKeyWaiters").is_none());
-        let with_struct = |rpc| name_extractor(routes::find_admin(&format!("{STRUCT_ADMIN_PATH}{rpc}")).unwrap());
-        assert!(extractor_of("CountWfRuns").is_some() && with_struct("CountWfRuns").is_none());
-        assert!(with_struct("ListWfRuns").is_some());
+        assert!(extractor_of("CountWfRuns").is_some() && extractor_of("ListWfRuns").is_some());
     }
 
     #[test]

@@ -34,24 +34,10 @@ fn every_row_is_found_by_its_name() {
 /// RPCs that access files of the server need all rights, and are no part of the contract.
 #[test]
 fn admin_rpcs_need_all_rights() {
-    let backup = find_admin("/littlehorse.admin.Admin/Backup").unwrap();
+    let backup = find_admin("/lhadmin.Admin/Backup").unwrap();
     assert_eq!(backup.grant, Some((AclAllResources, AclAction::AllActions)));
-    assert!(find_admin("/littlehorse.admin.Admin/RunWf").is_none());
+    assert!(find_admin("/lhadmin.Admin/RunWf").is_none());
     assert!(find("Backup").is_none());
-}
-
-/// Rights, quotas and audit do not depend on the path that a program uses.
-#[test]
-fn both_admin_paths_have_the_same_rows() {
-    for route in ADMIN_ROUTES {
-        let typed = find_admin(&format!("{ADMIN_PATH}{}", route.name)).unwrap();
-        let Some(with_struct) = find_admin(&format!("{STRUCT_ADMIN_PATH}{}", route.name)) else {
-            assert!(matches!(route.handler, Hot(_) | Session) || TYPED_ONLY.contains(&route.name), "{}", route.name);
-            continue;
-        };
-        assert_eq!((typed.uses_struct, with_struct.uses_struct), (false, true));
-        assert_eq!(format!("{typed:?}"), format!("{:?}", Route { uses_struct: false, ..*with_struct }));
-    }
 }
 
 /// 08/Q-4: quotas count every unary RPC that becomes a command, and no other.

@@ -1,9 +1,8 @@
-"""Calls every administrative RPC at both paths: with its own messages, and with the Structs of released programs."""
+"""Calls every administrative RPC, and checks the JSON form of its response, which scripts read from `lh`."""
 
 from __future__ import annotations
 
 import base64
-import contextlib
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -16,12 +15,9 @@ import grpc
 import pytest
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
-from google.protobuf.message_factory import GetMessageClass
-from google.protobuf.struct_pb2 import Struct
-from google.protobuf.wrappers_pb2 import BytesValue
 
 from littlehorse._connection.admin import admin_pb2 as admin
-from littlehorse._connection.admin.client import SERVICE
+from littlehorse._connection.admin.client import SERVICE, rpc_on
 from littlehorse.model import (
     LHStatus,
     ListTaskMetricsRequest,
@@ -33,48 +29,26 @@ from littlehorse.model import (
 )
 from littlehorse.workflow import WorkflowThread
 from tests.server.security.test_every_rpc import WATCH_RPCS
-from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
-
-TYPED, STRUCT = "/lhadmin.Admin/", "/littlehorse.admin.Admin/"
+from tests.support.admin_json import as_json
+from tests.support.driver import Client, EventLoopThread, ServerProcess
 
 
 @dataclass(frozen=True)
 class Row:
-    """An RPC, its requests, and the keys that released programs read in its response.
-
-    `request` and `fields` are functions of the path, because some RPCs succeed only once. `without` has keys whose
-    values differ between two calls.
-    """
+    """An RPC, its request, and the keys that scripts read in its response."""
 
     rpc: str
-    request: Callable[[str], Message]
-    fields: Callable[[str], dict[str, Any] | Message]
+    request: Callable[[], Message]
     expected: Callable[[Any], dict[str, Any]]
-    without: tuple[str, ...] = ()
-
-
-def send(channel: grpc.Channel, path: str, rpc: str, request: Message, response: type[Message]) -> Any:
-    """Calls an RPC at one of the paths."""
-    call = channel.unary_unary(
-        f"{path}{rpc}", request_serializer=type(request).SerializeToString, response_deserializer=response.FromString
-    )
-    return call(request, timeout=60)
-
-
-def struct_of(fields: dict[str, Any]) -> Struct:
-    """Returns a Struct with these fields."""
-    struct = Struct()
-    struct.update(fields)
-    return struct
 
 
 def base64_of(message: Message) -> str:
-    """Returns a serialized message as released programs get it."""
+    """Returns a serialized message as scripts get it."""
     return base64.b64encode(message.SerializeToString()).decode()
 
 
 def without_new_keys(found: Any, expected: Any) -> Any:
-    """Returns `found` without the keys of later fields, which released programs ignore."""
+    """Returns `found` without the keys of later fields, which scripts ignore."""
     if isinstance(found, dict) and isinstance(expected, dict):
         return {name: without_new_keys(value, expected[name]) for name, value in found.items() if name in expected}
     if isinstance(found, list) and isinstance(expected, list) and len(found) == len(expected):
@@ -246,8 +220,7 @@ class Scene:
 
     def typed(self, rpc: str, request: Message) -> Any:
         """Calls an RPC with its own messages."""
-        response = GetMessageClass(SERVICE.methods_by_name[rpc].output_type)
-        return send(self.channel, TYPED, rpc, request, response)
+        return rpc_on(self.channel, rpc)(request, timeout=60)
 
     def close(self) -> None:
         """Closes the channel."""
@@ -255,150 +228,106 @@ class Scene:
 
     def limit_rows(self, none: Callable[[Any], dict[str, Any]]) -> list[Row]:
         """Returns the rows of limits."""
-        both = {TYPED: 2, STRUCT: 3}
         return [
             Row("PutLimit",
-                lambda _: admin.Limit(name="to-2", workflow=self.wf_spec, fair_by="item"),
-                lambda _: {"name": "to-3", "task": self.task_def, "fairBy": "item"},
-                limit_fields, ("name", "task", "workflow")),
-            Row("GetLimit", lambda _: admin.GetLimitRequest(name="to-2"), lambda _: {"name": "to-2"}, limit_fields),
-            Row("ListLimits", lambda _: admin.ListLimitsRequest(), lambda _: {},
+                lambda: admin.Limit(name="to-2", workflow=self.wf_spec, fair_by="item"),
+                limit_fields),
+            Row("GetLimit", lambda: admin.GetLimitRequest(name="to-2"), limit_fields),
+            Row("ListLimits", lambda: admin.ListLimitsRequest(),
                 lambda reply: {"limits": [limit_fields(it) for it in reply.limits]}),
-            Row("DeleteLimit", lambda path: admin.DeleteLimitRequest(name=f"to-{both[path]}"),
-                lambda path: {"name": f"to-{both[path]}"}, none),
+            Row("DeleteLimit", lambda: admin.DeleteLimitRequest(name="to-2"), none),
         ]  # fmt: skip
 
     def webhook_rows(self, none: Callable[[Any], dict[str, Any]]) -> list[Row]:
         """Returns the rows of the webhooks' RPCs."""
-        both = {TYPED: 2, STRUCT: 3}
         secret = "s" * 24
         return [
             Row("PutWebhook",
-                lambda path: admin.PutWebhookRequest(name=f"to-{both[path]}", url=self.url, secret=secret),
-                lambda path: {"name": f"to-{both[path]}", "url": self.url, "secret": secret}, webhook, ("name",)),
-            Row("ListWebhooks", lambda _: admin.ListWebhooksRequest(), lambda _: {},
+                lambda: admin.PutWebhookRequest(name="to-2", url=self.url, secret=secret), webhook),
+            Row("ListWebhooks", lambda: admin.ListWebhooksRequest(),
                 lambda reply: {"webhooks": [webhook(it) for it in reply.webhooks]}),
-            Row("DeleteWebhook", lambda path: admin.DeleteWebhookRequest(name=f"to-{both[path]}"),
-                lambda path: {"name": f"to-{both[path]}"}, none),
+            Row("DeleteWebhook", lambda: admin.DeleteWebhookRequest(name="to-2"), none),
         ]  # fmt: skip
 
     def channel_and_view_rows(self, none: Callable[[Any], dict[str, Any]]) -> list[Row]:
         """Returns the rows of notification channels and saved views."""
-        both = {TYPED: 2, STRUCT: 3}
         channel: Callable[[Any], dict[str, Any]] = lambda it: {"target": it.target, "quietHours": it.quiet_hours}  # noqa: E731
         view: Callable[[Any], dict[str, Any]] = lambda it: {"name": it.name, "page": it.page, "savedBy": it.saved_by}  # noqa: E731
-        named: Callable[[str], dict[str, Any]] = lambda path: {"name": f"to-{both[path]}"}  # noqa: E731
         return [
             Row("PutNotificationChannel",
-                lambda path: admin.PutNotificationChannelRequest(
-                    target=self.url, quiet_hours="22:00-07:00", **named(path)),
-                lambda path: {"target": self.url, "quietHours": "22:00-07:00"} | named(path), channel),
-            Row("ListNotificationChannels", lambda _: admin.ListNotificationChannelsRequest(), lambda _: {},
+                lambda: admin.PutNotificationChannelRequest(
+                    target=self.url, quiet_hours="22:00-07:00", name="to-2"), channel),
+            Row("ListNotificationChannels", lambda: admin.ListNotificationChannelsRequest(),
                 lambda reply: {"channels": [channel(it) for it in reply.channels]}),
-            Row("DeleteNotificationChannel", lambda path: admin.DeleteNotificationChannelRequest(**named(path)),
-                named, none),
-            Row("PutSavedView", lambda path: admin.PutSavedViewRequest(page="runs", **named(path)),
-                lambda path: {"page": "runs"} | named(path), view, ("name",)),
-            Row("ListSavedViews", lambda _: admin.ListSavedViewsRequest(), lambda _: {},
+            Row("DeleteNotificationChannel", lambda: admin.DeleteNotificationChannelRequest(name="to-2"), none),
+            Row("PutSavedView", lambda: admin.PutSavedViewRequest(page="runs", name="to-2"), view),
+            Row("ListSavedViews", lambda: admin.ListSavedViewsRequest(),
                 lambda reply: {"views": [view(it) for it in reply.views]}),
-            Row("DeleteSavedView", lambda path: admin.DeleteSavedViewRequest(**named(path)), named, none),
+            Row("DeleteSavedView", lambda: admin.DeleteSavedViewRequest(name="to-2"), none),
         ]  # fmt: skip
 
     def rows(self) -> list[Row]:
         """Returns one row for each RPC, in an order in which all of them succeed."""
-        both = {TYPED: 2, STRUCT: 3}  # numbers of the servers that join
         runs = SearchWfRunRequest(wf_spec_name=self.wf_spec, limit=2)
         tasks = SearchTaskRunRequest(task_def_name=self.task_def, limit=2)
         none: Callable[[Any], dict[str, Any]] = lambda _reply: {}  # noqa: E731
         return [
-            Row("CountWfRuns", lambda _: admin.CountWfRunsRequest(wf_spec=self.wf_spec, all_days=True),
-                lambda _: {"wf_spec": self.wf_spec, "all_days": True}, counts),
-            Row("AcknowledgeCause", lambda _: admin.AcknowledgeCauseRequest(wf_spec=self.wf_spec, status="ERROR"),
-                lambda _: {"wf_spec": self.wf_spec, "status": "ERROR"}, none),
-            Row("ListWfRuns", lambda _: runs, lambda _: runs, run_rows),
-            Row("ListOldestWfRuns", lambda _: runs, lambda _: runs, run_rows),
-            Row("ListOldestTasks", lambda _: tasks, lambda _: tasks, task_rows),
-            Row("SumTaskMetrics", lambda _: ListTaskMetricsRequest(), lambda _: ListTaskMetricsRequest(),
+            Row("CountWfRuns", lambda: admin.CountWfRunsRequest(wf_spec=self.wf_spec, all_days=True), counts),
+            Row("AcknowledgeCause", lambda: admin.AcknowledgeCauseRequest(wf_spec=self.wf_spec, status="ERROR"), none),
+            Row("ListWfRuns", lambda: runs, run_rows),
+            Row("ListOldestWfRuns", lambda: runs, run_rows),
+            Row("ListOldestTasks", lambda: tasks, task_rows),
+            Row("SumTaskMetrics", lambda: ListTaskMetricsRequest(),
                 lambda reply: {"sums": {name: base64_of(it) for name, it in reply.sums.items()}}),
-            Row("ListSchedules", lambda _: admin.ListSchedulesRequest(exact=True, limit=5),
-                lambda _: {"exact": True, "limit": 5},
+            Row("ListSchedules", lambda: admin.ListSchedulesRequest(exact=True, limit=5),
                 lambda reply: {"schedules": [{"schedule": MessageToDict(it.schedule), "next_ms": it.next_ms,
                                               "options": {}, "time_zone": "UTC", "next": MessageToDict(it.next),
                                               "starts": []}
                                              for it in reply.schedules]}),
             *self.limit_rows(none),
-            Row("GetRepair", lambda _: admin.GetRepairRequest(id=self.repair), lambda _: {"id": self.repair}, repair),
-            Row("ListRepairs", lambda _: admin.ListRepairsRequest(brief=True), lambda _: {"brief": True},
+            Row("GetRepair", lambda: admin.GetRepairRequest(id=self.repair), repair),
+            Row("ListRepairs", lambda: admin.ListRepairsRequest(brief=True),
                 lambda reply: {"repairs": [repair(it) for it in reply.repairs]}),
-            Row("ChangeRepair", lambda _: admin.ChangeRepairRequest(id=self.repair, state="paused", rate=7),
-                lambda _: {"id": self.repair, "state": "paused", "rate": 7}, repair),
+            Row("ChangeRepair", lambda: admin.ChangeRepairRequest(id=self.repair, state="paused", rate=7), repair),
             Row("CreateRepair",
-                lambda _: admin.CreateRepairRequest(wf_spec="none", search=SearchWfRunRequest(status="ERROR"), rate=3),
-                lambda _: {"wf_spec": "none", "search": {"status": "ERROR"}, "rate": 3, "node": None},
-                repair, ("id", "created_ms")),
+                lambda: admin.CreateRepairRequest(wf_spec="none", search=SearchWfRunRequest(status="ERROR"), rate=3),
+                repair),
             *self.webhook_rows(none),
             *self.channel_and_view_rows(none),
-            Row("ReadChanges", lambda _: admin.ReadChangesRequest(position="oldest", limit=3),
-                lambda _: {"position": "oldest", "limit": 3},
+            Row("ReadChanges", lambda: admin.ReadChangesRequest(position="oldest", limit=3),
                 lambda reply: {
                     "changes": [MessageToDict(it, always_print_fields_with_no_presence=True) for it in reply.changes],
                     "position": reply.position, "has_more": reply.has_more}),
-            Row("FindWfRunsByValue", lambda _: admin.FindWfRunsByValueRequest(variable="none", value="1"),
-                lambda _: {"variable": "none", "value": "1"},
+            Row("FindWfRunsByValue", lambda: admin.FindWfRunsByValueRequest(variable="none", value="1"),
                 lambda reply: {"wf_runs": [MessageToDict(it) for it in reply.wf_runs], "bookmark": reply.bookmark,
                                "schedules": []}),
-            Row("EraseWfRuns", lambda _: admin.EraseWfRunsRequest(), lambda _: {},
+            Row("EraseWfRuns", lambda: admin.EraseWfRunsRequest(),
                 lambda reply: {"changes": reply.changes}),
-            Row("ListBackups", lambda _: admin.ListBackupsRequest(), lambda _: {},
+            Row("ListBackups", lambda: admin.ListBackupsRequest(),
                 lambda reply: {"backups": [backup(it) for it in reply.backups]}),
-            Row("SetArchive", lambda _: admin.SetArchiveRequest(), lambda _: {"directory": ""}, archive),
-            Row("GetArchive", lambda _: admin.GetArchiveRequest(), lambda _: {}, archive),
-            Row("Backup", lambda path: admin.BackupRequest(directory=f"{self.directory}/{both[path]}"),
-                lambda path: {"directory": f"{self.directory}/{both[path]}"},
-                lambda reply: {"directory": reply.directory, "bytes": reply.bytes}, ("directory", "bytes")),
+            Row("SetArchive", lambda: admin.SetArchiveRequest(), archive),
+            Row("GetArchive", lambda: admin.GetArchiveRequest(), archive),
+            Row("Backup", lambda: admin.BackupRequest(directory=f"{self.directory}/2"),
+                lambda reply: {"directory": reply.directory, "bytes": reply.bytes}),
             Row("Join",
-                lambda _: admin.JoinRequest(contacted_address=self.client.address, machine_version=1_000, release="9"),
-                lambda _: {"called": self.client.address, "rules": 1_000, "release": "9", "zone": "a"},
+                lambda: admin.JoinRequest(contacted_address=self.client.address, machine_version=1_000, release="9"),
                 lambda reply: {"server": reply.server, "cluster": reply.cluster, "copy_of": reply.copy_of,
-                               "run_shards": reply.run_shards}, ("server",)),
-            Row("ClusterStatus", lambda _: admin.ClusterStatusRequest(), lambda _: {}, status),
-            Row("CopyForMember", lambda _: admin.CopyForMemberRequest(server=2, with_log=True),
-                lambda _: {"server": 2, "with_log": True}, lambda reply: {"files": dict(reply.files)}),
-            Row("PieceOfCopy", lambda _: admin.PieceOfCopyRequest(server=2, name=self.copied_file(), offset=1),
-                lambda _: {"server": 2, "name": self.copied_file(), "offset": 1},
-                lambda reply: {"value": reply.value}),
-            Row("DrainServer", lambda path: admin.DrainServerRequest(server=1, ends=True),
-                lambda path: {"server": 1, "ends": True}, none),
-            Row("TransferShard", lambda _: admin.TransferShardRequest(shard="0", to=2),
-                lambda _: {"shard": "0", "to": 2}, none),
-            Row("SplitShard", lambda _: admin.SplitShardRequest(shard="none"), lambda _: {"shard": "none"}, none),
-            Row("RemoveServer", lambda path: admin.RemoveServerRequest(server=both[path]),
-                lambda path: {"server": both[path]}, none),
+                               "run_shards": reply.run_shards}),
+            Row("ClusterStatus", lambda: admin.ClusterStatusRequest(), status),
+            Row("CopyForMember", lambda: admin.CopyForMemberRequest(server=2, with_log=True),
+                lambda reply: {"files": dict(reply.files)}),
+            Row("PieceOfCopy", lambda: admin.PieceOfCopyRequest(server=2, name=self.copied_file(), offset=1),
+                MessageToDict),
+            Row("DrainServer", lambda: admin.DrainServerRequest(server=1, ends=True), none),
+            Row("TransferShard", lambda: admin.TransferShardRequest(shard="0", to=2), none),
+            Row("SplitShard", lambda: admin.SplitShardRequest(shard="none"), none),
+            Row("RemoveServer", lambda: admin.RemoveServerRequest(server=2), none),
         ]  # fmt: skip
 
     def copied_file(self) -> str:
         """Returns the name of the largest file of the copy for server 2."""
         files = self.typed("CopyForMember", admin.CopyForMemberRequest(server=2, with_log=True)).files
         return max(files, key=lambda name: (files[name], name))
-
-    def replies(self, row: Row) -> tuple[Any, Any]:
-        """Returns the two replies in the form that released programs get; an error is its code and text."""
-
-        def attempt(call: Callable[[], dict[str, Any]]) -> Any:
-            try:
-                reply = call()
-            except grpc.RpcError as error:
-                return error.code(), error.details()
-            return {name: "differs" if name in row.without else value for name, value in reply.items()}
-
-        def with_struct() -> dict[str, Any]:
-            fields = row.fields(STRUCT)
-            request = struct_of(fields) if isinstance(fields, dict) else fields
-            if row.rpc == "PieceOfCopy":
-                return {"value": send(self.channel, STRUCT, row.rpc, request, BytesValue).value}
-            return MessageToDict(send(self.channel, STRUCT, row.rpc, request, Struct))
-
-        return attempt(lambda: row.expected(self.typed(row.rpc, row.request(TYPED)))), attempt(with_struct)
 
 
 @pytest.fixture
@@ -415,20 +344,15 @@ def scene(tmp_path: Path) -> Iterator[Scene]:
         server.kill()
 
 
-def test_both_paths_give_the_same(scene: Scene) -> None:
-    """Released programs find the keys that they know, and the content of the typed response."""
+def test_responses_keep_their_json_form(scene: Scene) -> None:
+    """Scripts find the keys that they know, with the content of the response."""
     rows = scene.rows()
     assert {row.rpc for row in rows} == SERVICE.methods_by_name.keys() - WATCH_RPCS.keys() - {"GetCallerProfile"}
     for row in rows:
-        replies: list[Any] = []
-
-        def is_same(row: Row = row, replies: list[Any] = replies) -> bool:
-            typed, with_struct = scene.replies(row)
-            replies[:] = typed, without_new_keys(with_struct, typed)
-            return bool(replies[0] == replies[1])
-
-        # The state of the server may change between two calls.
-        with contextlib.suppress(AssertionError):
-            eventually(is_same, f"{row.rpc} gives the same at both paths", seconds=10)
-        assert replies[0] == replies[1], row.rpc
-        assert isinstance(replies[0], tuple) == (row.rpc in ("SplitShard", "TransferShard")), (row.rpc, replies[0])
+        if row.rpc in ("SplitShard", "TransferShard"):  # there is neither such a shard nor another voter
+            with pytest.raises(grpc.RpcError):
+                scene.typed(row.rpc, row.request())
+            continue
+        response = scene.typed(row.rpc, row.request())
+        expected = row.expected(response)
+        assert without_new_keys(as_json(response), expected) == expected, row.rpc
