@@ -207,7 +207,9 @@ def test_no_argument_can_pose_as_another() -> None:
 
 def test_other_programs_import_no_agent_library() -> None:
     """Nor does the core."""
-    modules = ", ".join(f"littlehorse.{name}" for name in ("agents", "cli.main", "client", "testing", "web.in_process"))
+    modules = ", ".join(
+        f"littlehorse.{name}" for name in ("agents", "_cli.main", "client", "testing", "_web.in_process")
+    )
     code = f"import sys, {modules}; print(*sys.modules)"
     imported = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
     assert not {"agents", "openai", "langgraph", "langchain_core", "pydantic_ai"} & set(imported)

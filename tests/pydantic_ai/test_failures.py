@@ -17,11 +17,12 @@ from pydantic_ai import Agent, ModelMessage, ModelRetry, RunContext, Tool
 from pydantic_ai.capabilities import AbstractCapability
 from pydantic_ai.models.function import AgentInfo, FunctionModel
 
+from littlehorse.agents import agent_workflow
 from littlehorse.agents.journal import Journal
 from littlehorse.client import AsyncClient, AsyncRun, Progress
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import ExponentialBackoffRetryPolicy
-from littlehorse.pydantic_ai import DurableAgent, StepOptions, agent_workflow, worker_context
+from littlehorse.pydantic_ai import DurableAgent, StepOptions, worker_context
 from littlehorse.testing import Server, async_until, until
 from littlehorse.worker import Workers
 from tests.pydantic_ai.features import World, calls

@@ -30,7 +30,7 @@ from littlehorse.model import (
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import LHTask, LHType, WorkerContext
 from littlehorse.worker.task_definition import put_task_def_request, task_inputs
-from tests.sdk import postponed_annotations
+from tests.values import postponed_annotations
 
 
 @lh_struct_def("car")

@@ -13,7 +13,7 @@ import littlehorse.worker
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import PutTaskDefRequest, TaskDef, TaskStatus
 from littlehorse.worker import LHTaskWorkerHealth, TaskWorkerHealthReason, WorkerContext, Workers
-from tests.sdk import slow_functions
+from tests.worker import slow_functions
 from tests.worker.fake_server import TIMEOUT_SECONDS, FakeServer, config_for, scheduled, serving
 from tests.worker.working import NUMBER, TEXT, greet, task_def, text
 

@@ -12,7 +12,7 @@ def _definitions(noun: str, kind: str, thing: str, summary: str, name: str, vers
         showing = Code("get", "wf_spec", declare="add_workflow_arguments")
     elif kind == "task-def":
         showing = Code("get", "task_def", declare="add_id", choice="NAME")
-    deleting = Code("_deployed.definitions", "delete", declare="add_delete_arguments", choice=kind)
+    deleting = Code("deployed.definitions", "delete", declare="add_delete_arguments", choice=kind)
     unneeded = f"delete a registered {thing} that is no longer needed"
     verbs = (
         Verb("list", f"list the registered {thing}s", code=listing, alias=f"search {kind}"),
@@ -26,24 +26,24 @@ def _definitions(noun: str, kind: str, thing: str, summary: str, name: str, vers
 _DEFINITIONS = (
     Noun("applications", "which team's code owns each definition", (
         Verb("list", "list the applications",
-             code=Code("_deployed.applications", "list_all")),
+             code=Code("deployed.applications", "list_all")),
         Verb("get", "show what an application owns, and which workflows call it", "payments",
-             code=Code("_deployed.applications", "get", declare="add_get_arguments")),
+             code=Code("deployed.applications", "get", declare="add_get_arguments")),
         Verb("grant", "let principals deploy, serve or be on call for an application",
              "payments --deployer payments-ci --worker payments-worker",
-             code=Code("_deployed.applications", "grant", declare="add_grant_arguments")),
+             code=Code("deployed.applications", "grant", declare="add_grant_arguments")),
         Verb("close", "refuse deployments and workers without its key or a grant", "payments",
-             code=Code("_deployed.applications", "close", declare="add_name_argument")),
+             code=Code("deployed.applications", "close", declare="add_name_argument")),
         Verb("open", "accept deployments and workers without its key again", "payments",
-             code=Code("_deployed.applications", "reopen", declare="add_name_argument")),
+             code=Code("deployed.applications", "reopen", declare="add_name_argument")),
         Verb("transfer", "give a definition to another application", "task refund --to support",
-             code=Code("_deployed.applications", "transfer", declare="add_transfer_arguments")),
+             code=Code("deployed.applications", "transfer", declare="add_transfer_arguments")),
     )),
     _definitions("workflows", "wf-spec", "workflow", "the versions of workflows", "order", "/0.1",
                  Verb("versions", "show the open runs of versions, and the tasks that they need", "order",
-                      code=Code("_deployed.versions", "versions", declare="add_arguments"), alias="versions"),
+                      code=Code("deployed.versions", "versions", declare="add_arguments"), alias="versions"),
                  Verb("sign", "review the stored code of versions, and let workers execute it", "order",
-                      code=Code("_deployed.sign", "sign", declare="add_arguments"), alias="sign")),
+                      code=Code("deployed.sign", "sign", declare="add_arguments"), alias="sign")),
     _definitions("task-defs", "task-def", "task", "the inputs and results of tasks", "charge"),
     _definitions("forms", "user-task-def", "form", "the fields of user tasks", "approval", "/0"),
     _definitions("structs", "struct-def", "struct", "the fields of structs", "address", "/0"),
@@ -105,7 +105,7 @@ _ACCESS = (
         Verb("get", "show a principal with its rights", "worker",
              code=Code("get", declare="add_kind_arguments", choice="principal"), alias="get principal"),
         Verb("delete", "delete a principal", "worker",
-             code=Code("_deployed.definitions", "delete", declare="add_delete_arguments", choice="principal"),
+             code=Code("deployed.definitions", "delete", declare="add_delete_arguments", choice="principal"),
              alias="delete principal"),
     )),
     Noun("quotas", "how many changes a tenant may make per second", (
@@ -116,7 +116,7 @@ _ACCESS = (
         Verb("get", "show the quota of a tenant, or of a caller in it", "shop",
              code=Code("get", declare="add_kind_arguments", choice="quota"), alias="get quota"),
         Verb("delete", "delete a quota", "shop",
-             code=Code("_deployed.definitions", "delete", declare="add_delete_arguments", choice="quota"),
+             code=Code("deployed.definitions", "delete", declare="add_delete_arguments", choice="quota"),
              alias="delete quota"),
     )),
 )

@@ -5,7 +5,7 @@ from littlehorse._cli.grammar.words import Code, Noun, Verb
 # fmt: off
 _RUNS = Noun("runs", "start, inspect, stop and correct runs of workflows", (
     Verb("start", "start a run of a workflow", "order --id order-1 --var item=tea --wait",
-         code=Code("runs._start", "run", declare="add_arguments"), alias="run"),
+         code=Code("runs.start", "run", declare="add_arguments"), alias="run"),
     Verb("list", "list runs with their titles and errors, newest first", "order --status failed",
          code=Code("runs.newest", "newest_runs", declare="add_arguments"), alias="list runs"),
     Verb("count", "count the runs that match some filters", "order --status failed",
@@ -228,11 +228,11 @@ _BULK_JOBS = Noun("bulk-jobs", "delete the ended runs of a given period", (
 GROUPS: dict[str, tuple[Noun | Verb, ...]] = {
     "Develop": (
         Verb("dev", "run a server, the dashboard and the workers of a file, and reload them", "shop.py",
-             code=Code("_work.dev", "dev", declare="add_arguments", flags="none")),
+             code=Code("work.dev", "dev", declare="add_arguments", flags="none")),
         Verb("deploy", "register the workflows and tasks of a file", "shop.py",
-             code=Code("_deployed.deploy", "deploy", declare="add_arguments")),
+             code=Code("deployed.deploy", "deploy", declare="add_arguments")),
         Verb("work", "run the workers of a Python file", "shop.py --concurrency 20",
-             code=Code("_work.work", "work", declare="add_arguments")),
+             code=Code("work.work", "work", declare="add_arguments")),
         Verb("workers", "list the workers with their tasks, and when each last called the server",
              code=Code("tasks.workers", "workers", declare="add_arguments")),
         Verb("dashboard", "serve the dashboard of a server",

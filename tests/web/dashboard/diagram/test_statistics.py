@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from littlehorse._web.dashboard import ServerTarget
-from littlehorse._web.dashboard.diagram import _sample
+from littlehorse._web.dashboard.diagram import sample as sampling
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse._web.dashboard.views import VIEWS
@@ -183,7 +183,7 @@ def test_the_department_that_holds_the_runs_is_the_slowest_step(
     assert only(diagram, "paid")["kind"] == only(diagram, "rejected")["kind"] == "return"
 
     for most, is_sample in ((100, False), (5, True)):
-        monkeypatch.setattr(_sample, "RUNS_MAX", most)
+        monkeypatch.setattr(sampling, "RUNS_MAX", most)
         numbers = view(server, client, "steps", name="bill")
         answered, waiting = numbers["cards"][finance["card"]], numbers["cards"][legal["card"]]
         assert (numbers["slowest"], numbers["isSample"], numbers["isOpenSample"]) == (legal["card"], *[is_sample] * 2)
@@ -199,7 +199,7 @@ def test_the_cost_does_not_grow_with_the_stored_runs(
     server: Server, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """08/E-6800. The sample has early runs too. LH_TEST_STORED_RUNS sets the larger number."""
-    monkeypatch.setattr(_sample, "RUNS_MAX", 10)
+    monkeypatch.setattr(sampling, "RUNS_MAX", 10)
     for runs in (20, STORED_RUNS - 20):
         started = client.start_many(client.workflow(trivial).prepare() for _ in range(runs))
         assert len(list(client.as_completed(started, timeout=DEADLINE_SECONDS + runs))) == runs
@@ -210,7 +210,7 @@ def test_the_cost_does_not_grow_with_the_stored_runs(
         assert (cost["calls"] <= 50, cost["examined"] <= 70) == (True, True), cost
 
     reader = Counting(server)
-    sampled = _sample.sample_of(reader, SearchWfRunRequest(wf_spec_name="trivial")).runs
+    sampled = sampling.sample_of(reader, SearchWfRunRequest(wf_spec_name="trivial")).runs
     reader.close()
     first_day = min(run.start_time.seconds for run in sampled) + 12 * 3600
     assert 3 <= sum(run.start_time.seconds < first_day for run in sampled) <= 7
