@@ -24,7 +24,6 @@ from littlehorse._connection.server_choice import (
     order_of_process,
     probe_channel,
 )
-from littlehorse._connection.server_choice import first_available as first_available  # a released name of this module
 from littlehorse._connection.trouble import check_certificates
 from littlehorse.client_interceptors import (
     AsyncStreamStreamMetadataInterceptor,

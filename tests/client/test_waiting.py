@@ -4,9 +4,10 @@ import random
 
 import pytest
 
+from littlehorse._connection.polling import POLL_SECONDS_MAX
 from littlehorse.client import Client, ClientError, Run, TimedOut, Unreachable
 from littlehorse.client.synchronous.completion import UNFINISHED_READS_PER_SECOND
-from littlehorse.client.waiting import OUTAGE_SECONDS_MAX, POLL_SECONDS_MAX
+from littlehorse.client.waiting import OUTAGE_SECONDS_MAX
 from tests.client.simulated import READ_SECONDS, SimulatedConnection
 
 

@@ -2,9 +2,9 @@
 
 from typing import Any
 
+from littlehorse._operations.rescue.execution import dismiss_handlers
 from littlehorse._runs.story.run_data import fetch_history
 from littlehorse.client import Run
-from littlehorse.client.repairs import dismiss_handlers
 from tests.support.driver import eventually
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse._definitions.spec_extensions import class_name
+from littlehorse._text.class_names import class_name
 from littlehorse.client import RunFailed
 from littlehorse.durable import WorkflowDefinition
 from tests.durable import atomic_programs, except_star_programs, waiting_programs

@@ -6,10 +6,11 @@ from typing import Any
 import pytest
 
 import littlehorse.worker
+from littlehorse._text.truncation import truncate_text
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import ReportTaskRun, TaskStatus
 from littlehorse.worker import WorkerContext
-from littlehorse.worker.reports import text_limit, truncate_text
+from littlehorse.worker.reports import text_limit
 from tests.worker.fake_server import scheduled
 from tests.worker.working import report_of, task_def, working
 

@@ -6,7 +6,6 @@ from typing import Any
 
 from littlehorse._cli.access.connection import Connection
 from littlehorse._connection import reads
-from littlehorse._connection.reads import if_permitted as if_permitted
 
 
 def find(connection: Connection, rpc: str, id: Any) -> Any:

@@ -7,11 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from littlehorse._text.class_names import FROZEN_MODULE as FROZEN_MODULE
-from littlehorse._text.class_names import class_name as class_name
-from littlehorse._text.class_names import class_names as class_names
-from littlehorse._text.class_names import other_class_names as other_class_names
-from littlehorse._text.class_names import stable_module_name as stable_module_name
+from littlehorse._text.class_names import class_names
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import FailureHandlerDef, WfSpec
 

@@ -9,11 +9,10 @@ from functools import cached_property
 from typing import Any
 
 from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest, ListSchedulesRequest, Schedule
-from littlehorse._connection.reads import PERMISSION_DENIED, find, ignoring
+from littlehorse._connection.reads import PERMISSION_DENIED, Call, find, ignoring
 from littlehorse._connection.version_key import VersionKey
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK, is_resumable, needs_worker, step_queue
 from littlehorse._definitions.spec_schemas import schemas_of
-from littlehorse._runs.story.run_data import Call
 from littlehorse.model import GetLatestWfSpecRequest, LHStatus, Node, TaskDefId, WfSpec, WfSpecId
 
 _OPEN = ("STARTING", "RUNNING", "HALTING", "HALTED")

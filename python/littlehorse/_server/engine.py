@@ -6,8 +6,6 @@ from collections.abc import Sequence
 
 from littlehorse import _core
 from littlehorse._server.engine_port import KeyLayout
-from littlehorse._server.engine_values import ArchivedLog as ArchivedLog  # a released name of this module
-from littlehorse._server.engine_values import Identity as Identity  # a released name of this module
 from littlehorse._server.internal.engine_settings_pb2 import EngineSettings
 from littlehorse._server.ports import ColdHandler, IdentityProvider, Store
 

@@ -7,6 +7,7 @@ import traceback
 from collections.abc import Iterable, Iterator, Mapping
 
 import littlehorse.worker.settings as settings
+from littlehorse._text.truncation import truncate_text
 from littlehorse.agents.agent_workflow import AgentOptions, StepOptions
 from littlehorse.agents.dependencies import InvalidDeps
 from littlehorse.agents.journal import ConversationTooLarge, Entry, Journal
@@ -16,7 +17,6 @@ from littlehorse.agents.schemas import UnfitOutput
 from littlehorse.agents.steps import Step
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.exception_details import describe
-from littlehorse.worker.reports import truncate_text
 
 RETRY_AFTER_SECONDS_MAX = 3600
 """The longest delay that a provider can request."""

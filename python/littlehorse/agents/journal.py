@@ -29,6 +29,7 @@ import grpc
 import littlehorse.worker.settings as settings
 from littlehorse._connection.reads import ignoring
 from littlehorse._text.run_ids import run_id_of, run_name
+from littlehorse._text.truncation import truncate_text
 from littlehorse._values.notes.format import Kind, decode_notes, encode_notes, notes_of, with_notes
 from littlehorse.model import (
     CheckpointId,
@@ -41,7 +42,7 @@ from littlehorse.model.task_run_pb2 import VarNameAndVal
 from littlehorse.utils import sendable
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.calling.masked_texts import MaskedTexts
-from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES, is_refused_for_its_size, truncate_text
+from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES, is_refused_for_its_size
 
 _log = logging.getLogger("littlehorse.worker")
 

@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import grpc
 
 from littlehorse._connection.admin.client import rpc_on
+from littlehorse._connection.reads import Call
 from littlehorse._connection.server_choice import can_try_another
 from littlehorse._connection.trace_context import call_options
-from littlehorse._runs.story.run_data import Call
 from littlehorse.client.errors import (
     ClientError,
     NotAllowed,

@@ -23,8 +23,8 @@ import grpc
 
 from littlehorse._connection.reads import ignoring
 from littlehorse._connection.trouble import explained, is_connection_failure
-from littlehorse._definitions.spec_extensions import class_name
 from littlehorse._operations.refusal import OperationRefused
+from littlehorse._text.class_names import class_name
 
 
 class ClientError(Exception):

@@ -6,12 +6,11 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self
 
-from littlehorse._connection.reads import find
+from littlehorse._connection.reads import Call, find
 from littlehorse._runs.fallback.refusals import refusal_reason
-from littlehorse._runs.story.run_data import Call
 from littlehorse._text.run_ids import run_name
+from littlehorse._values.boundaries import CLIENT_RULES
 from littlehorse._values.passing.contents import content_of, read_data
-from littlehorse._values.passing.sending import CLIENT_RULES
 from littlehorse.client.errors import Conflict, RequestFailed
 from littlehorse.model import CorrelatedEvent, ExternalEvent, ExternalEventId, PutExternalEventRequest, WfRunId
 

@@ -9,10 +9,10 @@ import json
 from typing import Any
 
 from littlehorse._text.json_numbers import read_stored_json, write_json
+from littlehorse._values.boundaries import CLIENT_RULES
 from littlehorse._values.converter.json_schema import BASE64, Schema
 from littlehorse._values.notes.format import notes_of
 from littlehorse._values.passing.contents import read_data
-from littlehorse._values.passing.sending import CLIENT_RULES
 from littlehorse._values.readers.form_files import with_files
 from littlehorse._values.readers.schema_values import with_decimal_texts
 from littlehorse._values.schemas import schema_of

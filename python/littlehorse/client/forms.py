@@ -8,10 +8,11 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from littlehorse._connection.admin.admin_pb2 import InboxTask
+from littlehorse._text.json_numbers import write_json
 from littlehorse._values.converter import json_text
 from littlehorse._values.converter.json_values import to_json_step
 from littlehorse._values.passing.answers import is_written_by_field, omitted_keys, writable_answer
-from littlehorse._values.readers.json_text import read_json, write_json
+from littlehorse._values.readers.json_text import read_json
 from littlehorse._values.readers.schema_values import by_field_name, field_name
 from littlehorse._values.schemas import record_schema_of
 from littlehorse.client.errors import InvalidRequest

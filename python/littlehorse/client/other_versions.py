@@ -34,8 +34,8 @@ from littlehorse._runs.field_names import (
     have_common_class,
     may_have_fields,
 )
+from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.converter.json_schema import WRAPPED, Schema
-from littlehorse._values.converter.json_values import is_pydantic_model
 from littlehorse._values.notes.senders import without_sender
 from littlehorse._values.schemas import any_schema, parameters_schema, schema_of
 from littlehorse._values.schemas.builder import SchemaBuilder

@@ -1,13 +1,9 @@
-"""Calls the operations on a run for the client and the HTTP API, and logs what their callers should know.
-
-From `preview_rescue` on, and through its imports, it keeps the names that programs for release 0.4.0 may use.
-"""
+"""Calls the operations on a run for the client and the HTTP API, and logs what their callers should know."""
 
 from __future__ import annotations
 
 import copy
 import logging
-from collections.abc import Callable
 
 from littlehorse._connection.admin.admin_pb2 import (
     CancelWfRunRequest,
@@ -17,16 +13,12 @@ from littlehorse._connection.admin.admin_pb2 import (
 from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
 from littlehorse._operations import cancel, replays, rerun
-from littlehorse._operations.cancel import pending_cleanup as pending_cleanup
-from littlehorse._operations.cancel import skipped_cleanup as skipped_cleanup
+from littlehorse._operations.cancel import skipped_cleanup
 from littlehorse._operations.correct.effects import warn
-from littlehorse._operations.migrate.stored_plans import put_plan as put_plan
-from littlehorse._operations.migrate.stored_plans import put_plans_of_failed_runs as put_plans_of_failed_runs
 from littlehorse._operations.rescue import execution, planning
-from littlehorse._operations.rescue.execution import UNRETRIED_HANDLERS as UNRETRIED_HANDLERS
-from littlehorse._operations.rescue.execution import has_unretried_handlers as has_unretried_handlers
-from littlehorse._operations.rescue.execution import is_being_rescued as is_being_rescued
-from littlehorse._operations.rescue.execution import staying_runs as staying_runs
+from littlehorse._operations.rescue.execution import (
+    UNRETRIED_HANDLERS,
+)
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse._runs.replays import AWAITS_WORKER
 from littlehorse._runs.story.run_data import fetch_history
@@ -37,7 +29,6 @@ from littlehorse.client.other_versions import adapt_result
 from littlehorse.client.values import to_sent_value
 from littlehorse.model import (
     EXCEPTION,
-    RescueThreadRunRequest,
     TypeDefinition,
     VariableValue,
     WfRun,
@@ -139,38 +130,3 @@ def cancel_run(call: Call, request: CancelWfRunRequest) -> None:
         with ignoring(*ABSENT_CODES):
             if places := fetch_history(call, run.id).pending_cleanup:
                 _log.warning("Run %s was cancelled without cleanup=True. %s", run_name(run.id), skipped_cleanup(places))
-
-
-preview_rescue = as_conflict()(execution.preview_rescue)
-dismiss_handlers = as_conflict()(execution.dismiss_handlers)
-ReplayListener = replays.Listener
-
-
-@as_conflict()
-def execute_rescue(
-    call: Call,
-    plan: RescuePlan,
-    request: RescueThreadRunRequest,
-    *,
-    force: bool = False,
-    migrate: bool = False,
-    on_replay: replays.Listener = _warn_if_pending,
-) -> WfRun:
-    """Sends the request of a rescue, and returns the response. Raises Conflict."""
-    return execution.send_all(call, plan, request, planning.Options(force=force, migrate=migrate), on_replay)
-
-
-@as_conflict()
-def supply_result(
-    call: Call,
-    plan: RescuePlan,
-    write: Callable[[TypeDefinition], VariableValue],
-    *,
-    force: bool,
-    migrate: bool,
-    given: object = None,
-) -> None:
-    """Continues after the failed task of a plan with the result of `write`. Raises Conflict and InvalidRequest."""
-    writer = result_writer(call, lambda _, declared: write(declared), given, migrate)
-    options = planning.Options(result=writer, force=force, migrate=migrate)
-    report_rescue(execution.execute(call, planning.decide(plan.origin_wf_run_id, plan, options)))

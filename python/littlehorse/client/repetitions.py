@@ -11,9 +11,8 @@ import json
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from littlehorse._connection.reads import ABSENT_CODES, find
+from littlehorse._connection.reads import ABSENT_CODES, Call, find
 from littlehorse._runs.declared.schemas import event_schema_in, fetch_version
-from littlehorse._runs.story.run_data import Call
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_schema import WRAPPED, Schema
 from littlehorse._values.readers.schema_values import unwrapped

@@ -11,8 +11,8 @@ from typing import Any
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse._definitions.calls import BINDING_INPUT, checked_binding, keywords_as_inputs
+from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.compiled import Reader, converter_for
-from littlehorse._values.converter.json_values import is_pydantic_model
 from littlehorse._values.converter.type_hints import to_typed_value
 from littlehorse._values.notes.format import notes_of, with_notes
 from littlehorse._values.passing.booleans import written_with_numbers

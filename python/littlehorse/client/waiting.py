@@ -15,8 +15,6 @@ from types import BuiltinFunctionType
 from typing import Any, Literal
 
 from littlehorse._connection.channel_cache import ChannelCache
-from littlehorse._connection.polling import POLL_SECONDS_MAX as POLL_SECONDS_MAX
-from littlehorse._connection.polling import POLL_SECONDS_MIN as POLL_SECONDS_MIN
 from littlehorse._connection.polling import delay_after
 from littlehorse.client.errors import ClientError, TimedOut, Unreachable
 from littlehorse.logs import Log

@@ -18,8 +18,7 @@ from dataclasses import dataclass
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, TypeGuard
 
-from littlehorse._definitions.spec_extensions import FROZEN_MODULE
-from littlehorse._text.class_names import cached_by_class
+from littlehorse._text.class_names import FROZEN_MODULE, cached_by_class
 from littlehorse._values.libraries import LIBRARIES, RETRY_ENGINE
 from littlehorse._values.registry.hooks import UnsupportedLibrary, blaming_version, load_library, version_problem
 

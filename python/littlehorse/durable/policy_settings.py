@@ -24,7 +24,7 @@ from numbers import Number
 from types import FunctionType
 from typing import Any
 
-from littlehorse._definitions.spec_extensions import stable_module_name
+from littlehorse._text.class_names import stable_module_name
 from littlehorse._values.libraries import RETRY_ENGINE
 from littlehorse.durable.policies import LibraryFunction, options_in, package_of
 

@@ -24,6 +24,7 @@ import grpc
 
 import littlehorse.worker.settings as settings
 from littlehorse._connection.trace_context import continue_trace, task_headers
+from littlehorse._text.truncation import truncate_text
 from littlehorse._values.passing.saved_rows import ReceivedRows, current_rows
 from littlehorse._values.passing.sending import send_for_display
 from littlehorse.exceptions import LHTaskException as BusinessException
@@ -42,7 +43,7 @@ from littlehorse.worker.calling.task_log import TaskLog, current_log
 from littlehorse.worker.compatibility.expected_schemas import add_caught_names
 from littlehorse.worker.compatibility.unknown_members import lacks_member, require_deployed_function
 from littlehorse.worker.context import WorkerContext
-from littlehorse.worker.reports import ReportTooLarge, new_report, set_error, text_limit, truncate_text
+from littlehorse.worker.reports import ReportTooLarge, new_report, set_error, text_limit
 from littlehorse.worker.task import LHTask
 
 if TYPE_CHECKING:

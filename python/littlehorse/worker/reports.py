@@ -13,7 +13,6 @@ import grpc
 
 import littlehorse.worker.settings as settings
 from littlehorse._connection.admin.worker_views_pb2 import EncodedReport
-from littlehorse._text.truncation import truncate_text as truncate_text
 from littlehorse._values.compiled.wire import BYTES, VARINTS, tag
 from littlehorse.model.common_enums_pb2 import TASK_SUCCESS, LHErrorType, TaskStatus
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask

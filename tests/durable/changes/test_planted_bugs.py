@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from littlehorse._operations.rescue.execution import preview_rescue
 from littlehorse._runs.story.run_data import fetch_history
 from littlehorse.client import AsyncRun, Conflict
-from littlehorse.client.repairs import preview_rescue
 from tests.durable.changes.company import Company, result_of
 from tests.durable.planted.programs import INPUTS, LEDGER, SECRET, PlantedBug, check_effects, generate
 from tests.support.driver import DEADLINE_SECONDS

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse._definitions.spec_extensions import class_name
+from littlehorse._text.class_names import class_name
 from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import WorkflowDefinition, deploy

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from littlehorse._definitions.spec_extensions import WORKFLOW_FRAMES, class_name
+from littlehorse._definitions.spec_extensions import WORKFLOW_FRAMES
+from littlehorse._text.class_names import class_name
 from littlehorse.durable.compiler import CompileError, compile_workflow
 from tests.durable.compiler.sources import main_with, module_of
 from tests.durable.simulated.runs import Failed, simulate

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from littlehorse._definitions.spec_extensions import NOW, class_names
+from littlehorse._definitions.spec_extensions import NOW
+from littlehorse._text.class_names import class_names
 from littlehorse.client import RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable.limit import Limit

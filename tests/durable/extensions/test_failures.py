@@ -12,7 +12,8 @@ import pytest
 
 from littlehorse._cli.main import main as lh
 from littlehorse._connection.admin.client import rpc_on
-from littlehorse._definitions.spec_extensions import RAISE, class_name, class_names, new_failure
+from littlehorse._definitions.spec_extensions import RAISE, new_failure
+from littlehorse._text.class_names import class_name, class_names
 from littlehorse.client import Conflict, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.exceptions import LHTaskException

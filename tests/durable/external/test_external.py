@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 from anyio.from_thread import start_blocking_portal
 
-from littlehorse._definitions.spec_extensions import class_name, needs_worker
+from littlehorse._definitions.spec_extensions import needs_worker
+from littlehorse._text.class_names import class_name
 from littlehorse._web.in_process import serve
 from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig

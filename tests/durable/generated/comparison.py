@@ -20,7 +20,7 @@ from types import ModuleType
 from typing import Any
 from unittest import mock
 
-from littlehorse._definitions.spec_extensions import class_name
+from littlehorse._text.class_names import class_name
 from littlehorse.durable import CompileError
 from tests.durable.generated.concurrency import RACING
 from tests.durable.generated.library import CALLS

@@ -19,7 +19,7 @@ from types import ModuleType
 from typing import Any
 from unittest import mock
 
-from littlehorse._definitions.spec_extensions import class_name
+from littlehorse._text.class_names import class_name
 from littlehorse.client import AsyncClient, RunFailed, Unreachable
 from littlehorse.config import LHConfig
 from littlehorse.durable.compiler import shortcuts

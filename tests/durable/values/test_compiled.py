@@ -16,12 +16,13 @@ from uuid import UUID
 import pytest
 from pydantic import BaseModel, Field, computed_field, create_model, field_validator, model_validator
 
+from littlehorse._values.boundaries import Boundary
 from littlehorse._values.compiled import converter_for, variable_encoder
 from littlehorse._values.converter import json_text
 from littlehorse._values.converter.type_hints import json_value, type_definition
 from littlehorse._values.passing.losses import Unstorable
 from littlehorse._values.passing.passage import RejectedResult
-from littlehorse._values.passing.sending import Boundary, Sender
+from littlehorse._values.passing.sending import Sender
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue
 from tests.durable.values.boundaries import parameter_type

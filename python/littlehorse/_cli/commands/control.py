@@ -16,10 +16,10 @@ from littlehorse._cli.errors import CliError
 from littlehorse._cli.get_kinds import correlated_event_id
 from littlehorse._cli.input.questions import agrees, can_ask
 from littlehorse._cli.input.values import parse_result, parse_wf_run_id
-from littlehorse._cli.lookup import find, if_permitted
+from littlehorse._cli.lookup import find
 from littlehorse._cli.parser import add_override, whole_number
 from littlehorse._connection.admin.admin_pb2 import CancelWfRunRequest, RescuePlan
-from littlehorse._connection.reads import UNIMPLEMENTED, ignoring
+from littlehorse._connection.reads import UNIMPLEMENTED, if_permitted, ignoring
 from littlehorse._operations import cancel as cancelling
 from littlehorse._operations import schedules
 from littlehorse._operations import stop as stopping

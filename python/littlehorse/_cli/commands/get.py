@@ -15,12 +15,11 @@ from littlehorse._cli.display.run_status import run_status
 from littlehorse._cli.display.source_listing import whole_source
 from littlehorse._cli.display.wait_reasons import current_reasons
 from littlehorse._cli.input.values import id_number, id_parts, parse_user_task_run_id, parse_wf_run_id
-from littlehorse._cli.lookup import if_permitted
 from littlehorse._cli.owners import ownership_blocks
 from littlehorse._cli.parser import whole_number
 from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._connection.inbox_calls import with_inbox
-from littlehorse._connection.reads import ABSENT_CODES, find
+from littlehorse._connection.reads import ABSENT_CODES, find, if_permitted
 from littlehorse._runs.declared.schemas import fetch_variable_schema
 from littlehorse._runs.display.spelling import is_current
 from littlehorse._runs.fallback.names import is_python

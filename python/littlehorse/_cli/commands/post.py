@@ -14,9 +14,10 @@ from littlehorse._cli.display import show
 from littlehorse._cli.display.output import CommandResult
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.values import note_ignored, parse_annotated, parse_wf_run_id
-from littlehorse._cli.lookup import find, if_permitted
+from littlehorse._cli.lookup import find
 from littlehorse._cli.parser import whole_number
 from littlehorse._connection.event_ids import SENT_BEFORE
+from littlehorse._connection.reads import if_permitted
 from littlehorse._definitions.event_types import own_event_types, reads_untyped, with_own_type
 from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse._operations.events import plan_for_key, plan_for_run

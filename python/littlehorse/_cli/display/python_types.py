@@ -6,8 +6,7 @@ import json
 from collections.abc import Collection, Mapping
 
 from littlehorse._cli.display.output import Table
-from littlehorse._values.schemas.annotations import Schema as Schema
-from littlehorse._values.schemas.annotations import annotation_text as annotation_text
+from littlehorse._values.schemas.annotations import Schema, annotation_text
 
 
 def inputs_table(inputs: Schema, masked: Collection[str], defaults: Mapping[str, str]) -> Table:

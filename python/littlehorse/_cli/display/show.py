@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse._cli.display.output import FieldList, Table
-from littlehorse._cli.display.python_types import Schema, annotation_text, inputs_table
+from littlehorse._cli.display.python_types import inputs_table
 from littlehorse._cli.input.values import time_text, value_text
 from littlehorse._definitions.spec_extensions import INPUT_SCHEMAS
 from littlehorse._definitions.spec_schemas import schemas_of
@@ -34,6 +34,7 @@ from littlehorse._runs.story.python_values import raised_in, readable
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.readers.composites import type_text
 from littlehorse._values.readers.durations import between
+from littlehorse._values.schemas.annotations import Schema, annotation_text
 from littlehorse.model import (
     CorrelatedEvent,
     Edge,

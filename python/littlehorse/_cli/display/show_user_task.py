@@ -9,7 +9,6 @@ from littlehorse._cli.input.values import time_text, value_text
 from littlehorse._connection.admin.admin_pb2 import TitleValue
 from littlehorse._runs.display.terminal import one_line
 from littlehorse._runs.display.user_task_log import entry_text
-from littlehorse._runs.display.user_task_log import owner_text as owner_text  # a released name of this module
 from littlehorse._runs.story.step_details import log_entry
 from littlehorse._text.run_ids import run_name
 from littlehorse.model import UserTaskRun, UserTaskRunStatus

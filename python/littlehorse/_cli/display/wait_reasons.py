@@ -6,7 +6,7 @@ import argparse
 
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.input.values import time_text
-from littlehorse._cli.lookup import if_permitted
+from littlehorse._connection.reads import if_permitted
 from littlehorse._runs.story import Story, describe_run, wait_reasons
 from littlehorse._runs.story.run_data import fetch_failed_steps
 from littlehorse.model import COMPLETED, RUNNING, WfRun

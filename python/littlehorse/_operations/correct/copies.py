@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from itertools import islice
 
 from littlehorse._connection.admin.admin_pb2 import VariableCorrection
+from littlehorse._connection.reads import Call
 from littlehorse._operations.correct.kept_values import arguments_with, reads
 from littlehorse._runs.story.resumable.step_context import context_of
-from littlehorse._runs.story.run_data import Call, fetch_program, find_run, list_node_runs
+from littlehorse._runs.story.run_data import fetch_program, find_run, list_node_runs
 from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     COMPLETED,

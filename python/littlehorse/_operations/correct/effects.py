@@ -6,11 +6,11 @@ import logging
 from collections.abc import Iterable
 
 from littlehorse._connection.admin.admin_pb2 import CorrectedTask, VariableCorrection, WfRunHistory
-from littlehorse._connection.reads import ABSENT_CODES, ignoring
+from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
 from littlehorse._operations.correct.copies import describe_copies
 from littlehorse._operations.correct.kept_values import kept_values
 from littlehorse._runs.fallback.names import is_branch
-from littlehorse._runs.story.run_data import THREADS_MAX, Call
+from littlehorse._runs.story.run_data import THREADS_MAX
 from littlehorse._text.run_ids import run_name
 from littlehorse.model import COMPLETED, NodeRun, NodeRunId, WfRun, WfRunId
 

@@ -7,7 +7,7 @@ from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 
-from littlehorse._connection.reads import PERMISSION_DENIED, find
+from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
 from littlehorse._definitions.spec_extensions import is_resumable
 from littlehorse._operations.migrate.names import plan_name
 from littlehorse._operations.migrate.python.plan import StepPair, pair_steps
@@ -15,7 +15,7 @@ from littlehorse._operations.migrate.python.version import Version
 from littlehorse._operations.migrate.step_matcher import StepMatcher, purpose_of
 from littlehorse._runs.fallback.names import is_python
 from littlehorse._runs.step_order import steps_of
-from littlehorse._runs.story.run_data import Call, fetch_program
+from littlehorse._runs.story.run_data import fetch_program
 from littlehorse.model import Node, NodeMigrationPlan, PutWorkflowMigrationPlanRequest, ThreadSpec, WfSpec
 
 _REFERENCE = re.compile(r'(node_name|variable_name|lhs_name): "([^"]*)"')

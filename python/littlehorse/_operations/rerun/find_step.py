@@ -6,12 +6,13 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from littlehorse._connection.reads import Call
 from littlehorse._definitions.spec_extensions import RAISE
 from littlehorse._runs.fallback.names import is_internal, node_title
 from littlehorse._runs.story.outcome import outcome_of
 from littlehorse._runs.story.program import Frame
 from littlehorse._runs.story.resumable.step_context import context_of
-from littlehorse._runs.story.run_data import Call, RunData, list_node_runs, with_programs
+from littlehorse._runs.story.run_data import RunData, list_node_runs, with_programs
 from littlehorse.model import NodeRun, NodeRunId, WfRunId
 
 _PLACE = re.compile(r"(\d{1,9}):(\d{1,9})")

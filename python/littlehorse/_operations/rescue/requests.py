@@ -10,13 +10,11 @@ import copy
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from littlehorse._connection.admin.admin_pb2 import OutdatedRun, RescueOptions, RescuePlan, SuppliedResult, WfRunHistory
-from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, find, ignoring
-from littlehorse._operations.migrate.names import plan_name as plan_name
-from littlehorse._operations.migrate.names import plan_request as plan_request
+from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, find, ignoring
 from littlehorse._operations.rerun.repeated_steps import counted_titles
 from littlehorse._runs.fallback.names import node_title
 from littlehorse._runs.story.outcome import outcome_of
-from littlehorse._runs.story.run_data import Call, find_run, list_node_runs
+from littlehorse._runs.story.run_data import find_run, list_node_runs
 from littlehorse._text.run_ids import run_id_of
 from littlehorse.model import (
     ERROR,

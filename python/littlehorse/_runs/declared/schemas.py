@@ -21,16 +21,6 @@ _VERSIONS_MAX = 1000
 """Number of versions of workflows among which the receivers of an event are sought."""
 
 
-def fetch_event_schema(call: Call, run: WfRunId, event: str) -> dict[str, Any] | None:
-    """Like `event_schema_in`, for the version of a run. Programs for release 0.4.0 may import it."""
-    return event_schema_in(fetch_version(call, run), event)
-
-
-def fetch_common_event_schema(call: Call, event: str) -> dict[str, Any] | None:
-    """Like `common_event_schema`, for the latest versions. Programs for release 0.4.0 may import it."""
-    return common_event_schema(fetch_receivers(call, event), event)
-
-
 def event_schema_in(wf_spec: WfSpec, event: str) -> dict[str, Any] | None:
     """Returns the schema by which a version reads an event, which is empty if it takes any value.
 

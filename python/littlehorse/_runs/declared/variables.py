@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from littlehorse._connection.reads import Call
 from littlehorse._definitions.spec_extensions import is_resumable
 from littlehorse._runs.fallback.names import named_variables
-from littlehorse._runs.story.run_data import Call, archived_thread
+from littlehorse._runs.story.run_data import archived_thread
 from littlehorse.model import (
     ListVariablesRequest,
     VariableDef,

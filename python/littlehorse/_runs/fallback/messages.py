@@ -20,7 +20,6 @@ from collections.abc import Iterable
 from http import HTTPStatus
 
 from littlehorse._connection.admin.run_outcome_pb2 import RunOutcome
-from littlehorse._runs.fallback.names import node_title as node_title
 from littlehorse._runs.fallback.names import with_titles, without_edges
 from littlehorse._runs.fallback.tracebacks import whole_reason_of
 from littlehorse.model import EXCEPTION, WfRun
@@ -110,11 +109,6 @@ def cause_of(text: str) -> str:
 def earlier_cause(cause: str) -> str:
     """Returns a cause as earlier releases cut it, which counted the words about parent runs."""
     return cause[:_CAUSE_LENGTH_MAX]
-
-
-def is_cause_cut(text: str) -> bool:
-    """Returns whether `cause_of` leaves out the end of an error."""
-    return cause_of(text) != _general(text)
 
 
 def own_error(text: str, words: re.Pattern[str] = _PASSED_ON) -> str:

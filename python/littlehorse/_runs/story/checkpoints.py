@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from littlehorse._connection.reads import PERMISSION_DENIED, find
+from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
 from littlehorse._runs.story.model import CheckpointLog
-from littlehorse._runs.story.run_data import Call, RunData
+from littlehorse._runs.story.run_data import RunData
 from littlehorse.model import CheckpointId
 
 CHECKPOINTS_MAX = 300

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from littlehorse._connection.reads import PERMISSION_DENIED, ignoring
+from littlehorse._connection.reads import PERMISSION_DENIED, Call, ignoring
 from littlehorse._definitions.spec_extensions import RAISE, TASK_FRAMES
 from littlehorse._runs.fallback.tracebacks import with_frames
 from littlehorse._runs.story.build import describe_run
 from littlehorse._runs.story.model import ChildRun, Problem, Step, Story, Task
 from littlehorse._runs.story.outcome import FAILED, cancellation_of, failure_path, problem_of
 from littlehorse._runs.story.program import Frame
-from littlehorse._runs.story.run_data import Call, fetch_exception_fields, fetch_failed_steps, find_run
+from littlehorse._runs.story.run_data import fetch_exception_fields, fetch_failed_steps, find_run
 from littlehorse.model import ERROR, EXCEPTION
 
 # Limit for failures that originate in child runs of child runs.

@@ -30,8 +30,15 @@ from littlehorse._connection.admin.admin_pb2 import (
     WfRunHistory,
     WfSpecSource,
 )
-from littlehorse._connection.reads import ABSENT_CODES, PERMISSION_DENIED, UNIMPLEMENTED, all_results, find, ignoring
-from littlehorse._connection.reads import Call as Call
+from littlehorse._connection.reads import (
+    ABSENT_CODES,
+    PERMISSION_DENIED,
+    UNIMPLEMENTED,
+    Call,
+    all_results,
+    find,
+    ignoring,
+)
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK, RAISE, step_queue
 from littlehorse._runs.fallback.names import is_branch
 from littlehorse._runs.story.model import CheckpointLog

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from littlehorse._connection.admin.retry_extensions_pb2 import NextAttempt
-from littlehorse._runs.story.outcome import cancellation_of as cancellation_of
+from littlehorse._runs.story.outcome import cancellation_of
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTING, RUNNING, TASK_PENDING, TaskRun, ThreadRun, WfRun
 
 

@@ -19,18 +19,10 @@ from decimal import Decimal
 from enum import Enum
 from typing import Any, Literal, get_args, get_origin
 
-from littlehorse._values.classes import validated_fields
+from littlehorse._values.classes import is_named_tuple, is_pydantic_model, is_typeddict, validated_fields
 from littlehorse._values.converter.codec_builder import SEPARATE_MEMBERS
-from littlehorse._values.converter.json_values import is_pydantic_model, is_record
-from littlehorse._values.converter.reflection import (
-    container_of,
-    field_annotations,
-    hints_of,
-    is_named_tuple,
-    is_typeddict,
-    members_of,
-    row_of,
-)
+from littlehorse._values.converter.json_values import is_record
+from littlehorse._values.converter.reflection import container_of, field_annotations, hints_of, members_of, row_of
 from littlehorse._values.passing.differences import (
     MEMBER,
     MISSING,

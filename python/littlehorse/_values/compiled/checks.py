@@ -32,10 +32,9 @@ from types import MemberDescriptorType
 from typing import Any, Literal, get_args, get_origin
 from uuid import UUID
 
-from littlehorse._values.classes import record_fields
+from littlehorse._values.classes import is_pydantic_model, record_fields
 from littlehorse._values.compiled.source import Source
 from littlehorse._values.compiled.unset_fields import items_note, record_note
-from littlehorse._values.converter.json_values import is_pydantic_model
 from littlehorse._values.converter.reflection import container_of, field_annotations, unwrapped
 from littlehorse._values.notes.constants import may_have_constants
 from littlehorse._values.notes.messages import ComputedFields

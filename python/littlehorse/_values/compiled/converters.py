@@ -14,12 +14,13 @@ from inspect import Signature
 from types import GenericAlias, NoneType
 from typing import Any
 
+from littlehorse._values.boundaries import ARGUMENT_RULES, CLIENT_RULES, RESULT_RULES, Boundary
+from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.compiled.readers import Reader, prepare_reader
 from littlehorse._values.compiled.writers import WriteMode, Writer, compile_writer
 from littlehorse._values.converter import TypeCodec, ValueMismatch
 from littlehorse._values.converter.codec import keeps_integers
 from littlehorse._values.converter.codec_builder import ANYTHING
-from littlehorse._values.converter.json_values import is_pydantic_model
 from littlehorse._values.converter.type_hints import unreadable_value, value_reader, value_writer
 from littlehorse._values.notes.annotations import codecs_in, declared_type, full_codec_for, has_aliases, is_passable
 from littlehorse._values.notes.format import Kind, notes_of, with_notes
@@ -28,16 +29,7 @@ from littlehorse._values.notes.restoring import Rules
 from littlehorse._values.passing.external_times import send_with_zones
 from littlehorse._values.passing.losses import Unstorable
 from littlehorse._values.passing.passage import RejectedResult, is_checked
-from littlehorse._values.passing.sending import (
-    ARGUMENT_RULES,
-    CLIENT_RULES,
-    RESULT_RULES,
-    Boundary,
-    Sender,
-    has_timestamps,
-    read_noted,
-    send_to_other_program,
-)
+from littlehorse._values.passing.sending import Sender, has_timestamps, read_noted, send_to_other_program
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 
 _ANNOTATIONS_MAX = 4096

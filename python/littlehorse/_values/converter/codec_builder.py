@@ -15,6 +15,9 @@ from typing import Any, TypeVar, get_args, get_origin
 from littlehorse._values.classes import (
     Field,
     aliases_in,
+    is_named_tuple,
+    is_pydantic_model,
+    is_typeddict,
     is_validated,
     record_fields,
     required_keys,
@@ -34,7 +37,6 @@ from littlehorse._values.converter.codec import (
     enum_codec,
 )
 from littlehorse._values.converter.containers import DictCodec, ListCodec, TupleCodec
-from littlehorse._values.converter.json_values import is_pydantic_model
 from littlehorse._values.converter.records import (
     ObjectCodec,
     PydanticCodec,
@@ -47,8 +49,6 @@ from littlehorse._values.converter.reflection import (
     container_of,
     field_annotations,
     hints_of,
-    is_named_tuple,
-    is_typeddict,
     is_union,
     row_of,
     unwrapped,

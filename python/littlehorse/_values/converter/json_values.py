@@ -17,8 +17,7 @@ from uuid import UUID
 
 from google.protobuf.json_format import MessageToDict
 
-from littlehorse._values.classes import is_pydantic_model as is_pydantic_model
-from littlehorse._values.classes import record_fields
+from littlehorse._values.classes import is_pydantic_model, record_fields
 from littlehorse.model.object_id_pb2 import WfRunId
 
 _DIGITS_AS_ZEROS = bytes.maketrans(b"123456789", b"0" * 9)

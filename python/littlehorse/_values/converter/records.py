@@ -10,7 +10,7 @@ from abc import abstractmethod
 from collections.abc import Callable
 from typing import Any
 
-from littlehorse._values.classes import record_fields
+from littlehorse._values.classes import is_typeddict, record_fields
 from littlehorse._values.converter.codec import (
     ChoiceCodec,
     TypeCodec,
@@ -18,7 +18,6 @@ from littlehorse._values.converter.codec import (
     ValueMismatch,
     item_from_json,
 )
-from littlehorse._values.converter.reflection import is_typeddict
 from littlehorse.lh_struct import deserialize_struct, get_struct_def_name
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import StructDefId

@@ -9,11 +9,8 @@ import typing
 from collections import abc
 from typing import Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
 
-from littlehorse._values.classes import is_named_tuple as is_named_tuple
-from littlehorse._values.classes import is_typeddict as is_typeddict
-from littlehorse._values.classes import record_fields
+from littlehorse._values.classes import is_pydantic_model, record_fields
 from littlehorse._values.converter.codec import UnsupportedAnnotation
-from littlehorse._values.converter.json_values import is_pydantic_model
 from littlehorse._values.libraries import FAKE_DATES_MODULE
 from littlehorse.utils import unwrap_annotation
 

@@ -13,8 +13,9 @@ from functools import lru_cache, partial
 from types import NoneType
 from typing import Any
 
+from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.converter import TypeCodec, UnsupportedAnnotation, ValueMismatch, codec_for, json_text
-from littlehorse._values.converter.json_values import TEXT_WRITERS, UnsupportedJson, is_pydantic_model
+from littlehorse._values.converter.json_values import TEXT_WRITERS, UnsupportedJson
 from littlehorse._values.converter.unions import WRAPPER, UnionCodec
 from littlehorse.exceptions import SerdeException
 from littlehorse.lh_struct import is_lh_struct

@@ -32,23 +32,17 @@ from littlehorse._values.classes import (
     is_attrs_class,
     is_base_model,
     is_declarative_class,
+    is_named_tuple,
+    is_pydantic_model,
     is_root_model,
+    is_typeddict,
     validated_fields,
 )
 from littlehorse._values.converter.codec import TypeCodec, UnsupportedAnnotation, ValueMismatch
 from littlehorse._values.converter.codec_builder import ANYTHING, CodecBuilder, substitute, type_arguments_of
 from littlehorse._values.converter.containers import DictCodec
-from littlehorse._values.converter.json_values import is_pydantic_model
 from littlehorse._values.converter.records import ObjectCodec, PydanticCodec, RecordCodec, StructCodec, invalid_fields
-from littlehorse._values.converter.reflection import (
-    Container,
-    hints_of,
-    is_alias,
-    is_named_tuple,
-    is_typeddict,
-    unqualified,
-    unwrapped,
-)
+from littlehorse._values.converter.reflection import Container, hints_of, is_alias, unqualified, unwrapped
 from littlehorse._values.converter.unions import UnionCodec
 from littlehorse._values.notes import records
 from littlehorse._values.notes.classes import class_encoding

@@ -12,8 +12,7 @@ from enum import Enum
 from typing import Any
 
 from littlehorse._text.class_names import class_name, is_frozen, loaded_class
-from littlehorse._values.classes import origin_of
-from littlehorse._values.converter.reflection import is_named_tuple
+from littlehorse._values.classes import is_named_tuple, origin_of
 from littlehorse._values.notes.lazy_imports import import_class
 from littlehorse._values.notes.records import is_record_class
 from littlehorse._values.notes.stand_ins import can_rebuild

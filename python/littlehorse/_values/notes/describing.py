@@ -34,14 +34,14 @@ from littlehorse._text.class_names import class_name
 from littlehorse._values.classes import (
     attributes_of,
     declared_fields,
+    is_named_tuple,
+    is_pydantic_model,
     is_row_class,
     is_validated,
     origin_of,
 )
 from littlehorse._values.converter import TypeCodec, UnsupportedAnnotation
 from littlehorse._values.converter.codec_builder import ANYTHING
-from littlehorse._values.converter.json_values import is_pydantic_model
-from littlehorse._values.converter.reflection import is_named_tuple
 from littlehorse._values.notes import records, stand_ins
 from littlehorse._values.notes.annotations import EncodingCodec, full_codec_for
 from littlehorse._values.notes.classes import name_of_class

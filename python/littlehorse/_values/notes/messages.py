@@ -14,9 +14,10 @@ from typing import Any
 from littlehorse._values.classes import (
     declared_fields,
     has_declared_fields,
+    is_pydantic_model,
     is_root_model,
 )
-from littlehorse._values.converter.json_values import base64_text, dump_json, is_pydantic_model, to_json_value
+from littlehorse._values.converter.json_values import base64_text, dump_json, to_json_value
 from littlehorse._values.notes import records
 from littlehorse._values.notes.derived import derived_encoding, known_derived_encoding
 from littlehorse._values.notes.files import Base64Text, fields_with_files

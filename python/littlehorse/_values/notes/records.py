@@ -22,12 +22,12 @@ from littlehorse._values.classes import (
     has_declared_fields,
     is_declarative_class,
     is_installed,
+    is_pydantic_model,
     is_root_model,
     is_row_class,
     is_validated,
 )
 from littlehorse._values.converter import ValueMismatch
-from littlehorse._values.converter.json_values import is_pydantic_model
 from littlehorse._values.libraries import ORM
 from littlehorse._values.notes.format import NOT_FINITE
 from littlehorse._values.registry import encoding_of

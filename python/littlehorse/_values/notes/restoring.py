@@ -28,6 +28,8 @@ from littlehorse._values.classes import (
     attributes_of,
     declared_fields,
     has_declared_fields,
+    is_named_tuple,
+    is_pydantic_model,
     is_root_model,
     is_row_class,
     origin_of,
@@ -35,8 +37,6 @@ from littlehorse._values.classes import (
 )
 from littlehorse._values.converter import TypeCodec, ValueMismatch
 from littlehorse._values.converter.codec_builder import ANYTHING
-from littlehorse._values.converter.json_values import is_pydantic_model
-from littlehorse._values.converter.reflection import is_named_tuple
 from littlehorse._values.notes import records, stand_ins
 from littlehorse._values.notes.classes import find_class, name_of_class
 from littlehorse._values.notes.constants import names_of_constant, resolve_constant

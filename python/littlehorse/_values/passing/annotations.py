@@ -13,19 +13,17 @@ from datetime import datetime
 from enum import Enum
 from typing import Any, get_args, get_origin
 
-from littlehorse._values.classes import is_root_model, record_fields, validated_fields
-from littlehorse._values.converter import UnsupportedAnnotation, codec_for
-from littlehorse._values.converter.json_values import TEXT_WRITERS, is_pydantic_model
-from littlehorse._values.converter.reflection import (
-    container_of,
-    hints_of,
-    is_alias,
+from littlehorse._values.classes import (
     is_named_tuple,
+    is_pydantic_model,
+    is_root_model,
     is_typeddict,
-    is_union,
-    row_of,
-    unqualified,
+    record_fields,
+    validated_fields,
 )
+from littlehorse._values.converter import UnsupportedAnnotation, codec_for
+from littlehorse._values.converter.json_values import TEXT_WRITERS
+from littlehorse._values.converter.reflection import container_of, hints_of, is_alias, is_union, row_of, unqualified
 from littlehorse._values.notes.annotations import AnyArgument
 from littlehorse._values.passing.conditions import storable_bounds
 from littlehorse._values.passing.types import (

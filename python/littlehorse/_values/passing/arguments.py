@@ -11,12 +11,12 @@ from functools import partial
 from inspect import Signature
 from typing import Any
 
+from littlehorse._values.classes import is_typeddict
 from littlehorse._values.converter import TypeCodec, UnsupportedAnnotation, ValueMismatch, codec_for
 from littlehorse._values.converter.codec import FloatCodec, JsonCodec
 from littlehorse._values.converter.containers import DictCodec, ListCodec, TupleCodec
 from littlehorse._values.converter.json_values import is_record
 from littlehorse._values.converter.records import RecordCodec
-from littlehorse._values.converter.reflection import is_typeddict
 from littlehorse._values.converter.unions import UnionCodec
 from littlehorse._values.notes.annotations import full_codec_for
 from littlehorse.model.common_enums_pb2 import VariableType

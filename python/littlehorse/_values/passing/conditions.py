@@ -17,18 +17,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from inspect import Parameter
 from typing import Any, get_args, get_origin
 
-from littlehorse._values.classes import NO_DEFAULT, record_fields
+from littlehorse._values.classes import NO_DEFAULT, is_named_tuple, is_typeddict, record_fields
 from littlehorse._values.converter import UnsupportedAnnotation, ValueMismatch
-from littlehorse._values.converter.reflection import (
-    container_of,
-    hints_of,
-    is_alias,
-    is_named_tuple,
-    is_typeddict,
-    is_union,
-    unqualified,
-    unwrapped,
-)
+from littlehorse._values.converter.reflection import container_of, hints_of, is_alias, is_union, unqualified, unwrapped
 
 Check = Callable[[Any], None]
 

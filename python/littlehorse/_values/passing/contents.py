@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from littlehorse._text.keys import Key, id_of_key, optional_key_text
+from littlehorse._values.boundaries import ARGUMENT_RULES
 from littlehorse._values.converter import UnsupportedAnnotation
 from littlehorse._values.converter.type_hints import json_value
 from littlehorse._values.notes.annotations import full_codec_for
@@ -20,7 +21,7 @@ from littlehorse._values.notes.messages import data_of_message
 from littlehorse._values.notes.parts import Part
 from littlehorse._values.notes.restoring import Rules, restore
 from littlehorse._values.passing.annotations import class_of, known_fields, type_of
-from littlehorse._values.passing.sending import ARGUMENT_RULES, send_content
+from littlehorse._values.passing.sending import send_content
 from littlehorse._values.passing.types import ANY, NUMBERS, Kind, Type
 from littlehorse._values.registry.encodings import add_state_encoding
 from littlehorse.exceptions import SerdeException

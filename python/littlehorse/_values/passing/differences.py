@@ -10,8 +10,7 @@ from datetime import datetime, time
 from decimal import Decimal
 from typing import Any, NamedTuple
 
-from littlehorse._values.classes import origin_of, record_fields
-from littlehorse._values.converter.json_values import is_pydantic_model
+from littlehorse._values.classes import is_pydantic_model, origin_of, record_fields
 from littlehorse.lh_struct import is_lh_struct
 
 SEQUENCES = (list, tuple, deque)

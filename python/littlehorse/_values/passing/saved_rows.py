@@ -34,8 +34,7 @@ from littlehorse._values.notes.format import Kind, compact, encode_notes, notes_
 from littlehorse._values.notes.messages import Unpassable, json_data
 from littlehorse._values.notes.parts import Part
 from littlehorse._values.notes.restoring import Rules, restore
-from littlehorse._values.registry.hooks import Keys, RowRecorder, Updates, orm
-from littlehorse._values.registry.hooks import SentChanges as SentChanges
+from littlehorse._values.registry.hooks import Keys, RowRecorder, SentChanges, Updates, orm
 from littlehorse.logs import Log
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue

@@ -15,16 +15,7 @@ from inspect import Signature
 from typing import Any
 
 from littlehorse._values.boundaries import (
-    ARGUMENT_RULES as ARGUMENT_RULES,
-)
-from littlehorse._values.boundaries import (
-    CLIENT_RULES as CLIENT_RULES,
-)
-from littlehorse._values.boundaries import (
-    RESULT_RULES as RESULT_RULES,
-)
-from littlehorse._values.boundaries import (
-    Boundary as Boundary,
+    Boundary,
 )
 from littlehorse._values.converter import TypeCodec
 from littlehorse._values.converter.codec_builder import ANYTHING

@@ -15,10 +15,9 @@ from collections.abc import Iterator
 from enum import Enum
 from typing import Any, get_args, get_origin
 
-from littlehorse._values.classes import validated_fields
+from littlehorse._values.classes import is_pydantic_model, validated_fields
 from littlehorse._values.converter import UnsupportedAnnotation
 from littlehorse._values.converter.codec_builder import SEPARATE_MEMBERS
-from littlehorse._values.converter.json_values import is_pydantic_model
 from littlehorse._values.converter.reflection import field_annotations, members_of
 
 

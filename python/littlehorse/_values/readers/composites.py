@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from littlehorse._text.json_numbers import WrittenFloat, write_json
 from littlehorse._text.typed_text import quoted
-from littlehorse._values.readers.json_text import WrittenFloat, write_json
 from littlehorse.model import (
     Array,
     InlineStruct,

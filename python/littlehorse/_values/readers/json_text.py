@@ -6,8 +6,6 @@ import json
 from collections import Counter
 from typing import Any
 
-from littlehorse._text.json_numbers import WrittenFloat as WrittenFloat
-from littlehorse._text.json_numbers import write_json as write_json
 from littlehorse._text.json_numbers import written_float
 from littlehorse._text.typed_text import trimmed
 

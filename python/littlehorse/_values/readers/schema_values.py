@@ -17,11 +17,12 @@ from contextlib import suppress
 from typing import Any
 
 from littlehorse._text.definition_names import folded_name
+from littlehorse._text.json_numbers import WrittenFloat, write_json
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_schema import ALIASES, NOT_FINITE_DECIMALS, UNCHECKED, WRAPPED, Schema
 from littlehorse._values.converter.json_values import require_supported
 from littlehorse._values.converter.unions import WRAPPER
-from littlehorse._values.readers.json_text import WrittenFloat, read_json, write_json
+from littlehorse._values.readers.json_text import read_json
 from littlehorse.model import VariableType, VariableValue
 
 _JSON_TYPES = {type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string"}

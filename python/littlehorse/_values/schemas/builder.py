@@ -36,7 +36,10 @@ from littlehorse._values.classes import (
     is_attrs_class,
     is_base_model,
     is_declarative_class,
+    is_named_tuple,
+    is_pydantic_model,
     is_root_model,
+    is_typeddict,
     is_validated,
     reads_bytes_as_text,
     record_fields,
@@ -61,15 +64,12 @@ from littlehorse._values.converter.json_schema import (
     key_schema,
     text_schema,
 )
-from littlehorse._values.converter.json_values import is_pydantic_model
 from littlehorse._values.converter.reflection import (
     Container,
     container_of,
     field_annotations,
     hints_of,
     is_alias,
-    is_named_tuple,
-    is_typeddict,
     is_union,
     row_of,
     unqualified,

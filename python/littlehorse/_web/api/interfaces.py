@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 import time
 from collections.abc import Awaitable, Callable
@@ -11,19 +10,16 @@ from decimal import Decimal
 from functools import cached_property, partial
 from typing import Any, TypeVar
 
-from littlehorse._connection.admin.admin_pb2 import WfSpecSource
 from littlehorse._definitions.event_types import EventTypes, own_event_types, with_own_type
 from littlehorse._definitions.searchable_fields import searchable_fields
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._runs.search.declared import DeclaredValue, declared_values, primitive_type_of
 from littlehorse._runs.search.kinds import ORDERED, Kind
+from littlehorse._text.json_numbers import WrittenFloat, write_json
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_schema import ALIASES, Schema, or_null
 from littlehorse._values.notes.senders import SenderKind
-from littlehorse._values.readers.json_text import WrittenFloat, write_json
 from littlehorse._values.readers.schema_values import allows_null, screened
-from littlehorse._values.readers.schema_values import is_wrapper as is_wrapper
-from littlehorse._values.readers.schema_values import unwrapped as unwrapped
 from littlehorse._web.api.connection import CallerConnection, Metadata
 from littlehorse._web.api.responses import mismatches_in
 from littlehorse.client.catalog.catalog import Catalog
@@ -54,12 +50,6 @@ _NAIVE_TIME = re.compile("[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{5,18}")
 _NOTES = ("default", "description")
 
 R = TypeVar("R")
-
-
-def signature_in(source: WfSpecSource) -> dict[str, Any]:
-    """Returns the signature that an earlier release has stored, if any. Released programs may import this."""
-    signature: dict[str, Any] = json.loads(source.signature or "{}")
-    return signature
 
 
 class WorkflowInterface:

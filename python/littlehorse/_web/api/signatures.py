@@ -8,8 +8,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from starlette.responses import Response
 
 from littlehorse._text.csv_table import BYTE_ORDER_MARK, csv_rows
+from littlehorse._text.json_numbers import write_json
 from littlehorse._values.converter.json_schema import Schema, or_null, text_schema
-from littlehorse._values.readers.json_text import write_json
 from littlehorse._web.api import response_schemas as schemas
 from littlehorse._web.api.operation import Call, Operation
 from littlehorse._web.api.responses import JSON, Problem

@@ -9,7 +9,6 @@ import grpc
 
 from littlehorse._connection.reads import PERMISSION_DENIED, if_permitted
 from littlehorse._runs.fallback.titles import text_in_title
-from littlehorse._runs.fallback.titles import title_variables as title_variables  # a released name of this module
 from littlehorse._runs.story import RunData, Story, WaitReason, describe_run, fetch_current_steps, wait_reasons
 from littlehorse._runs.story.outcome import RootFailure, root_failure
 from littlehorse._runs.story.run_data import add_workers, fetch_failed_steps

@@ -26,7 +26,7 @@ from littlehorse._runs.titles import has_title, title_in, title_of
 from littlehorse._text.run_ids import run_name
 from littlehorse._web.dashboard.columns import cells_of, is_left_out, summary_cells
 from littlehorse._web.dashboard.gaps import note_unexamined
-from littlehorse._web.dashboard.json_view import LIST_TEXT_MAX, to_json_value
+from littlehorse._web.dashboard.json_view import LIST_TEXT_MAX
 from littlehorse._web.dashboard.response import RequestError
 from littlehorse._web.dashboard.rows import fetch_waits, row_of
 from littlehorse._web.dashboard.server_client import ServerClient
@@ -241,12 +241,6 @@ def first_day_ms(days: int) -> int:
     """Returns the start (UTC) of the first of the last days, including today. 0 days = the epoch."""
     today = time.time_ns() // 1_000_000 // DAY_MS
     return (today - days + 1) * DAY_MS if days else 0
-
-
-def values_of(row: WfRunRow, names: Sequence[str]) -> dict[str, Any]:
-    """Returns the values of these variables of the first thread, by name, as far as they exist."""
-    values = {variable.id.name: variable.value for variable in row.variables if variable.id.thread_run_number == 0}
-    return {name: to_json_value(values[name], LIST_TEXT_MAX) for name in names if name in values}
 
 
 def run_data_of(row: WfRunRow) -> RunData:

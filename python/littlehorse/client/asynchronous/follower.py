@@ -13,6 +13,7 @@ from itertools import groupby
 from operator import attrgetter
 
 from littlehorse._connection.admin.admin_pb2 import FollowWfRunRequest, TaskProgress
+from littlehorse._connection.polling import POLL_SECONDS_MAX
 from littlehorse._connection.reads import NOT_FOUND, UNIMPLEMENTED
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.errors import ignoring_status
@@ -28,7 +29,7 @@ from littlehorse.client.following import (
     in_order,
     next_channel,
 )
-from littlehorse.client.waiting import ENDS, POLL_SECONDS_MAX, Wait
+from littlehorse.client.waiting import ENDS, Wait
 from littlehorse.model import ListNodeRunsRequest, NodeRun, WfRun, WfRunId
 
 

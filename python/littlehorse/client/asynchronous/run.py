@@ -14,7 +14,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     ExceptionDetails,
     SetVariableRequest,
 )
-from littlehorse._connection.polling import delay_after
+from littlehorse._connection.polling import POLL_SECONDS_MAX, delay_after
 from littlehorse._definitions.spec_extensions import MIGRATION_SECONDS, REPLY_PREFIX, REQUEST_PREFIX, is_resumable
 from littlehorse._operations import correct, rerun, stop
 from littlehorse._operations.correct.effects import report_correction, report_rerun
@@ -69,7 +69,6 @@ from littlehorse.client.waiting import (
     AWAIT_SECONDS_MIN,
     ENDS,
     LIST_SECONDS_MIN,
-    POLL_SECONDS_MAX,
     Status,
     Wait,
     annotation_and_timeout,

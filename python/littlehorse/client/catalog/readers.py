@@ -16,10 +16,10 @@ from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any, NamedTuple
 
+from littlehorse._text.json_numbers import WrittenFloat
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_schema import ALIASES, PATTERNS, Schema
 from littlehorse._values.converter.json_values import duration_of, duration_text
-from littlehorse._values.readers.json_text import WrittenFloat
 
 Reader = Callable[[Any], Any]
 """Returns the stored form of JSON data. Raises ValueMismatch."""

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from littlehorse._text.digits import read_with_digits
+from littlehorse._text.json_numbers import write_json
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_schema import INTEGER, Schema, key_schema, or_null, record_schema, text_schema
@@ -19,7 +20,7 @@ from littlehorse._values.converter.json_values import require_supported
 from littlehorse._values.notes.format import notes_of
 from littlehorse._values.notes.messages import JsonWriter
 from littlehorse._values.readers.composites import typed_value
-from littlehorse._values.readers.json_text import read_json, write_json
+from littlehorse._values.readers.json_text import read_json
 from littlehorse._values.readers.timestamps import WrittenTime, parse_datetime
 from littlehorse._values.readers.variables import read_value
 from littlehorse.client.errors import InvalidRequest

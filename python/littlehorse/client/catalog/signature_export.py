@@ -20,8 +20,9 @@ from littlehorse._connection.reads import Call
 from littlehorse._runs.form_json import finite, reported_field
 from littlehorse._runs.signatures import Difference, Signature, kind_name, precedes
 from littlehorse._text.csv_table import Cell, csv_rows
+from littlehorse._text.json_numbers import write_json
 from littlehorse._text.run_ids import run_name
-from littlehorse._values.readers.json_text import read_json, write_json
+from littlehorse._values.readers.json_text import read_json
 from littlehorse._values.readers.timestamps import from_milliseconds
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.schemas import to_exact_json

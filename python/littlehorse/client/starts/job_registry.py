@@ -15,9 +15,8 @@ from typing import NamedTuple
 import grpc
 
 from littlehorse._connection import redirection
-from littlehorse._connection.reads import ABSENT_CODES, find
+from littlehorse._connection.reads import ABSENT_CODES, Call, find
 from littlehorse._connection.start_fields import with_result_schema
-from littlehorse._runs.story.run_data import Call
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse.client.starts.job_call import JobCall
 from littlehorse.client.text_files import warn_of_new_files, warn_of_text_files

@@ -16,6 +16,7 @@ from itertools import groupby
 from operator import attrgetter
 
 from littlehorse._connection.admin.admin_pb2 import FollowWfRunRequest, TaskProgress
+from littlehorse._connection.polling import POLL_SECONDS_MAX
 from littlehorse._connection.reads import NOT_FOUND, UNIMPLEMENTED
 from littlehorse.client.connection import CALL_SECONDS, Connection
 from littlehorse.client.errors import ignoring_status
@@ -31,7 +32,7 @@ from littlehorse.client.following import (
     in_order,
     next_channel,
 )
-from littlehorse.client.waiting import ENDS, POLL_SECONDS_MAX, Wait
+from littlehorse.client.waiting import ENDS, Wait
 from littlehorse.model import ListNodeRunsRequest, NodeRun, WfRun, WfRunId
 
 

@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 
 from littlehorse._connection.admin.admin_pb2 import AwaitWfRunRequest
 from littlehorse._connection.admin.run_start_pb2 import RunAndAwaitWfRequest
+from littlehorse._connection.polling import POLL_SECONDS_MAX
 from littlehorse._connection.reads import UNIMPLEMENTED
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._runs.fallback.names import named_task
@@ -27,7 +28,6 @@ from littlehorse.client.errors import ClientError, NotAllowed, NotFound, ignorin
 from littlehorse.client.foreign_results import may_be_foreign, read_foreign
 from littlehorse.client.other_versions import may_have_other_names, rename_result, task_of_job
 from littlehorse.client.values import read
-from littlehorse.client.waiting import POLL_SECONDS_MAX
 from littlehorse.durable.deploying.job_workflow import encodes_files
 from littlehorse.model import RunWfRequest, TaskDefId, VariableValue, WfRun, WfRunId
 

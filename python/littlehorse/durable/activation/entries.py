@@ -43,7 +43,7 @@ from types import CodeType, FunctionType, MappingProxyType, ModuleType
 from typing import Any, NamedTuple, cast
 
 from littlehorse._connection.debugger import is_debugged
-from littlehorse._definitions.spec_extensions import FROZEN_MODULE
+from littlehorse._text.class_names import FROZEN_MODULE
 from littlehorse._values.errors import stand_in_class
 from littlehorse._values.libraries import LATER_EXCEPTIONS
 from littlehorse._values.notes.constants import VersionConstants

@@ -30,8 +30,8 @@ from typing import Any
 
 from google.protobuf.json_format import ParseDict
 
-from littlehorse._definitions.spec_extensions import EXCEPTION_DATA, class_name
-from littlehorse._text.class_names import loaded_class
+from littlehorse._definitions.spec_extensions import EXCEPTION_DATA
+from littlehorse._text.class_names import class_name, loaded_class
 from littlehorse._values.classes import (
     former_names,
     is_installed,

@@ -22,9 +22,9 @@ from littlehorse._values.notes.constants import VersionConstants, version_source
 from littlehorse._values.passing.annotations import plain_annotation
 from littlehorse._values.passing.conditions import require_conditions
 from littlehorse._values.passing.contents import NotedContent, read_data
-from littlehorse._values.passing.saved_rows import SentChanges
 from littlehorse._values.readers.form_files import with_files
 from littlehorse._values.readers.schema_values import screened
+from littlehorse._values.registry.hooks import SentChanges
 from littlehorse._values.schemas import schema_of
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker

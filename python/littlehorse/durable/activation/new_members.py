@@ -11,7 +11,7 @@ import json
 import sys
 from typing import Any
 
-from littlehorse._definitions.spec_extensions import stable_module_name
+from littlehorse._text.class_names import stable_module_name
 from littlehorse._values.converter.json_schema import UNCHECKED
 from littlehorse._values.schemas import schema_of
 from littlehorse.durable.activation.worker_supplied import MissingVariable

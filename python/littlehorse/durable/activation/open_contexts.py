@@ -23,7 +23,7 @@ import uuid
 from types import BuiltinMethodType, MethodType
 
 from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest
-from littlehorse._definitions.spec_extensions import class_name
+from littlehorse._text.class_names import class_name
 from littlehorse._values.classes import is_installed
 from littlehorse._values.libraries import PORTABLE_CONTEXTS
 from littlehorse._values.registry.encodings import encoding_of

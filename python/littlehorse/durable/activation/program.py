@@ -24,7 +24,7 @@ from contextvars import ContextVar
 from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Any
 
-from littlehorse._definitions.spec_extensions import class_name
+from littlehorse._text.class_names import class_name
 from littlehorse._values.classes import is_row_class
 from littlehorse._values.passing.differences import differences
 from littlehorse._values.registry.contexts import load_context_variables

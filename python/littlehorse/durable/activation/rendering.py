@@ -16,9 +16,16 @@ import sys
 from types import FunctionType, ModuleType
 from typing import Any
 
-from littlehorse._definitions.spec_extensions import FROZEN_MODULE
-from littlehorse._values.classes import config_of, declared_fields, is_installed, is_record_type, is_root_model
-from littlehorse._values.converter.json_values import is_pydantic_model, to_json_step
+from littlehorse._text.class_names import FROZEN_MODULE
+from littlehorse._values.classes import (
+    config_of,
+    declared_fields,
+    is_installed,
+    is_pydantic_model,
+    is_record_type,
+    is_root_model,
+)
+from littlehorse._values.converter.json_values import to_json_step
 from littlehorse._values.converter.type_hints import json_value
 from littlehorse._values.notes.messages import passed_encoding
 from littlehorse._values.notes.records import fields_of, is_record_class

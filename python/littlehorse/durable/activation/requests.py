@@ -20,8 +20,9 @@ from littlehorse._values.converter.type_hints import json_value
 from littlehorse._values.notes.format import Kind, encode_notes, with_notes
 from littlehorse._values.passing.booleans import written_with_numbers
 from littlehorse._values.passing.contents import form_name, recipient
-from littlehorse._values.passing.saved_rows import SentChanges, SentRows, write_for_other_run
+from littlehorse._values.passing.saved_rows import SentRows, write_for_other_run
 from littlehorse._values.passing.sending import send_from_workflow
+from littlehorse._values.registry.hooks import SentChanges
 from littlehorse._values.schemas.own_classes import sent_by_workflow
 from littlehorse.durable.activation.arguments.bound_calls import inputs_by_rules
 from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS, converting, raise_conversion_fault

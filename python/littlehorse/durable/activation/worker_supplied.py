@@ -41,9 +41,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple, cast
 
-from littlehorse._definitions.spec_extensions import FROZEN_MODULE, stable_module_name
+from littlehorse._text.class_names import FROZEN_MODULE, stable_module_name
 from littlehorse._text.stored_modules import present_module
-from littlehorse._values.converter.json_values import is_pydantic_model
+from littlehorse._values.classes import is_pydantic_model
 from littlehorse.durable.format.bundle import LIBRARY_FILE, WORKER_SUPPLIED_PARAMETERS, Bundle
 from littlehorse.durable.format.units import StoredUnit, unit_entry
 from littlehorse.durable.machine.scope import Fault, scope

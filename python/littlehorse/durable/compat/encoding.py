@@ -18,9 +18,10 @@ from typing import Any, Protocol
 from zoneinfo import ZoneInfo
 
 from littlehorse._definitions.spec_extensions import TYPE_TAG
+from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.compat.losses import lost_in_text, not_json
 from littlehorse._values.converter import UnsupportedAnnotation, codec_for
-from littlehorse._values.converter.json_values import is_pydantic_model, to_json_value
+from littlehorse._values.converter.json_values import to_json_value
 from littlehorse._values.passing.annotations import (
     TEXT_CLASSES,
     annotation_of,

@@ -37,8 +37,8 @@ from decimal import Decimal
 
 from littlehorse._connection.admin.admin_pb2 import WfSpecSource
 from littlehorse._definitions.calls import PLAIN_CALLS, binding_variable
-from littlehorse._definitions.spec_extensions import class_name, other_class_names
 from littlehorse._definitions.spec_schemas import set_schemas
+from littlehorse._text.class_names import class_name, other_class_names
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse._values.passing.annotations import has_plain_type
 from littlehorse._values.passing.conditions import has_own_code

@@ -9,11 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from littlehorse._connection.reads import PERMISSION_DENIED, find
+from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
 from littlehorse._definitions.event_types import EventTypes, event_types, own_event_types
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._definitions.workflow_source import shown_path
-from littlehorse._runs.story.run_data import Call
 from littlehorse._runs.versions import Version
 from littlehorse.durable.deploying.stored_code import has_source
 from littlehorse.model import (

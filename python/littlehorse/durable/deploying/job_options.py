@@ -16,8 +16,8 @@ import grpc
 from littlehorse._connection.admin.admin_pb2 import ListLimitsRequest
 from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.admin.owners import taken_text
+from littlehorse._connection.reads import Call
 from littlehorse._definitions.limit_numbers import have_same_rules, set_subjects, subjects_of
-from littlehorse._runs.story.run_data import Call
 from littlehorse.config import LHConfig
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.deploying import CALL_SECONDS

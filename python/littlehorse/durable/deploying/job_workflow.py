@@ -26,7 +26,7 @@ from typing import NamedTuple
 
 import grpc
 
-from littlehorse._connection.reads import NOT_FOUND, PERMISSION_DENIED, ignoring
+from littlehorse._connection.reads import NOT_FOUND, PERMISSION_DENIED, Call, ignoring
 from littlehorse._definitions.calls import (
     BINDING_INPUT,
     PLAIN_CALLS,
@@ -43,7 +43,6 @@ from littlehorse._definitions.spec_schemas import task_of_jobs
 from littlehorse._definitions.workflow_release import set_release
 from littlehorse._runs.fallback.names import named_task
 from littlehorse._runs.fallback.refusals import refusal_reason
-from littlehorse._runs.story.run_data import Call
 from littlehorse.durable.options import DEFAULT_BACKOFF, OPTION_MAX, Backoff, TaskOptions, check_attempts
 from littlehorse.durable.values.assignments import argument_binding, literal
 from littlehorse.model import (

@@ -15,11 +15,12 @@ import grpc
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
 from littlehorse._definitions.event_types import EVENT_TYPES, EventTypes
 from littlehorse._definitions.retention import set_failed_retention
-from littlehorse._definitions.spec_extensions import activation_header, class_name, is_resumable, needs_worker
+from littlehorse._definitions.spec_extensions import activation_header, is_resumable, needs_worker
 from littlehorse._definitions.spec_schemas import COMPILER_KEY, schemas_of, set_schemas
 from littlehorse._definitions.workflow_release import set_release
 from littlehorse._definitions.workflow_source import shown_path
 from littlehorse._runs.fallback.refusals import refusal_reason
+from littlehorse._text.class_names import class_name
 from littlehorse._values.converter.json_schema import FORMAT_BOUNDS, Schema
 from littlehorse._values.raised.writer import attributes_of
 from littlehorse._values.schemas.files import without_files

@@ -10,8 +10,8 @@ from littlehorse._connection.admin.client import calls_on, rpc_on
 from littlehorse._connection.admin.key_proofs import key_proofs
 from littlehorse._connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
 from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, ignoring
-from littlehorse._definitions.spec_extensions import stable_module_name
 from littlehorse._definitions.spec_schemas import REFUSES_LOSSES
+from littlehorse._text.class_names import stable_module_name
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse._values.schemas.comparison import Kind, differences
 from littlehorse._values.schemas.files import has_files, without_files

@@ -7,7 +7,7 @@ import logging
 import sys
 from typing import Any, NoReturn
 
-from littlehorse._definitions.spec_extensions import class_name
+from littlehorse._text.class_names import class_name
 from littlehorse._values.libraries import PROCESS_BOUND_CONTEXTS, THREAD_BOUND_CONTEXTS
 from littlehorse._values.registry.contexts import storable_scope
 from littlehorse._values.registry.encodings import encoding_of

@@ -22,7 +22,7 @@ from functools import partial
 from types import FunctionType, MemberDescriptorType, MethodType, SimpleNamespace
 from typing import cast
 
-from littlehorse._definitions.spec_extensions import class_name, stable_module_name
+from littlehorse._text.class_names import class_name, stable_module_name
 from littlehorse._values.classes import is_installed
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition
 

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 
 import grpc
 
-from littlehorse._definitions.spec_extensions import class_name
+from littlehorse._text.class_names import class_name
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.analysis.objects import is_mock
 from littlehorse.durable.compiler.freezing.settings.provenance import digest_of

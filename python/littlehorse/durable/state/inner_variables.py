@@ -17,7 +17,7 @@ from itertools import islice
 from types import BuiltinMethodType, FunctionType, MemberDescriptorType, MethodType, SimpleNamespace
 from typing import Any
 
-from littlehorse._definitions.spec_extensions import FROZEN_MODULE, stable_module_name
+from littlehorse._text.class_names import FROZEN_MODULE, stable_module_name
 from littlehorse._values.classes import is_installed
 
 INNER = "inner:"

@@ -26,8 +26,7 @@ from typing import Any, NamedTuple
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import Message
 
-from littlehorse._definitions.spec_extensions import FROZEN_MODULE
-from littlehorse._text.class_names import cached_by_class
+from littlehorse._text.class_names import FROZEN_MODULE, cached_by_class
 from littlehorse._values.classes import (
     is_declarative_class,
     is_row_class,

@@ -30,8 +30,7 @@ from typing import Any
 
 from littlehorse._text.class_names import class_name
 from littlehorse._text.stored_modules import present_module, stored_module
-from littlehorse._values.classes import has_declared_fields, origin_of
-from littlehorse._values.converter.json_values import is_pydantic_model
+from littlehorse._values.classes import has_declared_fields, is_pydantic_model, origin_of
 from littlehorse._values.notes.classes import find_class
 from littlehorse._values.notes.lazy_imports import import_class
 from littlehorse._values.registry.contexts import name_of_variable, variable_named

@@ -7,11 +7,12 @@ import json
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from littlehorse._text.json_numbers import write_json
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_values import json_text, to_json_value
 from littlehorse._values.passing.answers import dumped_names, holds_secret, writable_answer
 from littlehorse._values.passing.contents import content_of
-from littlehorse._values.readers.json_text import read_json, write_json
+from littlehorse._values.readers.json_text import read_json
 from littlehorse._values.readers.schema_values import (
     allows_null,
     answer_content,

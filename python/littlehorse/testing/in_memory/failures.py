@@ -7,8 +7,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from littlehorse._connection.admin.admin_pb2 import ReportExtension
-from littlehorse._definitions.spec_extensions import WORKFLOW_FRAMES, class_names
+from littlehorse._definitions.spec_extensions import WORKFLOW_FRAMES
 from littlehorse._runs.fallback.tracebacks import has_traceback
+from littlehorse._text.class_names import class_names
 from littlehorse._values.notes.messages import data_of_message
 from littlehorse.durable.machine.failures import is_rescuable
 from littlehorse.durable.memory.calls import is_masked, value_of

@@ -9,6 +9,7 @@ from typing import Any
 
 from littlehorse._connection.admin.admin_pb2 import ExceptionDetails, ReportExtension
 from littlehorse._definitions.spec_extensions import EXCEPTION_DATA, TASK_FRAMES, new_failure
+from littlehorse._text.truncation import truncate_text
 from littlehorse._values.compiled.checks import is_plain_json
 from littlehorse._values.notes.stand_ins import original_of
 from littlehorse._values.passing.saved_rows import current_rows
@@ -18,7 +19,6 @@ from littlehorse.model import VariableValue
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
 from littlehorse.worker.calling.retry_advice import advice_for
-from littlehorse.worker.reports import truncate_text
 
 _DETAILS_BYTES_MAX = 31 * 1024
 """Maximum size of a description. The server accepts 32 KiB."""

@@ -12,12 +12,13 @@ from google.protobuf.wrappers_pb2 import BytesValue
 import littlehorse.worker.settings as settings
 from littlehorse._connection.admin.admin_pb2 import ReportExtension
 from littlehorse._connection.admin.worker_fit_pb2 import Misfit, WorkerFit
+from littlehorse._text.truncation import truncate_text
 from littlehorse.logs import Log
 from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
 from littlehorse.model.service_pb2 import PollTaskRequest, ReportTaskRun, ScheduledTask
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.activations import CannotExecute
-from littlehorse.worker.reports import new_report, set_error, truncate_text
+from littlehorse.worker.reports import new_report, set_error
 
 _log = Log("worker", former="LHTaskWorker")
 

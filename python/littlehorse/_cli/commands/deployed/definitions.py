@@ -12,9 +12,9 @@ from littlehorse._cli.display.output import CommandResult
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.ids import parse_quota_id
 from littlehorse._cli.input.values import id_number, id_parts
-from littlehorse._cli.lookup import if_permitted
 from littlehorse._cli.waiting_work import work_that_needs
 from littlehorse._connection.admin.client import request_class
+from littlehorse._connection.reads import if_permitted
 from littlehorse._runs.display.spelling import word
 from littlehorse.model import (
     ExternalEventDefId,

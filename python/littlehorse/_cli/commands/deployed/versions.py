@@ -13,10 +13,9 @@ import grpc
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.display.output import CommandResult, Table, struct_of
 from littlehorse._cli.errors import CliError
-from littlehorse._cli.lookup import if_permitted
 from littlehorse._connection.admin.admin_pb2 import ChangeRepairRequest, CreateRepairRequest, GetRepairRequest, Repair
 from littlehorse._connection.admin.repair_outcome import count_left_behind, is_signed_refusal
-from littlehorse._connection.reads import all_results
+from littlehorse._connection.reads import all_results, if_permitted
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._operations import repairs
 from littlehorse._runs.fallback.names import queue_title

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from littlehorse._cli.access.connection import Connection
-from littlehorse._cli.lookup import find, if_permitted
+from littlehorse._cli.lookup import find
 from littlehorse._connection.admin.admin_pb2 import (
     CountWfRunsRequest,
     CountWfRunsResponse,
     CreateRepairRequest,
     Repair,
 )
-from littlehorse._connection.reads import ABSENT_CODES, ignoring
+from littlehorse._connection.reads import ABSENT_CODES, if_permitted, ignoring
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._operations.rescue.execution import preview_rescue
 from littlehorse._operations.rescue.requests import replayed_runs, rescue_plan

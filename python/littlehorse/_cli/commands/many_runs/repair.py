@@ -32,7 +32,6 @@ from littlehorse._cli.commands.runs.filters import add_variable_filter, search_r
 from littlehorse._cli.commands.runs.start import get_wf_spec
 from littlehorse._cli.display.output import Block, CommandResult, FieldList, Table
 from littlehorse._cli.errors import CliError
-from littlehorse._cli.lookup import if_permitted
 from littlehorse._cli.parser import Assignments, add_override, whole_number
 from littlehorse._connection.admin.admin_pb2 import (
     ChangeRepairRequest,
@@ -43,6 +42,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     Repair,
 )
 from littlehorse._connection.admin.repair_outcome import count_left_behind, is_incomplete
+from littlehorse._connection.reads import if_permitted
 from littlehorse._operations import repairs
 from littlehorse._operations.migrate.stored_plans import put_plans_of_failed_runs
 from littlehorse._runs.display.spelling import status_word, word

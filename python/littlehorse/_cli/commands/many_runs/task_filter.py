@@ -6,8 +6,9 @@ import argparse
 
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.errors import CliError
-from littlehorse._cli.lookup import find, if_permitted
+from littlehorse._cli.lookup import find
 from littlehorse._connection.admin.admin_pb2 import TaskFilter
+from littlehorse._connection.reads import if_permitted
 from littlehorse._values.readers.durations import second_text
 from littlehorse._values.readers.timestamps import earliest, from_milliseconds, latest
 from littlehorse.model import TaskDef, TaskDefId

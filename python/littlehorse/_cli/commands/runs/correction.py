@@ -12,12 +12,11 @@ from littlehorse._cli.display.run_status import run_status
 from littlehorse._cli.display.wait_reasons import obstacle
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.values import find_variable, parse_annotated, parse_wf_run_id
-from littlehorse._cli.lookup import if_permitted
 from littlehorse._cli.parser import Assignments, add_override, whole_number
 from littlehorse._connection.admin.admin_pb2 import SetVariableRequest
+from littlehorse._connection.reads import if_permitted
 from littlehorse._operations import correct
 from littlehorse._operations import rerun as reruns
-from littlehorse._operations.correct.copies import COPIES_MAX as COPIES_MAX  # a released name of this module
 from littlehorse._operations.correct.effects import describe_tasks, latest_correction, unreached
 from littlehorse._operations.correct.kept_values import kept_values
 from littlehorse._operations.rerun.find_step import find_step

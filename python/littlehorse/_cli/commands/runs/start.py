@@ -26,8 +26,8 @@ from littlehorse._cli.input.parameters import fetch_parameters
 from littlehorse._cli.input.required import raise_if_inputs_are_missing, required_inputs
 from littlehorse._cli.input.start_options import add_key_arguments, read_options
 from littlehorse._cli.input.values import find_variable, json_value, note_ignored, parse_value, parse_wf_run_id
-from littlehorse._cli.lookup import if_permitted
 from littlehorse._cli.parser import Assignments, whole_number
+from littlehorse._connection.reads import if_permitted
 from littlehorse._connection.start_fields import unknown_inputs_of, with_key
 from littlehorse._definitions.calls import BINDING_INPUT, omitted_inputs
 from littlehorse._definitions.spec_extensions import INPUT_SCHEMAS

@@ -14,7 +14,8 @@ from littlehorse._cli.display.output import CommandResult, json_for
 from littlehorse._cli.display.wait_reasons import current_reasons
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.values import parse_wf_run_id
-from littlehorse._cli.lookup import find, if_permitted
+from littlehorse._cli.lookup import find
+from littlehorse._connection.reads import if_permitted
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._runs.display.spelling import status_word
 from littlehorse._runs.display.terminal import ANYWHERE, Screen

@@ -14,9 +14,9 @@ from littlehorse._connection.admin.workflow_activation_pb2 import UserTaskPrefil
 from littlehorse._runs.form_json import fingerprint, reported_field
 from littlehorse._server.internal.record_pb2 import NodeRecord, RunRecord
 from littlehorse._server.search.inbox.title_values import MASK
+from littlehorse._text.json_numbers import write_json
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse._values.notes.messages import data_of_message
-from littlehorse._values.readers.json_text import write_json
 from littlehorse._values.readers.schema_values import answer_content
 from littlehorse.model import ASSIGNED, CANCELLED, UNASSIGNED, UserTaskEvent, UserTaskRun, UserTaskRunId, VariableValue
 

@@ -23,9 +23,9 @@ from littlehorse._server.search.inbox.title_values import (
     recorded_values,
 )
 from littlehorse._server.search.signatures.records import ledger_id
+from littlehorse._text.json_numbers import write_json
 from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse._values.notes.secrets import has_secret_notes
-from littlehorse._values.readers.json_text import write_json
 from littlehorse.model import UserTaskRunId, WfRunId
 from littlehorse.shard.scan import TIME_MS_MAX
 

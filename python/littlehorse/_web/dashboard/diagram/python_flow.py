@@ -20,8 +20,7 @@ from collections.abc import Iterator
 
 from littlehorse._definitions.spec_extensions import EXCLUSIVE
 from littlehorse._runs.calls.graph_loops import loops_of
-from littlehorse._runs.fallback.names import is_caught_error, is_generated, node_title
-from littlehorse._runs.fallback.names import is_listener as is_listener
+from littlehorse._runs.fallback.names import is_caught_error, is_generated, is_listener, node_title
 from littlehorse._runs.step_order import steps_of
 from littlehorse._runs.story.program import Frame, Program
 from littlehorse._web.dashboard.diagram.flow import OTHERWISE, STARTS, Item, Link, in_order, predecessors, simplified

@@ -8,11 +8,11 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from littlehorse._definitions.spec_extensions import EXCEPTION_TAG, is_resumable
-from littlehorse._runs.fallback.names import is_generated, is_python
+from littlehorse._runs.fallback.names import is_generated, is_listener, is_python
 from littlehorse._runs.story.program import Program
 from littlehorse._web.dashboard.diagram.flow import plain_flow, simplified
 from littlehorse._web.dashboard.diagram.progress import Progress
-from littlehorse._web.dashboard.diagram.python_flow import is_listener, python_flow
+from littlehorse._web.dashboard.diagram.python_flow import python_flow
 from littlehorse._web.dashboard.diagram.resumable.outline import Outline
 from littlehorse._web.dashboard.diagram.resumable.statements import outline_of
 from littlehorse._web.dashboard.diagram.resumable.threads import BranchProgress

@@ -11,9 +11,8 @@ from google.protobuf import json_format
 from google.protobuf.message import Message
 
 from littlehorse._runs.story import fetch_run_data
-from littlehorse._text.csv_table import BYTE_ORDER_MARK
+from littlehorse._text.csv_table import BYTE_ORDER_MARK, Cell, csv_table
 from littlehorse._text.run_ids import run_name
-from littlehorse._web.dashboard.downloads.csv_table import Cell, csv_table
 from littlehorse._web.dashboard.downloads.form_file import download_form_file
 from littlehorse._web.dashboard.downloads.run_file import download_run_file
 from littlehorse._web.dashboard.downloads.run_table import create_run_table

@@ -8,11 +8,12 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._runs.fallback.titles import title_variables
 from littlehorse._text.csv_table import Cell, csv_table
 from littlehorse._text.run_ids import run_name
 from littlehorse._web.dashboard.json_view import FORM_TEXT_MAX, to_milliseconds, value_text, version
 from littlehorse._web.dashboard.query import Query
-from littlehorse._web.dashboard.rows import title_variables, wait_reason_rows
+from littlehorse._web.dashboard.rows import wait_reason_rows
 from littlehorse._web.dashboard.run_pages import ListedRun, fetch_pages_with_values, run_data_of
 from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse._web.dashboard.views.runs import passes, request_of

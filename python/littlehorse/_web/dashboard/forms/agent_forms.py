@@ -11,8 +11,9 @@ from typing import Any, NamedTuple
 
 from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._text.agent_notes import parse_call, parse_question
+from littlehorse._text.json_numbers import write_json
 from littlehorse._values.converter.json_schema import Schema, record_schema
-from littlehorse._values.readers.json_text import read_json, write_json
+from littlehorse._values.readers.json_text import read_json
 from littlehorse._web.dashboard.forms.fields import fields_of
 from littlehorse._web.dashboard.forms.sources import Form, answer_form
 from littlehorse.model import UserTaskRun, VariableValue

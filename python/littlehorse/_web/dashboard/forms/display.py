@@ -7,8 +7,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from littlehorse._text.json_numbers import write_json
 from littlehorse._values.converter.json_values import duration_of
-from littlehorse._values.readers.json_text import write_json
 from littlehorse._web.dashboard.forms.fields import ABSENT, FormField
 from littlehorse._web.dashboard.forms.files import describe_file, file_data, is_named_file
 from littlehorse._web.dashboard.forms.sources import Form

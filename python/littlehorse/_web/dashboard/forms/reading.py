@@ -22,11 +22,12 @@ from zoneinfo import ZoneInfo
 import grpc
 
 from littlehorse._runs.fallback.refusals import refused_value
+from littlehorse._text.json_numbers import write_json
 from littlehorse._text.typed_text import plain, trimmed
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_values import duration_of, duration_text
 from littlehorse._values.readers.durations import read_seconds
-from littlehorse._values.readers.json_text import read_json, write_json
+from littlehorse._values.readers.json_text import read_json
 from littlehorse._values.readers.numbers import read_decimal, read_double
 from littlehorse._values.readers.schema_values import typed_content
 from littlehorse._values.readers.timestamps import date_order, local_zone, parse_date

@@ -8,7 +8,8 @@ from typing import Any, NamedTuple, TypedDict
 from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._connection.admin.signed_forms_pb2 import ForcedChange
 from littlehorse._runs.signatures import circumstance
-from littlehorse._values.readers.json_text import read_json, write_json
+from littlehorse._text.json_numbers import write_json
+from littlehorse._values.readers.json_text import read_json
 from littlehorse._web.dashboard.forms.display import describe_fields
 from littlehorse._web.dashboard.forms.files import size_text
 from littlehorse._web.dashboard.forms.markdown import plain_text

@@ -12,12 +12,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from littlehorse._connection.admin.admin_pb2 import ListWfRunsResponse
-from littlehorse._runs.fallback.titles import SEPARATOR
+from littlehorse._runs.fallback.titles import SEPARATOR, title_variables
 from littlehorse._runs.titles import title_of
 from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse._web.dashboard.gaps import note_gap
 from littlehorse._web.dashboard.json_view import value_text
-from littlehorse._web.dashboard.rows import title_variables
 from littlehorse._web.dashboard.run_pages import run_counts
 from littlehorse._web.dashboard.search.titles import runs_with_title
 from littlehorse._web.dashboard.search.value_search import Hit, runs_with

@@ -9,13 +9,13 @@ from dataclasses import dataclass
 import grpc
 
 from littlehorse._connection.reads import ignoring
+from littlehorse._runs.fallback.titles import title_variables
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.readers.variables import read_value
 from littlehorse._web.dashboard.gaps import first_results, omitting
 from littlehorse._web.dashboard.graph import inputs_of
 from littlehorse._web.dashboard.json_view import version
 from littlehorse._web.dashboard.response import RequestError
-from littlehorse._web.dashboard.rows import title_variables
 from littlehorse._web.dashboard.run_pages import fetch_page, run_counts
 from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse._web.dashboard.typed_value import typed_value

@@ -15,9 +15,10 @@ from littlehorse._runs.signatures import Signature, change_text, read_run_signat
 from littlehorse._runs.story.program import variable_title
 from littlehorse._runs.story.run_data import fetch_history
 from littlehorse._runs.versions import version_of_rerun
+from littlehorse._text.json_numbers import write_json
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.converter.json_schema import WRAPPED
-from littlehorse._values.readers.json_text import read_json, write_json
+from littlehorse._values.readers.json_text import read_json
 from littlehorse._values.readers.schema_values import looks_wrapped, unwrapped
 from littlehorse._web.dashboard.forms.signatures import shown_rows
 from littlehorse._web.dashboard.gaps import omitting

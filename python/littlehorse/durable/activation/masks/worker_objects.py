@@ -21,8 +21,7 @@ from types import FunctionType, MappingProxyType, MethodType, ModuleType, Simple
 from typing import cast
 
 from littlehorse._text.class_names import cached_by_class
-from littlehorse._values.classes import is_installed, is_record_type
-from littlehorse._values.converter.json_values import is_pydantic_model
+from littlehorse._values.classes import is_installed, is_pydantic_model, is_record_type
 from littlehorse._values.notes.messages import passed_encoding
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.worker_supplied import is_settings_class

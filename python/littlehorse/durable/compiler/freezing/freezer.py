@@ -41,7 +41,7 @@ from collections.abc import Callable, Mapping
 from types import CodeType, FunctionType, ModuleType
 from typing import NamedTuple
 
-from littlehorse._definitions.spec_extensions import stable_module_name
+from littlehorse._text.class_names import stable_module_name
 from littlehorse._values.schemas.settings import stores_settings
 from littlehorse.durable.analysis.origins import Origin
 from littlehorse.durable.analysis.sources import Module, Namespace, Project, attribute, globals_of

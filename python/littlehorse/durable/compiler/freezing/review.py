@@ -11,7 +11,7 @@ import ast
 import sys
 from types import ModuleType
 
-from littlehorse._definitions.spec_extensions import stable_module_name
+from littlehorse._text.class_names import stable_module_name
 from littlehorse.durable.analysis.sources import attribute, globals_of
 from littlehorse.durable.analysis.variables import Global
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable

@@ -12,7 +12,7 @@ import logging
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 
-from littlehorse._definitions.spec_extensions import stable_module_name
+from littlehorse._text.class_names import stable_module_name
 from littlehorse.durable.analysis.names import is_lowered
 from littlehorse.durable.analysis.origins import Origins
 from littlehorse.durable.analysis.sources import Namespace, Project, globals_of

@@ -15,8 +15,9 @@ import enum
 from types import GenericAlias, NoneType
 from typing import Any, Literal, NamedTuple, get_args, get_origin, get_type_hints
 
-from littlehorse._values.converter.json_values import TEXT_WRITERS, is_pydantic_model
-from littlehorse._values.converter.reflection import is_typeddict, members_of
+from littlehorse._values.classes import is_pydantic_model, is_typeddict
+from littlehorse._values.converter.json_values import TEXT_WRITERS
+from littlehorse._values.converter.reflection import members_of
 from littlehorse._values.passing.passage import classes_with_validators, is_checked
 from littlehorse._values.schemas.builder import is_completed_by_reader
 from littlehorse.durable.compiler.shortcuts.terms import SCALARS, Term, Unsupported, constant

@@ -24,7 +24,7 @@ from typing import NamedTuple, get_origin
 
 from littlehorse._definitions.calls import BINDING_INPUT
 from littlehorse._definitions.spec_extensions import NOW
-from littlehorse._values.converter.json_values import is_pydantic_model
+from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.converter.reflection import field_annotations
 from littlehorse._values.notes.annotations import has_aliases
 from littlehorse.durable.compiler.freezing.constants import call_rules

@@ -16,7 +16,8 @@ import inspect
 from asyncio import CancelledError
 from typing import cast
 
-from littlehorse._definitions.spec_extensions import EXCEPTION_DATA, class_name
+from littlehorse._definitions.spec_extensions import EXCEPTION_DATA
+from littlehorse._text.class_names import class_name
 from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE
 from littlehorse.durable.compiler.shortcuts.conversions import Conversions
 from littlehorse.durable.compiler.shortcuts.terms import (

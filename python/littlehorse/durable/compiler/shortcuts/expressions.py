@@ -28,8 +28,8 @@ from decimal import Decimal
 from types import GenericAlias
 from typing import get_args, get_origin
 
-from littlehorse._values.classes import has_declared_fields
-from littlehorse._values.converter.json_values import is_pydantic_model, to_json_value
+from littlehorse._values.classes import has_declared_fields, is_pydantic_model
+from littlehorse._values.converter.json_values import to_json_value
 from littlehorse._values.converter.reflection import field_annotations
 from littlehorse._values.schemas import is_default_left_to_reader
 from littlehorse._values.schemas.settings import stores_settings

@@ -27,7 +27,7 @@ from types import GenericAlias, NoneType
 from typing import NamedTuple, Self, get_args, get_origin
 
 from littlehorse._definitions.spec_extensions import ERROR_VARIABLE
-from littlehorse._values.converter.json_values import is_pydantic_model
+from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.converter.reflection import field_annotations
 from littlehorse.durable.compiler.shortcuts.annotations import (
     UNKNOWN_SCALAR,

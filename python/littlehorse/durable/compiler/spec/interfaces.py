@@ -9,9 +9,9 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.converter import UnsupportedAnnotation
 from littlehorse._values.converter.json_schema import Schema
-from littlehorse._values.converter.json_values import is_pydantic_model
 from littlehorse._values.notes.annotations import full_codec_for
 from littlehorse._values.notes.secrets import Path
 from littlehorse._values.passing.contents import form_name

@@ -11,8 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NotRequired, TypedDict
 
-from littlehorse._definitions.spec_extensions import class_name
-from littlehorse._text.class_names import loaded_class, other_class_names
+from littlehorse._text.class_names import class_name, loaded_class, other_class_names
 from littlehorse._values.raised.writer import attributes_of
 from littlehorse.durable.definitions import AnyDefinition
 from littlehorse.durable.deploying.check.findings import Problem

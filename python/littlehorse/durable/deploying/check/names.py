@@ -20,7 +20,7 @@ from functools import cached_property
 from itertools import chain
 from typing import cast
 
-from littlehorse._definitions.spec_extensions import class_name, class_names, other_class_names, stable_module_name
+from littlehorse._text.class_names import class_name, class_names, other_class_names, stable_module_name
 from littlehorse._values.classes import former_names, is_record_type
 from littlehorse._values.raised.writer import attributes_of
 from littlehorse.durable.activation.worker_supplied import (

@@ -20,7 +20,7 @@ import hashlib
 from collections.abc import Iterator, Set
 from types import MappingProxyType, SimpleNamespace
 
-from littlehorse._definitions.spec_extensions import stable_module_name
+from littlehorse._text.class_names import stable_module_name
 from littlehorse._values.notes.messages import passed_encoding
 from littlehorse.durable.activation.worker_supplied import is_settings_class, local_module_name
 from littlehorse.durable.analysis.origins import Origins

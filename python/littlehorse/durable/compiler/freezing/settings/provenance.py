@@ -18,7 +18,7 @@ from collections import deque
 from collections.abc import Iterator, Mapping, Set
 from types import ModuleType
 
-from littlehorse._definitions.spec_extensions import class_name, stable_module_name
+from littlehorse._text.class_names import class_name, stable_module_name
 from littlehorse._values.classes import declared_fields, is_installed, is_library_module
 from littlehorse.durable.analysis.objects import is_mock
 from littlehorse.durable.analysis.origins import VERIFIED, Origins, contradicts

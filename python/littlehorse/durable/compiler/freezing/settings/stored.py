@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from types import FunctionType
 from typing import NamedTuple
 
-from littlehorse._definitions.spec_extensions import stable_module_name
+from littlehorse._text.class_names import stable_module_name
 from littlehorse.durable.analysis.origins import IN_DATA, OF_DECORATORS, Origin, Origins
 from littlehorse.durable.analysis.sources import Path
 from littlehorse.durable.analysis.variables import Global, VariableKey, is_settings
