@@ -212,7 +212,6 @@ PAGES = {
     "step id=done thread=0 position=1": ONE_RUN,
     "moment id=done thread=0 position=1": ONE_RUN,
     "signatures id=done": ONE_RUN,
-    "timeline id=done": ONE_RUN,
     "inputs id=done": ONE_RUN,
     "text id=done": ONE_RUN,
     "conversation id=done name=chat": ONE_RUN,

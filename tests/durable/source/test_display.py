@@ -156,7 +156,7 @@ def texts(runs: Runs, client: Client, lh: Lh, browser: Browser) -> Iterator[tupl
         commands += [f"{it} {run.id}" for it in ("describe wf-run", "describe wf-run --all", "get wf-run")]
         commands += [f"list node-runs {run.id}", f"list variables {run.id}", f"diff {run.id} {runs.completed.id}"]
         commands += [f"rerun {run.id} --from nothing", f"set variable {run.id} nothing 1"]
-        views += [(name, {"id": run.id}) for name in ("run", "text", "timeline", "inputs")]
+        views += [(name, {"id": run.id}) for name in ("run", "text", "calls", "inputs")]
         views += [("compare", {"one": run.id, "other": runs.completed.id})]
         for thread in run.story().threads if run in (runs.failed, runs.huge) else ():
             for step in (it for it in thread.steps if not it.passes_on):
@@ -201,7 +201,7 @@ def test_the_page_of_a_run_shows_its_source(runs: Runs, dashboard: Dashboard) ->
         source.get_by_role("button", name="item.upper()").click()
         page.locator(".panel").get_by_text("TEA reserved").wait_for()
 
-        views = ("source", "diagram", "timeline", "steps", "text")
+        views = ("source", "diagram", "calls", "steps", "text")
         addresses = [f"run?id={run.id}&view={view}" for run in (runs.waiting, runs.failed) for view in views]
         for address in (*addresses, "workflow?name=checkout", "workflow?name=checkout&view=source", "now"):
             page.goto("about:blank")

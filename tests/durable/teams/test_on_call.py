@@ -224,7 +224,7 @@ def test_the_command_line(scene: Scene) -> None:
 
 def test_the_dashboard_and_the_http_api(scene: Scene) -> None:
     scene.failed_run("clicked")
-    needed = {"now", "runs", "run", "calls", "diagram", "timeline", "repairs", "workflows", "workflow", "tasks", "find"}
+    needed = {"now", "runs", "run", "calls", "diagram", "repairs", "workflows", "workflow", "tasks", "find"}
     with scene.dashboard() as client:
         for id, workflow in (("shipped", "checkout"), (THEIRS, "ship"), (run_name(scene.child_of("shipped")), "ship")):
             for name, view in VIEWS.items():

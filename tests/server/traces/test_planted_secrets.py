@@ -64,7 +64,7 @@ def pages_of(web: httpx.Client, runs: list[Run], capsys: pytest.CaptureFixture[s
     """Returns what the dashboard, the HTTP API and `lh` show."""
     paths = ["v1/openapi.json", "api/view/now", "api/view/runs", "api/view/events", "v1/user-tasks?list=done&user=ann"]
     for run in runs:
-        paths += [f"api/{view}?id={run.id}" for view in ("download/run", "view/run", "view/timeline")]
+        paths += [f"api/{view}?id={run.id}" for view in ("download/run", "view/run", "view/calls")]
         paths += [f"api/download/runs?workflow={run.id}", f"v1/runs/{run.id}"]
         paths += [f"api/view/workflow?name={run.id}"]
         assert main(["runs", "describe", run.id]) == main(["workflows", "get", run.id, "-o", "json"]) == 0

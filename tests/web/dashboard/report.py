@@ -1,4 +1,4 @@
-"""Runs a nightly report, for pictures of the timeline: threads, a loop, a child run, a retry, an event and a user."""
+"""Runs a nightly report, for pictures of its calls: threads, a loop, a child run, a retry, an event and a user."""
 
 from __future__ import annotations
 

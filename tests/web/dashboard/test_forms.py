@@ -283,7 +283,7 @@ def test_a_run_is_repeated_from_a_step(shop: Client, browser: Browser) -> None:
     assert page["origin"]["run"] == run.id.id
     # Steps of the old run precede the start of the new one.
     assert page["threads"][0]["steps"][0]["arrived"] < page["started"]
-    assert browser.view("timeline", id=new)
+    assert browser.view("calls", id=new)
 
 
 def test_a_run_is_shown_as_it_was(shop: Client, browser: Browser) -> None:

@@ -187,7 +187,7 @@ def test_no_command_or_view_has_a_generated_name(served: Dashboard, lh: Lh) -> N
     for run in BUILT_RUNS:
         commands += [f"{it} {run}" for it in ("runs describe --all", "runs get", "steps list", "variables list")]
         commands += [f"runs diff {run} built"]
-        views += [(it, {"id": run}) for it in ("run", "text", "timeline", "diagram", "inputs")]
+        views += [(it, {"id": run}) for it in ("run", "text", "calls", "diagram", "inputs")]
         views += [("start-form", {"name": "fulfil", "version": "0.0", "like": run})]
         views += [("compare", {"one": run, "other": "built"})]
         views += [(it, {"id": run, "thread": "0", "position": "1"}) for it in ("step", "moment")]
@@ -215,7 +215,7 @@ def show(page: Any, served: Dashboard, address: str) -> None:
 def test_no_page_has_a_generated_name(page: Any, served: Dashboard) -> None:
     """Also not in a list to choose from, a tooltip or a folded part."""
     addresses = ["now", "runs", "workflows", "workflow?name=fulfil", "workflow?name=moving", "events", "tasks"]
-    addresses += [f"run?id=handled&view={it}" for it in ("diagram", "timeline", "steps", "text")]
+    addresses += [f"run?id=handled&view={it}" for it in ("diagram", "calls", "steps", "text")]
     addresses += ["run?id=no-edge", "compare?one=handled&other=built", "compare?workflow=moving&one=0.0&other=0.1"]
     addresses += ["repair?workflow=fulfil&status=COMPLETED", "repair?workflow=lost&status=ERROR"]
     for address in addresses:

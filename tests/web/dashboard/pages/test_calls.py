@@ -9,19 +9,37 @@ import pytest
 
 from littlehorse._runs.calls import reader
 from littlehorse._web.dashboard import run_calls
+from littlehorse.workflow import WorkflowThread
 from tests.support.driver import Client
-from tests.web.dashboard.pages.test_timeline import counting
 
 ROUNDS = 40
+
+
+def counting(shop: Client, rounds: int) -> str:
+    """Runs a loop, then a thread and a child run at the same time; returns the id."""
+
+    async def count(number: int) -> int:
+        return number + 1
+
+    task = shop.work("count", count)
+    inner = shop.deploy("inner", lambda thread: thread.execute(task, 0) and None)
+
+    def outer(thread: WorkflowThread) -> None:
+        number = thread.declare_int("number", 0)
+        thread.do_while(number.is_less_than(rounds), lambda body: number.assign(body.execute(task, number)))
+        thread.spawn_thread(lambda side: side.execute(task, 1) and None, "at-the-side")
+        thread.wait_for_child_wf(thread.run_wf(inner))
+
+    return str(shop.run(shop.deploy("outer", outer)).id.id)
 
 
 def test_a_tree_has_folded_loops_threads_and_child_runs(
     open_page: Callable[..., Any], shop: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It arrives in portions, also for a link to the former timeline. A gap and a child run open in place."""
+    """It arrives in portions. A gap and a child run open in place."""
     monkeypatch.setattr(run_calls, "PORTION_SECONDS", 0)
     monkeypatch.setattr(reader, "PAGE_SIZE", 50)
-    page = open_page(f"run?id={counting(shop, ROUNDS)}&view=timeline")
+    page = open_page(f"run?id={counting(shop, ROUNDS)}")
     rows, panel = page.get_by_role("treeitem"), page.locator(".panel")
     rows.filter(has_text="at-the-side").wait_for()
     rows.filter(has_text=f"Show {ROUNDS - 5} ×").click()

@@ -30,7 +30,6 @@ from littlehorse._web.dashboard.views import (
     signature_export,
     steps,
     tasks,
-    timeline,
     workflows,
 )
 
@@ -49,7 +48,6 @@ _VIEWS: dict[str, View] = {
     "signatures": run_history.view_signatures,
     "text": run.view_text,
     "diagram": diagram.view,
-    "timeline": timeline.view,
     "inputs": run.view_inputs,
     "start-form": forms.view_start_form,
     "event-form": forms.view_event_form,

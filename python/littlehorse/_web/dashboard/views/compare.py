@@ -1,7 +1,7 @@
 """The page "Compare" for two runs: where they part, and which steps took longer.
 
 Two runs part at the first step that differs between their ways. A way lists the steps of all threads in an order that
-does not depend on timing, and a visit is one of its entries (`timeline/ways.py`).
+does not depend on timing, and a visit is one of its entries (`comparison/ways.py`).
 """
 
 from __future__ import annotations
@@ -18,14 +18,7 @@ from littlehorse._runs.fallback.names import is_python
 from littlehorse._runs.story.program import variable_title
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.passing.saved_rows import without_placeholder
-from littlehorse._web.dashboard.expressions import condition_of
-from littlehorse._web.dashboard.gaps import note_gap
-from littlehorse._web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, value_text
-from littlehorse._web.dashboard.query import Query
-from littlehorse._web.dashboard.rows import key_values, summary_of
-from littlehorse._web.dashboard.run_pages import search_of_version
-from littlehorse._web.dashboard.server_client import ServerClient
-from littlehorse._web.dashboard.timeline.recording import (
+from littlehorse._web.dashboard.comparison.recording import (
     DONE,
     EXCEPTED,
     FAILED,
@@ -34,8 +27,15 @@ from littlehorse._web.dashboard.timeline.recording import (
     Recording,
     fetch_recording,
 )
-from littlehorse._web.dashboard.timeline.step_totals import compare_totals, totals_of
-from littlehorse._web.dashboard.timeline.ways import END, Visit, way_of
+from littlehorse._web.dashboard.comparison.step_totals import compare_totals, totals_of
+from littlehorse._web.dashboard.comparison.ways import END, Visit, way_of
+from littlehorse._web.dashboard.expressions import condition_of
+from littlehorse._web.dashboard.gaps import note_gap
+from littlehorse._web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, value_text
+from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.rows import key_values, summary_of
+from littlehorse._web.dashboard.run_pages import search_of_version
+from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse.model import (
     COMPLETED,
     ERROR,

@@ -7,6 +7,8 @@ from collections import Counter
 from typing import Any
 
 from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, WfRunCount
+from littlehorse._web.dashboard.comparison.recording import NodeKey
+from littlehorse._web.dashboard.comparison.step_totals import StepName, StepTotals, compare_totals, step_names
 from littlehorse._web.dashboard.gaps import first_of, note_unexamined
 from littlehorse._web.dashboard.json_view import to_milliseconds, version
 from littlehorse._web.dashboard.query import Query
@@ -14,8 +16,6 @@ from littlehorse._web.dashboard.response import RequestError
 from littlehorse._web.dashboard.run_pages import version_named
 from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse._web.dashboard.source_graph import is_spare
-from littlehorse._web.dashboard.timeline.recording import NodeKey
-from littlehorse._web.dashboard.timeline.step_totals import StepName, StepTotals, compare_totals, step_names
 from littlehorse._web.dashboard.versions import changes
 from littlehorse._web.dashboard.views.overview import cause_row, failing_versions
 from littlehorse._web.dashboard.views.steps import step_durations

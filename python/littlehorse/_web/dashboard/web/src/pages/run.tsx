@@ -23,7 +23,7 @@ import type { Run, WaitReason, Step, Thread, Value } from "../shapes";
 import { type LineMark, lineKey, Source } from "../source";
 import { clock, count, duration, withoutAgentState } from "../text";
 
-// Any other view in the address, such as the former `timeline` and `steps`, is the tree of calls.
+// Any other view in the address is the tree of calls.
 const VIEWS = { calls: "Calls", log: "Log", source: "Source", diagram: "Diagram", text: "Text" };
 
 export function RunPage({ fields }: { fields: URLSearchParams }) {

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from littlehorse._runs.fallback.names import node_title
-from littlehorse._web.dashboard.timeline.recording import EXCEPTED, FAILED, Recording
-from littlehorse._web.dashboard.timeline.step_totals import PASSING
+from littlehorse._web.dashboard.comparison.recording import EXCEPTED, FAILED, Recording
+from littlehorse._web.dashboard.comparison.step_totals import PASSING
 
 # The state of the end of a thread, which is no step.
 END = -1

@@ -25,16 +25,13 @@ class NodeKey(NamedTuple):
 
 
 class ThreadTimes:
-    """The steps of a ThreadRun by position. Times are in ms since the epoch; 0 = not yet, or unknown.
+    """The steps of a ThreadRun by position. Times are in ms since the epoch; 0 = not yet, or unknown."""
 
-    `begun` has the time at which a worker took the task of a step.
-    """
-
-    __slots__ = ("arrived", "begun", "ended", "nodes", "states")
+    __slots__ = ("arrived", "ended", "nodes", "states")
 
     def __init__(self) -> None:
         self.nodes = array("i")
-        self.arrived, self.begun, self.ended = array("q"), array("q"), array("q")
+        self.arrived, self.ended = array("q"), array("q")
         self.states = bytearray()
 
     def __len__(self) -> int:
@@ -45,7 +42,7 @@ class ThreadTimes:
         missing = position + 1 - len(self.nodes)
         if missing > 0:
             self.nodes.extend([-1] * missing)
-            for times in (self.arrived, self.begun, self.ended):
+            for times in (self.arrived, self.ended):
                 times.extend([0] * missing)
             self.states.extend(bytes(missing))
         self.nodes[position], self.arrived[position] = node, arrived
@@ -66,7 +63,6 @@ class Recording:
         # The child runs, by thread and position of the step that started them.
         self.child_runs: dict[tuple[int, int], WfRunId] = {}
         self.is_complete = False
-        self.steps = 0
         self._numbers: dict[NodeKey, int] = {}
 
     def add(self, records: RunRecords) -> None:
@@ -75,11 +71,8 @@ class Recording:
             self._add_step(records.steps[key])
         for key, task in records.tasks.items():
             started = [(attempt.started, attempt.ended or 0) for attempt in task.attempts if attempt.started]
-            if started and key in records.steps:
-                self.threads[key[0]].begun[key[1]] = started[0][0]
-                if len(started) > 1:
-                    self.attempts[key] = started
-        self.steps = len(records.steps)
+            if len(started) > 1 and key in records.steps:
+                self.attempts[key] = started
 
     def _add_step(self, step: StepRecord) -> None:
         is_hidden = is_internal(step.node) or role_by_name(step.node) == "deadline"

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from littlehorse._runs.fallback.names import is_internal, node_number, node_title
 from littlehorse._runs.story.program import thread_title
-from littlehorse._web.dashboard.timeline.recording import EXCEPTED, FAILED, NodeKey, Recording
+from littlehorse._web.dashboard.comparison.recording import EXCEPTED, FAILED, NodeKey, Recording
 
 # Kinds of nodes that do nothing themselves.
 PASSING = ("entrypoint", "exit", "nop")
