@@ -17,6 +17,7 @@ STAMPS := $(VENV)/stamps
 WEB := python/littlehorse/_web/dashboard/web
 PROVIDER := tests/support/openid_provider
 PY := $(VENV)/bin/python
+ASYNC_CLIENT := python/littlehorse/client/asynchronous
 PROTOS := $(wildcard proto/littlehorse/*.proto proto/admin/*.proto proto/internal/*.proto)
 RUST := $(shell find rust -name '*.rs' -o -name 'Cargo.toml' -o -name 'protoc.sh')
 # How the extension is built. `quick` is cargo's profile `dev`, which the Rust tests share: it compiles in minutes and keeps
@@ -88,9 +89,9 @@ help-all: ## list all targets: also benchmarks, fault tests and fuzzing
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s:\n", substr($$0, 5) } /^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Build and run
-build: $(STAMPS)/$(EXTENSION) ## build everything, quickly; leaves .venv/bin/lh
+build: $(STAMPS)/client $(STAMPS)/$(EXTENSION) ## build everything, quickly; leaves .venv/bin/lh
 
-release: $(STAMPS)/release ## build everything optimised, for real loads and measurements
+release: $(STAMPS)/client $(STAMPS)/release ## build everything optimised, for real loads and measurements
 
 release-pgo: $(PROFILE) ## the same, optimised like `make wheel`: faster, but it builds everything twice, mostly on one core
 	@rm -f $(STAMPS)/checked
@@ -363,9 +364,14 @@ $(STAMPS)/requirements: requirements/dev.txt | $(STAMPS)/prerequisites
 	@$(PY) -m pip install --disable-pip-version-check --no-compile -r requirements/dev.txt
 	@touch $@
 
-$(STAMPS)/model: $(PROTOS) proto/generate.py $(STAMPS)/requirements
+$(STAMPS)/model: $(PROTOS) proto/generate.py $(STAMPS)/requirements | $(STAMPS)/client
 	@echo "== [3/4] Python messages from proto/"
 	@$(PY) proto/generate.py
+	@touch $@
+
+# The folder is a prerequisite too, because its time changes when a file is deleted.
+$(STAMPS)/client: $(ASYNC_CLIENT) $(wildcard $(ASYNC_CLIENT)/*.py) tools/backend/synchronous_client.py | $(STAMPS)/prerequisites
+	@$(PY) tools/backend/synchronous_client.py
 	@touch $@
 
 # All builds write the extension to the same place. `quick` does not replace an optimised build that is up to date.

@@ -24,7 +24,7 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent
 PACKAGE = ROOT / "python" / "littlehorse"
 # What a checkout may contain besides the source.
-BUILT = ("*.pyc", "*.so", "*_pb2*.py*", ".*")
+BUILT = ("*.pyc", "*.so", "*_pb2*.py*", "synchronous/*", ".*")
 # Generated code refuses a runtime that is older than its generator: package -> a file, and the version in it.
 RUNTIMES = {
     "grpcio": ("littlehorse/model/service_pb2_grpc.py", rb"GRPC_GENERATED_VERSION = '([\d.]+)'"),
@@ -73,10 +73,11 @@ def _read(folder: Path) -> Table:
 
 
 def _modules(omitted_folders: list[str]) -> Files:
-    """Returns the files to install by their paths: source, generated messages, and the stand-in for the server."""
+    """Returns the files to install by their paths: source, generated code, and the stand-in for the server."""
     source = _files(PACKAGE, "littlehorse/", BUILT)
     with TemporaryDirectory() as folder:
         runpy.run_path(str(ROOT / "proto" / "generate.py"))["main"](Path(folder))
+        runpy.run_path(str(ROOT / "tools" / "backend" / "synchronous_client.py"))["main"](Path(folder))
         source |= _files(Path(folder), "littlehorse/")
     omitted = tuple(f"littlehorse/{folder}/" for folder in omitted_folders)
     files = {name: content for name, content in source.items() if not name.startswith(omitted)}

@@ -76,7 +76,9 @@ class OAuthCredentialsProvider(grpc.AuthMetadataPlugin):
         self.client_id = client_id
         self.client_secret = client_secret
         self.token_endpoint_url = token_endpoint_url
-        self._parameters = {name: value for name, value in (("scope", scope), ("audience", audience)) if value}
+        self._parameters: dict[str, Any] = {
+            name: value for name, value in (("scope", scope), ("audience", audience)) if value
+        }
         self._token: AccessToken | None = None
         self._lock = threading.Lock()
 

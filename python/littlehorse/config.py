@@ -440,6 +440,19 @@ class LHConfig:
         """
         return self._shared_channel(server, name, async_channel).new_stub()  # type: ignore[no-any-return]
 
+    @overload
+    def channel(
+        self, server: str | None = None, name: str = "default", async_channel: Literal[False] = False
+    ) -> grpc.Channel: ...
+
+    @overload
+    def channel(
+        self, server: str | None = None, name: str = "default", *, async_channel: Literal[True]
+    ) -> grpc.aio.Channel: ...
+
+    @overload
+    def channel(self, server: str | None = None, name: str = "default", async_channel: bool = False) -> Any: ...
+
     def channel(self, server: str | None = None, name: str = "default", async_channel: bool = False) -> Any:
         """Returns the channel that `stub` uses for the same arguments, for RPCs that are not part of the contract."""
         return self._shared_channel(server, name, async_channel)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import runpy
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -9,20 +10,17 @@ import pytest
 
 from littlehorse.client import Client, RunFailed
 from littlehorse.testing import until
-from tests.client.make_twin import TWIN, sources, twin_of
 from tests.client.workflows import RECEIPT, Receipt
 
 
 @pytest.mark.locked
-@pytest.mark.parametrize("source", sources(), ids=lambda path: path.name)
-def test_the_twin_is_up_to_date(source: Path) -> None:
-    """If this fails: `python -m tests.client.make_twin`."""
-    assert (TWIN / source.name).read_text() == twin_of(source)
-
-
-def test_every_twin_has_a_source() -> None:
-    """No twin is left of a renamed file."""
-    assert {path.name for path in TWIN.glob("*.py")} == {path.name for path in sources()} | {"__init__.py"}
+def test_the_built_client_is_up_to_date(repository: Path, tmp_path: Path) -> None:
+    """If this fails, run `make build`."""
+    runpy.run_path(str(repository / "tools/backend/synchronous_client.py"))["main"](tmp_path)
+    packages = tmp_path, repository / "python/littlehorse"
+    wanted, built = ({it.name: it.read_text() for it in each.glob("client/synchronous/*.py")} for each in packages)
+    assert "run.py" in built
+    assert built == wanted
 
 
 @pytest.mark.usefixtures("workflows")

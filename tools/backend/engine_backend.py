@@ -98,11 +98,12 @@ def build_editable(
 
 
 def _build(build: Callable[..., str], *arguments: Any) -> str:
-    """Generates the messages, then builds with maturin and the protoc of this environment's grpcio-tools.
+    """Generates the messages and the synchronous client, then builds with maturin and this environment's protoc.
 
     Without PROTOC cargo calls rust/protoc.sh, which prefers `.venv`: maybe another environment without grpcio-tools.
     """
     subprocess.run([sys.executable, str(ROOT / "proto" / "generate.py")], check=True)
+    runpy.run_path(str(ROOT / "tools" / "backend" / "synchronous_client.py"))["main"]()
     with TemporaryDirectory() as folder:
         protoc = Path(folder) / "protoc"
         protoc.write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -m grpc_tools.protoc "$@"\n', "utf-8")

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Sequence
 
 import grpc
 
 from littlehorse._cli.access.connection import Connection, ConnectionSettings
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.parameters import fetch_parameters
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK
 from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
@@ -20,7 +22,9 @@ from littlehorse.model import (
     SearchTaskDefRequest,
     SearchWfRunRequest,
     SearchWfSpecRequest,
+    TaskDefId,
     WfSpec,
+    WfSpecId,
 )
 
 _CALL_SECONDS = 2.0
@@ -49,10 +53,15 @@ def print_names(kind: str, prefix: str = "") -> int:
 def _names(connection: Connection, kind: str, prefix: str) -> list[str]:
     """Returns names of definitions, or the ids of the latest runs."""
     if kind == "RUN":
-        rows = connection.call("ListWfRuns", SearchWfRunRequest(limit=_RUNS_MAX), _CALL_SECONDS).rows
+        rows = connection.call(RPC.ListWfRuns, SearchWfRunRequest(limit=_RUNS_MAX), _CALL_SECONDS).rows
         return [run_name(row.wf_run.id) for row in rows]
-    rpc, request = ("SearchTaskDef", SearchTaskDefRequest) if kind == "TASK" else ("SearchWfSpec", SearchWfSpecRequest)
-    found = connection.call(rpc, request(prefix=prefix or None, limit=_DEFINITIONS_MAX), _CALL_SECONDS).results
+    found: Sequence[TaskDefId | WfSpecId]
+    if kind == "TASK":
+        tasks = SearchTaskDefRequest(prefix=prefix or None, limit=_DEFINITIONS_MAX)
+        found = connection.call(RPC.SearchTaskDef, tasks, _CALL_SECONDS).results
+    else:
+        workflows = SearchWfSpecRequest(prefix=prefix or None, limit=_DEFINITIONS_MAX)
+        found = connection.call(RPC.SearchWfSpec, workflows, _CALL_SECONDS).results
     return [it.name for it in found if not it.name.endswith(COMPUTING_TASK)]
 
 
@@ -76,4 +85,4 @@ def _named_workflow(connection: Connection, words: list[str]) -> WfSpec | None:
     """Returns the latest version of the workflow whose name is the last word before the flags."""
     flags = next((at for at, word in enumerate(words) if word.startswith("-")), len(words))
     name = next(filter(None, reversed(words[2:flags])), "")
-    return connection.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name), _CALL_SECONDS) if name else None
+    return connection.call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name), _CALL_SECONDS) if name else None

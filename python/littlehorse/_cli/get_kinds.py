@@ -17,6 +17,8 @@ from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.ids import parse_quota_id
 from littlehorse._cli.input.values import id_number, id_parts, parse_wf_run_id
 from littlehorse._connection.reads import all_results
+from littlehorse._connection.rpc import AnyRpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.display.spelling import is_current
 from littlehorse.model import (
     BulkJobId,
@@ -45,7 +47,7 @@ class Kind:
     """A kind of object: the form of its id, the RPC, its request, and the function that formats the response."""
 
     id_format: str
-    rpc: str
+    rpc: AnyRpc
     request: Callable[..., Message]
     show: Callable[..., Sequence[Block]] = message_blocks
 
@@ -73,32 +75,32 @@ def _checkpoint(run: str, guid: str, number: str) -> CheckpointId:
 KINDS = {
     "external-event": Kind(
         "RUN/EVENT/GUID",
-        "GetExternalEvent",
+        RPC.GetExternalEvent,
         _external_event,
         show.external_event,
     ),
-    "workflow-event": Kind("RUN/EVENT/NUMBER", "GetWorkflowEvent", _workflow_event, show.workflow_event),
+    "workflow-event": Kind("RUN/EVENT/NUMBER", RPC.GetWorkflowEvent, _workflow_event, show.workflow_event),
     "archived-thread": Kind(
         "RUN/THREAD",
-        "GetInactiveThreadRun",
+        RPC.GetInactiveThreadRun,
         lambda run, thread: InactiveThreadRunId(wf_run_id=parse_wf_run_id(run), thread_run_number=id_number(thread)),
     ),
-    "checkpoint": Kind("RUN/GUID/NUMBER", "GetCheckpoint", _checkpoint),
+    "checkpoint": Kind("RUN/GUID/NUMBER", RPC.GetCheckpoint, _checkpoint),
     "workers": Kind(
         "TASK",
-        "GetTaskWorkerGroup",
+        RPC.GetTaskWorkerGroup,
         lambda name: TaskDefId(name=name),
         lambda group: show.workers(group) if is_current() else message_blocks(group),
     ),
-    "external-event-def": Kind("NAME", "GetExternalEventDef", lambda name: ExternalEventDefId(name=name)),
-    "workflow-event-def": Kind("NAME", "GetWorkflowEventDef", lambda name: WorkflowEventDefId(name=name)),
-    "tenant": Kind("TENANT", "GetTenant", lambda name: TenantId(id=name)),
-    "principal": Kind("PRINCIPAL", "GetPrincipal", lambda name: PrincipalId(id=name), principal_blocks),
-    "quota": Kind("TENANT[/PRINCIPAL]", "GetQuota", parse_quota_id),
-    "bulk-job": Kind("JOB", "GetBulkJob", lambda name: GetBulkJobRequest(id=BulkJobId(id=name))),
+    "external-event-def": Kind("NAME", RPC.GetExternalEventDef, lambda name: ExternalEventDefId(name=name)),
+    "workflow-event-def": Kind("NAME", RPC.GetWorkflowEventDef, lambda name: WorkflowEventDefId(name=name)),
+    "tenant": Kind("TENANT", RPC.GetTenant, lambda name: TenantId(id=name)),
+    "principal": Kind("PRINCIPAL", RPC.GetPrincipal, lambda name: PrincipalId(id=name), principal_blocks),
+    "quota": Kind("TENANT[/PRINCIPAL]", RPC.GetQuota, parse_quota_id),
+    "bulk-job": Kind("JOB", RPC.GetBulkJob, lambda name: GetBulkJobRequest(id=BulkJobId(id=name))),
     "migration-plan": Kind(
         "NAME",
-        "GetWorkflowMigrationPlan",
+        RPC.GetWorkflowMigrationPlan,
         lambda name: WorkflowMigrationPlanId(name=name),
     ),
 }
@@ -114,7 +116,7 @@ def correlated_event_id(id: list[str]) -> CorrelatedEventId:
 
 def correlated_event(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetCorrelatedEvent."""
-    reply = connection.call("GetCorrelatedEvent", correlated_event_id(arguments.id))
+    reply = connection.call(RPC.GetCorrelatedEvent, correlated_event_id(arguments.id))
     return CommandResult(reply, show.correlated_event(reply))
 
 
@@ -122,9 +124,9 @@ def user_task_def(connection: Connection, arguments: argparse.Namespace) -> Comm
     """Calls GetLatestUserTaskDef, or GetUserTaskDef for NAME/VERSION."""
     name, version = _versioned(arguments.id)
     if version is None:
-        reply = connection.call("GetLatestUserTaskDef", GetLatestUserTaskDefRequest(name=name))
+        reply = connection.call(RPC.GetLatestUserTaskDef, GetLatestUserTaskDefRequest(name=name))
     else:
-        reply = connection.call("GetUserTaskDef", UserTaskDefId(name=name, version=version))
+        reply = connection.call(RPC.GetUserTaskDef, UserTaskDefId(name=name, version=version))
     return CommandResult(reply, message_blocks(reply))
 
 
@@ -133,7 +135,7 @@ def struct_def(connection: Connection, arguments: argparse.Namespace) -> Command
     name, version = _versioned(arguments.id)
     if version is None:
         version = _latest_struct_def(connection, name)
-    reply = connection.call("GetStructDef", StructDefId(name=name, version=version))
+    reply = connection.call(RPC.GetStructDef, StructDefId(name=name, version=version))
     return CommandResult(reply, message_blocks(reply))
 
 
@@ -144,7 +146,7 @@ def _versioned(id: list[str]) -> tuple[str, int | None]:
 
 def _latest_struct_def(connection: Connection, name: str) -> int:
     """Searches for the latest version, because the contract has no RPC for it."""
-    found: list[StructDefId] = all_results(connection.call, "SearchStructDef", SearchStructDefRequest(name=name))
+    found: list[StructDefId] = all_results(connection.call, RPC.SearchStructDef, SearchStructDefRequest(name=name))
     if not found:
         raise CliError(f"There is no struct {name!r}.")
     return max(it.version for it in found)

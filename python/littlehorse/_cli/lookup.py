@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from littlehorse._cli.access.connection import Connection
 from littlehorse._connection import reads
+from littlehorse._connection.rpc import Rpc
 
 
-def find(connection: Connection, rpc: str, id: Any) -> Any:
+def find[Id, Found](connection: Connection, rpc: Rpc[Id, Found], id: Id) -> Found | None:
     """Returns the object with this id, or None if it does not exist. Raises all other errors."""
     return reads.find(connection.call, rpc, id)

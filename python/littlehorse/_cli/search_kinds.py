@@ -10,6 +10,8 @@ from typing import Any, NamedTuple
 from littlehorse._cli.display.show import error_text
 from littlehorse._cli.input.values import value_text
 from littlehorse._connection.admin.client import request_class
+from littlehorse._connection.rpc import AnyRpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.display.statuses import bulk_job_status, run_status
 from littlehorse._runs.fallback.names import node_title
 from littlehorse._text.run_ids import run_name
@@ -46,7 +48,7 @@ class Filter:
 class _Details(NamedTuple):
     """The further columns for which each result is fetched."""
 
-    rpc: str
+    rpc: AnyRpc
     headings: Sequence[str]
     cells_of: Callable[[Any], list[str]]
 
@@ -55,7 +57,7 @@ class _Details(NamedTuple):
 class Kind:
     """A kind of object: the RPC that finds it, its filters, and the columns of the results."""
 
-    rpc: str
+    rpc: AnyRpc
     filters: Sequence[Filter]
     columns: Sequence[str]
     row: Callable[[Any], list[str]]
@@ -103,9 +105,9 @@ _NAME = Filter("--name", "name", "all versions of this name")
 _YES_OR_NO = ("yes", "no")
 
 KINDS = {
-    "task-def": Kind("SearchTaskDef", [_PREFIX], ["TASK DEF"], _name_cells),
+    "task-def": Kind(RPC.SearchTaskDef, [_PREFIX], ["TASK DEF"], _name_cells),
     "node-run": Kind(
-        "SearchNodeRun",
+        RPC.SearchNodeRun,
         [
             Filter(
                 "STATUS",
@@ -120,10 +122,10 @@ KINDS = {
         ["WF RUN", "THREAD", "POSITION"],
         lambda found: [run_name(found.wf_run_id), str(found.thread_run_number), str(found.position)],
         has_span=True,
-        details=_Details("GetNodeRun", ["STEP", "STARTED", "ERROR"], _step_cells),
+        details=_Details(RPC.GetNodeRun, ["STEP", "STARTED", "ERROR"], _step_cells),
     ),
     "external-event": Kind(
-        "SearchExternalEvent",
+        RPC.SearchExternalEvent,
         [
             Filter("EVENT", "external_event_def_id", "name of the event", read=_event, is_required=True),
             _yes_or_no("--claimed", "is_claimed", "whether a step has taken the event"),
@@ -132,10 +134,10 @@ KINDS = {
         lambda found: [run_name(found.wf_run_id), found.external_event_def_id.name, found.guid],
         has_span=True,
         is_reversible=True,
-        details=_Details("GetExternalEvent", ["TIME", "CONTENT"], _event_cells),
+        details=_Details(RPC.GetExternalEvent, ["TIME", "CONTENT"], _event_cells),
     ),
     "correlated-event": Kind(
-        "SearchCorrelatedEvent",
+        RPC.SearchCorrelatedEvent,
         [
             Filter("EVENT", "external_event_def_id", "name of the event", read=_event, is_required=True),
             _yes_or_no("--reached", "has_external_events", "whether a run has received the event"),
@@ -144,10 +146,10 @@ KINDS = {
         lambda found: [found.external_event_def_id.name, found.key],
         has_span=True,
         is_reversible=True,
-        details=_Details("GetCorrelatedEvent", ["TIME", "CONTENT"], _event_cells),
+        details=_Details(RPC.GetCorrelatedEvent, ["TIME", "CONTENT"], _event_cells),
     ),
     "workflow-event": Kind(
-        "SearchWorkflowEvent",
+        RPC.SearchWorkflowEvent,
         [
             Filter(
                 "EVENT",
@@ -161,15 +163,15 @@ KINDS = {
         lambda found: [run_name(found.wf_run_id), found.workflow_event_def_id.name, str(found.number)],
         has_span=True,
         is_reversible=True,
-        details=_Details("GetWorkflowEvent", ["TIME", "CONTENT"], _event_cells),
+        details=_Details(RPC.GetWorkflowEvent, ["TIME", "CONTENT"], _event_cells),
     ),
-    "external-event-def": Kind("SearchExternalEventDef", [_PREFIX], ["EXTERNAL EVENT DEF"], _name_cells),
-    "workflow-event-def": Kind("SearchWorkflowEventDef", [_PREFIX], ["WORKFLOW EVENT DEF"], _name_cells),
-    "user-task-def": Kind("SearchUserTaskDef", [_PREFIX, _NAME], ["USER TASK DEF", "VERSION"], _version_cells),
-    "struct-def": Kind("SearchStructDef", [_PREFIX, _NAME], ["STRUCT DEF", "VERSION"], _version_cells),
-    "tenant": Kind("SearchTenant", [], ["TENANT"], lambda found: [found.id]),
+    "external-event-def": Kind(RPC.SearchExternalEventDef, [_PREFIX], ["EXTERNAL EVENT DEF"], _name_cells),
+    "workflow-event-def": Kind(RPC.SearchWorkflowEventDef, [_PREFIX], ["WORKFLOW EVENT DEF"], _name_cells),
+    "user-task-def": Kind(RPC.SearchUserTaskDef, [_PREFIX, _NAME], ["USER TASK DEF", "VERSION"], _version_cells),
+    "struct-def": Kind(RPC.SearchStructDef, [_PREFIX, _NAME], ["STRUCT DEF", "VERSION"], _version_cells),
+    "tenant": Kind(RPC.SearchTenant, [], ["TENANT"], lambda found: [found.id]),
     "principal": Kind(
-        "SearchPrincipal",
+        RPC.SearchPrincipal,
         [
             _yes_or_no("--admin", "is_admin", "whether they are administrators"),
             Filter("--tenant", "tenant_id", "only principals with their own rights in this tenant"),
@@ -179,7 +181,7 @@ KINDS = {
         has_span=True,
     ),
     "quota": Kind(
-        "SearchQuota",
+        RPC.SearchQuota,
         [
             Filter("--tenant", "tenant_id", "only quotas of this tenant"),
             Filter("--principal", "principal", "only quotas of this principal", read=lambda id: PrincipalId(id=id)),
@@ -188,13 +190,13 @@ KINDS = {
         lambda found: [found.tenant.id, found.principal.id],
     ),
     "bulk-job": Kind(
-        "SearchBulkJob",
+        RPC.SearchBulkJob,
         [Filter("--status", "status", "e.g. running", choices=BulkJobStatus.keys(), to_choice=bulk_job_status)],
         ["BULK JOB"],
         lambda found: [found.id],
     ),
     "migration-plan": Kind(
-        "SearchWorkflowMigrationPlan",
+        RPC.SearchWorkflowMigrationPlan,
         [_PREFIX, Filter("--workflow --wf-spec", "wf_spec_name", "only plans of this workflow")],
         ["MIGRATION PLAN"],
         _name_cells,

@@ -9,6 +9,7 @@ import grpc
 
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.errors import CliError
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.display.spelling import is_current
 from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse.model import SearchWfSpecRequest, TaskDefId
@@ -26,7 +27,7 @@ def raise_if_unknown(connection: Connection, arguments: argparse.Namespace, erro
         return
     searches = SearchWfSpecRequest(name=name, limit=1), SearchWfSpecRequest(limit=_VERSIONS_MAX)
     try:
-        names = {it.name for search in searches for it in connection.call("SearchWfSpec", search).results}
+        names = {it.name for search in searches for it in connection.call(RPC.SearchWfSpec, search).results}
     except grpc.RpcError:  # for example, the caller may not search; the original error is reported
         return
     if name not in names:
@@ -42,7 +43,7 @@ def _as_task(connection: Connection, name: str) -> list[str]:
     """Suggests the workflow of a task's jobs, if a task has this name."""
     task = name.replace("_", "-")
     try:
-        connection.call("GetTaskDef", TaskDefId(name=task))
+        connection.call(RPC.GetTaskDef, TaskDefId(name=task))
     except grpc.RpcError:  # there is no such task, or the caller may not read it
         return []
     return [f"{task} is a task. To start or schedule it like a workflow, write task-{task}."]

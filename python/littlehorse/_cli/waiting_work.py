@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.lookup import find
 from littlehorse._connection.reads import all_results
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     HALTED,
@@ -35,7 +36,7 @@ def work_that_needs(connection: Connection, task_def: str) -> list[str]:
         SearchTaskRunRequest(task_def_name=task_def, status=status, limit=_NAMED_MAX + 1)
         for status in (TASK_SCHEDULED, TASK_PENDING, TASK_RUNNING)
     )
-    tasks = (id for search in searches for id in connection.call("SearchTaskRun", search).results)
+    tasks = (id for search in searches for id in connection.call(RPC.SearchTaskRun, search).results)
     lines = [_line("open tasks, in the runs", (run_name(id.wf_run_id) for id in tasks))]
     for name, versions in _users(connection, task_def).items():
         lines.append(_line(f"open runs of {name}", _open_runs(connection, name, versions)))
@@ -56,7 +57,7 @@ def _line(kind: str, ids: Iterable[str]) -> str:
 def _users(connection: Connection, task_def: str) -> dict[str, list[WfSpecId]]:
     """Returns the versions of WfSpecs that have a step with the task, by name."""
     users = defaultdict(list)
-    for id in all_results(connection.call, "SearchWfSpec", SearchWfSpecRequest(task_def_name=task_def)):
+    for id in all_results(connection.call, RPC.SearchWfSpec, SearchWfSpecRequest(task_def_name=task_def)):
         users[id.name].append(id)
     return users
 
@@ -64,16 +65,16 @@ def _users(connection: Connection, task_def: str) -> dict[str, list[WfSpecId]]:
 def _open_runs(connection: Connection, name: str, versions: list[WfSpecId]) -> Iterator[str]:
     for status in (STARTING, RUNNING, HALTING, HALTED):
         request = SearchWfRunRequest(wf_spec_name=name, status=status, limit=_NAMED_MAX + 1)
-        if not connection.call("SearchWfRun", request).results:  # saves a search for each version
+        if not connection.call(RPC.SearchWfRun, request).results:  # saves a search for each version
             continue
         for version in versions:
             request.wf_spec_major_version, request.wf_spec_revision = version.major_version, version.revision
-            yield from map(run_name, connection.call("SearchWfRun", request).results)
+            yield from map(run_name, connection.call(RPC.SearchWfRun, request).results)
 
 
 def _schedules(connection: Connection, name: str, versions: list[WfSpecId]) -> Iterator[str]:
     """Yields the schedules that were created for one of the versions, and all if the latest is one of them."""
-    latest = find(connection, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
+    latest = find(connection, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name))
     requests = [SearchScheduledWfRunRequest(wf_spec_name=name)]
     if latest is None or latest.id not in versions:
         requests = [
@@ -81,4 +82,4 @@ def _schedules(connection: Connection, name: str, versions: list[WfSpecId]) -> I
             for id in versions
         ]
     for request in requests:
-        yield from (id.id for id in connection.call("SearchScheduledWfRun", request).results)
+        yield from (id.id for id in connection.call(RPC.SearchScheduledWfRun, request).results)

@@ -6,13 +6,15 @@ only the tasks of the caller and of the caller's groups.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import grpc
 
 from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest, SearchInboxRequest
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, ignoring
+from littlehorse._connection.rpc import Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.logs import Log
 from littlehorse.model import (
     ASSIGNED,
@@ -39,15 +41,16 @@ def with_inbox(call: Call) -> Call:
 
     The function serves one operation, because its searches read each list of the inbox only once.
     """
-    in_inbox = _IN_INBOX | {"SearchUserTaskRun": _InboxSearch()}
+    in_inbox: Mapping[str, Callable[[Call, Any], Any]] = _IN_INBOX | {"SearchUserTaskRun": _InboxSearch()}
 
-    def call_or_use_inbox(rpc: str, request: object) -> object:
+    def call_or_use_inbox[Request, Response](rpc: Rpc[Request, Response], request: Request) -> Response:
         try:
             return call(rpc, request)
         except grpc.RpcError as error:
             if error.code() is PERMISSION_DENIED and rpc in in_inbox:
                 with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
-                    if (response := in_inbox[rpc](call, request)) is not None:
+                    response: Response | None = in_inbox[rpc](call, request)
+                    if response is not None:
                         return response
             raise
 
@@ -55,7 +58,7 @@ def with_inbox(call: Call) -> Call:
 
 
 def _get(call: Call, id: UserTaskRunId) -> UserTaskRun:
-    task: UserTaskRun = call("GetInboxTask", id).task
+    task: UserTaskRun = call(RPC.GetInboxTask, id).task
     return task
 
 
@@ -88,7 +91,7 @@ def _read_list(call: Call, kind: SearchInboxRequest.List, user: str) -> list[Use
     request = SearchInboxRequest(list=kind, user_id=user, limit=_PAGE_SIZE)
     tasks: list[UserTaskRun] = []
     while True:
-        page = call("SearchInbox", request)
+        page = call(RPC.SearchInbox, request)
         if page.missing_shards:
             _log.warning("Some user tasks are missing from the list, because their servers do not answer")
         tasks += (found.task for found in page.tasks)
@@ -117,14 +120,14 @@ def _claim(call: Call, request: AssignUserTaskRunRequest) -> object:
     id = request.user_task_run_id
     if request.override_claim or not request.user_id or request.user_group != _get(call, id).user_group:
         return None
-    return call("ChangeInboxTask", ChangeInboxTaskRequest(id=id, action="CLAIM", user_id=request.user_id))
+    return call(RPC.ChangeInboxTask, ChangeInboxTaskRequest(id=id, action="CLAIM", user_id=request.user_id))
 
 
 def save_in_inbox(call: Call, request: SaveUserTaskRunProgressRequest) -> UserTaskRun:
     """Claims a task and replaces its draft (06/U-91). Returns the task."""
     id = request.user_task_run_id
     change = ChangeInboxTaskRequest(id=id, action="SAVE", user_id=request.user_id, results=request.results)
-    call("ChangeInboxTask", change)
+    call(RPC.ChangeInboxTask, change)
     return _get(call, id)
 
 
@@ -132,13 +135,13 @@ def complete_in_inbox(call: Call, request: CompleteUserTaskRunRequest) -> object
     """Completes a task with exactly the results of the request (06/U-92)."""
     id = request.user_task_run_id
     change = ChangeInboxTaskRequest(id=id, action="COMPLETE", user_id=request.user_id, results=request.results)
-    return call("ChangeInboxTask", change)
+    return call(RPC.ChangeInboxTask, change)
 
 
 def _comment(call: Call, request: PutUserTaskRunCommentRequest) -> UserTaskRun:
     id = request.user_task_run_id
     change = ChangeInboxTaskRequest(id=id, action="COMMENT", user_id=request.user_id, comment=request.comment)
-    call("ChangeInboxTask", change)
+    call(RPC.ChangeInboxTask, change)
     return _get(call, id)
 
 

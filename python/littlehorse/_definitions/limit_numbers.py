@@ -74,7 +74,8 @@ def rules_text(message: admin.Limit) -> str:
 def when_full(message: admin.Limit) -> WhenFull:
     """Returns what happens to a run that would exceed a limit."""
     name = admin.Limit.WhenFull.Name(message.when_full).lower()
-    return next(known for known in get_args(WhenFull) if known == name)
+    choices: tuple[WhenFull, ...] = get_args(WhenFull)
+    return next(known for known in choices if known == name)
 
 
 def pause_of(task: str) -> admin.Limit:

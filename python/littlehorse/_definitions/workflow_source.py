@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from littlehorse._connection.admin.admin_pb2 import GetWfSpecSourceRequest, PutWfSpecSourceRequest, WfSpecSource
 from littlehorse._connection.admin.client import rpc_on
 from littlehorse._connection.reads import NOT_FOUND, UNIMPLEMENTED, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.model.object_id_pb2 import WfSpecId
 
 if TYPE_CHECKING:
@@ -25,13 +26,13 @@ def shown_path(file: str) -> str:
 def put_source(config: LHConfig, wf_spec_id: WfSpecId, source: WfSpecSource, timeout: float | None = None) -> None:
     """Stores or replaces the source of a version. Raises grpc.RpcError."""
     request = PutWfSpecSourceRequest(wf_spec_id=wf_spec_id, source=source)
-    rpc_on(config.channel(), "PutWfSpecSource")(request, timeout=timeout)
+    rpc_on(config.channel(), RPC.PutWfSpecSource)(request, timeout=timeout)
 
 
 def get_source(config: LHConfig, wf_spec_id: WfSpecId, timeout: float | None = None) -> WfSpecSource | None:
     """Returns the source of a version; None if it has none, or if the server stores none. Raises grpc.RpcError."""
     request = GetWfSpecSourceRequest(wf_spec_id=wf_spec_id)
     with ignoring(NOT_FOUND, UNIMPLEMENTED):
-        source: WfSpecSource = rpc_on(config.channel(), "GetWfSpecSource")(request, timeout=timeout)
+        source: WfSpecSource = rpc_on(config.channel(), RPC.GetWfSpecSource)(request, timeout=timeout)
         return source
     return None

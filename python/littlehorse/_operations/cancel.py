@@ -8,6 +8,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     CancelWfRunRequest,
 )
 from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.story.run_data import fetch_history
 from littlehorse.model import (
     ERROR,
@@ -22,7 +23,7 @@ _FAILED_CHILDREN_MAX = 50
 
 def execute(call: Call, request: CancelWfRunRequest) -> WfRun:
     """Cancels a run and returns it. It is RUNNING as long as its `finally` blocks run."""
-    run: WfRun = call("CancelWfRun", request)
+    run: WfRun = call(RPC.CancelWfRun, request)
     return run
 
 
@@ -40,7 +41,7 @@ def pending_cleanup(call: Call, wf_run_id: WfRunId) -> list[str]:
         search = SearchWfRunRequest(
             parent_wf_run_id=wf_run_id, show_full_tree=True, status=ERROR, limit=_FAILED_CHILDREN_MAX
         )
-        for child in call("SearchWfRun", search).results:
+        for child in call(RPC.SearchWfRun, search).results:
             places.update(dict.fromkeys(fetch_history(call, child).pending_cleanup))
     return list(places)
 

@@ -9,6 +9,7 @@ from google.protobuf.empty_pb2 import Empty
 
 from littlehorse._connection.admin.signed_forms_pb2 import DeleteSignaturesRequest
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse.model import (
     CorrelatedEventId,
@@ -26,7 +27,7 @@ def delete_run(call: Call, id: WfRunId) -> None:
 
     Its signatures stay until its retention would have ended (06/E-6521).
     """
-    call("DeleteWfRun", DeleteWfRunRequest(id=id))
+    call(RPC.DeleteWfRun, DeleteWfRunRequest(id=id))
 
 
 def delete_with_signatures(call: Call, id: WfRunId) -> int:
@@ -34,13 +35,13 @@ def delete_with_signatures(call: Call, id: WfRunId) -> int:
 
     The run may be gone already. Raises OperationRefused, before it deletes anything, if the caller lacks the right.
     """
-    if not call("GetCallerProfile", Empty()).may_override_signatures:
+    if not call(RPC.GetCallerProfile, Empty()).may_override_signatures:
         raise OperationRefused("Deleting signatures before their time needs the right override-signatures.")
     delete_run(call, id)
     until = time.monotonic() + _DELETION_SECONDS
     while True:
         try:
-            return int(call("DeleteSignatures", DeleteSignaturesRequest(wf_run_id=id)).deleted)
+            return int(call(RPC.DeleteSignatures, DeleteSignaturesRequest(wf_run_id=id)).deleted)
         except grpc.RpcError as error:
             # The server deletes a large run in several steps, and refuses until the last one.
             if error.code() is not grpc.StatusCode.FAILED_PRECONDITION or time.monotonic() > until:
@@ -50,4 +51,4 @@ def delete_with_signatures(call: Call, id: WfRunId) -> int:
 
 def delete_correlated_events(call: Call, id: CorrelatedEventId) -> None:
     """Deletes all events of a key. Runs keep those that they have received (05/E-55, E-89)."""
-    call("DeleteCorrelatedEvent", DeleteCorrelatedEventRequest(id=id))
+    call(RPC.DeleteCorrelatedEvent, DeleteCorrelatedEventRequest(id=id))

@@ -10,13 +10,15 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from littlehorse._connection.event_ids import BY_KEY, event_metadata, with_correlation_key
+from littlehorse._connection.rpc import AnyRpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.model import PutCorrelatedEventRequest, PutExternalEventRequest
 
 
 class EventCall(NamedTuple):
     """The call that sends one event."""
 
-    rpc: str
+    rpc: AnyRpc
     request: Any
     metadata: tuple[tuple[str, str], ...]
 
@@ -35,9 +37,9 @@ def plan_for_run(request: PutExternalEventRequest, *, is_by_key: bool, correlati
     metadata: tuple[tuple[str, str], ...] = BY_KEY if is_by_key else ()
     if correlation_key is not None:
         request, metadata = with_correlation_key(request, correlation_key, metadata)
-    return EventCall("PutExternalEvent", request, metadata)
+    return EventCall(RPC.PutExternalEvent, request, metadata)
 
 
 def plan_for_key(request: PutCorrelatedEventRequest, event_id: str | None) -> EventCall:
     """Returns the call that sends an event to all runs that wait for its key. Without an id, the event is a new one."""
-    return EventCall("PutCorrelatedEvent", request, event_metadata(event_id))
+    return EventCall(RPC.PutCorrelatedEvent, request, event_metadata(event_id))

@@ -9,6 +9,7 @@ from google.protobuf.message import Message
 from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
 from littlehorse._connection.inbox_calls import complete_in_inbox, save_in_inbox, with_inbox
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
@@ -38,32 +39,32 @@ _MASK = VariableValue(str="*****")
 def fetch_form(call: Call, id: UserTaskRunId) -> InboxTask:
     """Returns a user task with its form. The schema is missing if the caller may not call GetInboxTask."""
     with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
-        found: InboxTask = call("GetInboxTask", id)
+        found: InboxTask = call(RPC.GetInboxTask, id)
         return found
-    task = call("GetUserTaskRun", id)
-    return InboxTask(task=task, form=call("GetUserTaskDef", task.user_task_def_id))
+    task = call(RPC.GetUserTaskRun, id)
+    return InboxTask(task=task, form=call(RPC.GetUserTaskDef, task.user_task_def_id))
 
 
 def assign(call: Call, request: AssignUserTaskRunRequest) -> None:
     """Assigns or claims a task, with the right `inbox` if necessary. A second claim is rejected (06/U-25)."""
-    with_inbox(call)("AssignUserTaskRun", request)
+    with_inbox(call)(RPC.AssignUserTaskRun, request)
 
 
 def cancel(call: Call, id: UserTaskRunId) -> None:
     """Cancels a task without answers."""
-    call("CancelUserTaskRun", CancelUserTaskRunRequest(user_task_run_id=id))
+    call(RPC.CancelUserTaskRun, CancelUserTaskRunRequest(user_task_run_id=id))
 
 
 def comment(call: Call, id: UserTaskRunId, user: str, text: str) -> UserTaskRun:
     """Adds a comment to a task, and returns the task."""
     request = PutUserTaskRunCommentRequest(user_task_run_id=id, user_id=user, comment=text)
-    task: UserTaskRun = with_inbox(call)("PutUserTaskRunComment", request)
+    task: UserTaskRun = with_inbox(call)(RPC.PutUserTaskRunComment, request)
     return task
 
 
 def change_in_inbox(call: Call, request: ChangeInboxTaskRequest) -> Message:
     """Executes one action of a person in the inbox, and returns the server's response."""
-    response: Message = call("ChangeInboxTask", request)
+    response: Message = call(RPC.ChangeInboxTask, request)
     return response
 
 
@@ -124,7 +125,7 @@ def save_answers(call: Call, found: InboxTask, user: str, answers: Results, igno
     )
     if found.has_recorded_values and found.task.status == UNASSIGNED:
         return save_in_inbox(call, request)
-    saved: UserTaskRun = with_inbox(call)("SaveUserTaskRunProgress", request)
+    saved: UserTaskRun = with_inbox(call)(RPC.SaveUserTaskRunProgress, request)
     return saved
 
 
@@ -142,8 +143,8 @@ def submit_answers(call: Call, found: InboxTask, user: str, answers: Results) ->
         # The contract's RPC would bring back the value of an emptied field, and another person's draft.
         complete_in_inbox(call, request)
     else:
-        call("CompleteUserTaskRun", request)
-    current: UserTaskRun | None = find(call, "GetUserTaskRun", found.task.id)
+        call(RPC.CompleteUserTaskRun, request)
+    current: UserTaskRun | None = find(call, RPC.GetUserTaskRun, found.task.id)
     if current is None or current.scheduled_time != found.task.scheduled_time:
         # The run has gone on and deleted the task, as `continue_as_new` does.
         current = UserTaskRun()

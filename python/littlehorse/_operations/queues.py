@@ -12,18 +12,19 @@ from littlehorse._connection.admin.task_queue_pb2 import (
     RetryWfRunNowRequest,
 )
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.model import WfRunId
 
 
 def pause(call: Call, task: str) -> Message:
     """Gives a task to no worker until `resume`, and returns the server's response. Running attempts finish."""
-    response: Message = call("PauseTask", PauseTaskRequest(task=task))
+    response: Message = call(RPC.PauseTask, PauseTaskRequest(task=task))
     return response
 
 
 def resume(call: Call, task: str) -> Message:
     """Ends the pause of a task, if there is one, and returns the server's response."""
-    response: Message = call("ResumeTask", ResumeTaskRequest(task=task))
+    response: Message = call(RPC.ResumeTask, ResumeTaskRequest(task=task))
     return response
 
 
@@ -41,15 +42,15 @@ def purge(call: Call, task: str, delayed: bool) -> int:
 
 def purge_part(call: Call, request: PurgeTaskRequest) -> PurgeTaskResponse:
     """Executes one part of a purge, for a caller that shows its progress. The response has the next bookmark."""
-    response: PurgeTaskResponse = call("PurgeTask", request)
+    response: PurgeTaskResponse = call(RPC.PurgeTask, request)
     return response
 
 
 def retry_part(call: Call, request: RetryTaskNowRequest | RetryWfRunNowRequest) -> RetryNowResponse:
     """Ends some backoffs, like `purge_part`."""
-    rpc = "RetryTaskNow" if isinstance(request, RetryTaskNowRequest) else "RetryWfRunNow"
-    response: RetryNowResponse = call(rpc, request)
-    return response
+    if isinstance(request, RetryTaskNowRequest):
+        return call(RPC.RetryTaskNow, request)
+    return call(RPC.RetryWfRunNow, request)
 
 
 def retry_task_now(call: Call, task: str) -> int:

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from littlehorse._connection.admin.admin_pb2 import ChangeRepairRequest, CreateRepairRequest, Repair
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc_table import RPC
 
 
 def create(call: Call, request: CreateRepairRequest) -> Repair:
     """Creates a repair. The server tries it on one run, and then waits for `change`."""
-    created: Repair = call("CreateRepair", request)
+    created: Repair = call(RPC.CreateRepair, request)
     return created
 
 
 def change(call: Call, request: ChangeRepairRequest) -> Repair:
     """Sets the state or the rate of a repair."""
-    changed: Repair = call("ChangeRepair", request)
+    changed: Repair = call(RPC.ChangeRepair, request)
     return changed

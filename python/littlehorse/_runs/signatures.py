@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from littlehorse._connection.admin.admin_pb2 import InboxTask, WfRunHistory
 from littlehorse._connection.admin.signed_forms_pb2 import ForcedChange, FormSignature
 from littlehorse._connection.reads import ABSENT_CODES, Call, find, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.story.run_data import without_rescue
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.readers.variables import value_text
@@ -113,11 +114,11 @@ def read_signatures(call: Call, ids: Iterable[UserTaskRunId]) -> Iterator[Signat
     def history_of(id: WfRunId) -> WfRunHistory:
         name = run_name(id)
         if name not in histories:
-            histories[name] = find(call, "GetWfRunHistory", without_rescue(id)) or WfRunHistory()
+            histories[name] = find(call, RPC.GetWfRunHistory, without_rescue(id)) or WfRunHistory()
         return histories[name]
 
     for id in ids:
-        form: InboxTask | None = find(call, "GetInboxTask", id)
+        form: InboxTask | None = find(call, RPC.GetInboxTask, id)
         if form is None or not form.HasField("signature"):
             continue
         opened_ms = form.task.scheduled_time.ToMilliseconds()

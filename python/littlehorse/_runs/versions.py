@@ -10,6 +10,7 @@ from typing import Any
 
 from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest, ListSchedulesRequest, Schedule
 from littlehorse._connection.reads import PERMISSION_DENIED, Call, find, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.version_key import VersionKey
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK, is_resumable, needs_worker, step_queue
 from littlehorse._definitions.spec_schemas import schemas_of
@@ -92,7 +93,7 @@ class Version:
 def workers_of(call: Call, queue: str) -> int | None:
     """Returns how many workers have called the server for a queue in the last 90 seconds; None without the right."""
     with ignoring(PERMISSION_DENIED):
-        group = find(call, "GetTaskWorkerGroup", TaskDefId(name=queue))
+        group = find(call, RPC.GetTaskWorkerGroup, TaskDefId(name=queue))
         return 0 if group is None else len(group.task_workers)
     return None
 
@@ -124,10 +125,10 @@ class VersionsInUse:
         """The schedules that always start the latest version, if that is being replaced or does not exist."""
         for workflow in workflows:
             # An exact list flushes the shards, so that the counts have the latest runs.
-            for schedule in call("ListSchedules", ListSchedulesRequest(wf_spec=workflow, exact=is_exact)).schedules:
+            for schedule in call(RPC.ListSchedules, ListSchedulesRequest(wf_spec=workflow, exact=is_exact)).schedules:
                 if schedule.schedule.id.id not in replaced_schedules:
                     self._add_schedule(schedule)
-            for count in call("CountWfRuns", CountWfRunsRequest(wf_spec=workflow, all_days=True)).counts:
+            for count in call(RPC.CountWfRuns, CountWfRunsRequest(wf_spec=workflow, all_days=True)).counts:
                 key = count.wf_spec, count.major_version, count.revision
                 runs, failed = sum(count.runs.get(each, 0) for each in _OPEN), count.runs.get("ERROR", 0)
                 if (runs or failed) and (version := self._version(*key)):
@@ -157,11 +158,11 @@ class VersionsInUse:
     def _version(self, name: str, major: int, revision: int) -> Version | None:
         if (key := VersionKey(name, major, revision)) in self._found:
             return self._found[key]
-        return self._add(find(self._call, "GetWfSpec", WfSpecId(name=name, major_version=major, revision=revision)))
+        return self._add(find(self._call, RPC.GetWfSpec, WfSpecId(name=name, major_version=major, revision=revision)))
 
     def _latest_version(self, request: GetLatestWfSpecRequest) -> Version | None:
         if (key := request.SerializeToString()) not in self._latest:
-            spec = None if self._is_replaced(request) else find(self._call, "GetLatestWfSpec", request)
+            spec = None if self._is_replaced(request) else find(self._call, RPC.GetLatestWfSpec, request)
             self._latest[key] = self._add(spec)
         return self._latest[key]
 
@@ -175,7 +176,7 @@ def version_of_rerun(call: Call, own: WfSpecId) -> str:
     """Says which version a rerun executes if its original has not the latest one; otherwise nothing."""
     latest: WfSpec | None = None
     with ignoring(PERMISSION_DENIED):
-        latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=own.name))
+        latest = find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=own.name))
     if latest is None or latest.id == own:
         return ""
     return (

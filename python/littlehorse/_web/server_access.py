@@ -14,6 +14,7 @@ from starlette.requests import Request
 
 from littlehorse._connection.admin.client import rpc_on
 from littlehorse._connection.proxies import proxy_of
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._web.dashboard.response import RequestError
 from littlehorse._web.dashboard.server_channel import (
     CertificateVersion,
@@ -109,7 +110,7 @@ class ServerAccess:
         """Raises RequestError unless the server accepts the caller's token, or needs none."""
         metadata = await self.credentials(request)
         try:
-            await rpc_on(self.channel(), "Whoami")(Empty(), metadata=metadata, timeout=CHECK_SECONDS)
+            await rpc_on(self.channel(), RPC.Whoami)(Empty(), metadata=metadata, timeout=CHECK_SECONDS)
         except grpc.RpcError as error:
             if error.code() is grpc.StatusCode.UNAUTHENTICATED:
                 raise RequestError(401, "UNAUTHENTICATED", error.details() or "The token is invalid.") from error

@@ -120,8 +120,9 @@ class Steps:
 
     async def run_loop(self, loop: Coroutine[Any, Any, Result]) -> Result:
         """Runs the loop of the agent. Raises its exception, that of `interrupt`, or Suspended."""
-        self._loop = asyncio.create_task(loop)
-        return await self._outcome_of(self._loop)
+        task: asyncio.Task[Result] = asyncio.create_task(loop)
+        self._loop = task
+        return await self._outcome_of(task)
 
     @property
     def is_parked(self) -> bool:

@@ -3,9 +3,9 @@
 `AsyncClient` is for programs with an event loop, `Client` for all others. Both have the same methods. For everything
 else, call the RPCs of `LHConfig().stub()`.
 
-The source is in `asynchronous/`. A script generates `synchronous/` from it by removing `await` and similar keywords, as
-psycopg 3 does, and a test checks that both match. A common class or a wrapper would need no second copy, but editors
-and type checkers would then show neither the documentation nor the return type of a method.
+The source is in `asynchronous/`. The build generates `synchronous/` from it by removing `await` and similar keywords,
+as psycopg 3 does. A common class or a wrapper would need no second copy, but editors and type checkers would then show
+neither the documentation nor the return type of a method.
 """
 
 from littlehorse.client.asynchronous.client import AsyncClient

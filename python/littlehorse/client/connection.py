@@ -18,6 +18,7 @@ import grpc
 
 from littlehorse._connection.admin.client import rpc_on
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc import Page, Paged, Rpc
 from littlehorse._connection.server_choice import can_try_another
 from littlehorse._connection.trace_context import call_options
 from littlehorse.client.errors import (
@@ -78,7 +79,9 @@ class Connection:
         except grpc.RpcError as error:
             raise client_error(error, address) from error
 
-    def call_many(self, rpc: str, requests: Sequence[Any], seconds: float | None = None) -> list[Any]:
+    def call_many[Request, Response](
+        self, rpc: Rpc[Request, Response], requests: Sequence[Request], seconds: float | None = None
+    ) -> list[Response | ClientError]:
         """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""
         seconds = self._call_seconds if seconds is None else seconds
         address = self.config.bootstrap_server
@@ -108,10 +111,10 @@ class Connection:
         """Returns the response or the grpc.RpcError of each request."""
         direct = direct_channel(self.config, rpc, is_async=False)
         if direct is None or not direct.is_ready():
-            results: list[Any] = self._call_through_grpc(rpc, requests, seconds)
-            _note_answers(direct, results)
-            return results
-        results = direct.call_all(rpc, requests, seconds, **call_options(rpc))
+            answers = self._call_through_grpc(rpc, requests, seconds)
+            _note_answers(direct, answers)
+            return answers
+        results: list[Any] = direct.call_all(rpc, requests, seconds, **call_options(rpc))
         # A proxy that closes its connections after a number of requests refuses the further ones.
         if unsent := [position for position, result in enumerate(results) if direct.needs_grpc(result)]:
             again = self._call_through_grpc(rpc, [requests[position] for position in unsent], seconds)
@@ -138,7 +141,7 @@ class Connection:
         except NotFound, NotAllowed:
             return None
 
-    def results(self, rpc: Callable[..., Any], request: Any) -> Iterator[Any]:
+    def results[Item](self, rpc: Callable[..., Page[Item]], request: Paged) -> Iterator[Item]:
         """Yields the results of all pages, each fetched when it is needed. Changes the bookmark of the request."""
         while True:
             page = self.call(rpc, request)
@@ -157,7 +160,9 @@ class Connection:
         with as_client_errors(self.config.bootstrap_server):
             return fetch(call)
 
-    def call_admin(self, rpc: str, request: Any, seconds: float = CALL_SECONDS, channel: str = "default") -> Any:
+    def call_admin[Request, Response](
+        self, rpc: Rpc[Request, Response], request: Request, seconds: float = CALL_SECONDS, channel: str = "default"
+    ) -> Response:
         """Calls an RPC that is no part of the contract, on a channel with this name. Raises ClientError."""
         with as_client_errors(self.config.bootstrap_server):
             call = partial(rpc_on(self.config.channel(name=channel), rpc), request, timeout=seconds)
@@ -208,7 +213,9 @@ class AsyncConnection:
         except grpc.RpcError as error:
             raise client_error(error, address) from error
 
-    async def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = CALL_SECONDS) -> list[Any]:
+    async def call_many[Request, Response](
+        self, rpc: Rpc[Request, Response], requests: Sequence[Request], seconds: float = CALL_SECONDS
+    ) -> list[Response | ClientError]:
         """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""
         address, direct = self.address, direct_channel(self.config, rpc, is_async=True)
         is_direct = direct is not None and direct.is_ready()
@@ -245,7 +252,7 @@ class AsyncConnection:
         except NotFound, NotAllowed:
             return None
 
-    async def results(self, rpc: Callable[..., Awaitable[Any]], request: Any) -> AsyncIterator[Any]:
+    async def results[Item](self, rpc: Callable[..., Awaitable[Page[Item]]], request: Paged) -> AsyncIterator[Item]:
         """Yields the results of all pages, each fetched when it is needed. Changes the bookmark of the request."""
         while True:
             page = await self.call(rpc, request)
@@ -271,7 +278,9 @@ class AsyncConnection:
         with as_client_errors(self.address):
             return await asyncio.to_thread(fetch, call)
 
-    async def call_admin(self, rpc: str, request: Any, seconds: float = CALL_SECONDS, channel: str = "default") -> Any:
+    async def call_admin[Request, Response](
+        self, rpc: Rpc[Request, Response], request: Request, seconds: float = CALL_SECONDS, channel: str = "default"
+    ) -> Response:
         """Calls an RPC that is no part of the contract, on a channel with this name. Raises ClientError."""
         with as_client_errors(self.address):
             call = rpc_on(self.config.channel(name=channel, async_channel=True), rpc)(request, timeout=seconds)

@@ -7,6 +7,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self
 
 from littlehorse._connection.reads import Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.boundaries import CLIENT_RULES
@@ -127,5 +128,5 @@ def closed_handler_error(run: str, name: str) -> Conflict:
 def require_sent(call: Call, reply: ExternalEventId, guid: str, name: str) -> None:
     """Raises Conflict unless a run that has failed has already got the request whose reply would have this id."""
     id = ExternalEventId(wf_run_id=reply.wf_run_id, external_event_def_id=reply.external_event_def_id, guid=guid)
-    if find(call, "GetExternalEvent", id) is None:
+    if find(call, RPC.GetExternalEvent, id) is None:
         raise Conflict(f"Run {run_name(id.wf_run_id)} has failed, so the request {name} was not sent")

@@ -19,6 +19,7 @@ from types import GenericAlias
 from typing import Any, Self
 
 from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.calls import BINDING_INPUT, has_arguments, is_omitted, rules_by_name
 from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse._definitions.spec_schemas import inputs_schema_of, schemas_of, task_of_jobs
@@ -130,15 +131,15 @@ class Receiver(FieldAdapter):
     def of_job(cls, call: Call, task: str, own: str, names: Sequence[str]) -> Self:
         """Returns the receiver for the inputs of a job. `own` is their `records_schema`, and `names` the TaskDef's."""
         id = TaskDefId(name=task)
-        stored = find(call, "GetTaskDefSchema", id, *ABSENT_CODES)
+        stored = find(call, RPC.GetTaskDefSchema, id, *ABSENT_CODES)
         theirs = json.loads(stored.json or "{}").get("inputs", {}) if stored else {}
         return cls._of_named(own, _with_input_names(theirs, names), id, names)
 
     @classmethod
     def of_schedule(cls, call: Call, workflow: str, own: str) -> Self:
         """Returns the receiver for the inputs of a schedule of a workflow or of jobs; see `records_schema`."""
-        latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow), *ABSENT_CODES) or WfSpec()
-        if (task := task_of_jobs(latest)) and (task_def := find(call, "GetTaskDef", task, *ABSENT_CODES)):
+        latest = find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=workflow), *ABSENT_CODES) or WfSpec()
+        if (task := task_of_jobs(latest)) and (task_def := find(call, RPC.GetTaskDef, task, *ABSENT_CODES)):
             return cls.of_job(call, task.name, own, [variable.name for variable in task_def.input_vars])
         return cls._of_named(own, fetch_input_schema(call, latest), latest.id, ())
 
@@ -224,7 +225,7 @@ def _with_latest(call: Call, run: WfRunId) -> tuple[WfSpec, WfSpec]:
     """Returns the version of a run and the latest version of its workflow, as far as the caller may read them."""
     version = fetch_version(call, run)
     request = GetLatestWfSpecRequest(name=version.id.name)
-    return version, (request.name and find(call, "GetLatestWfSpec", request, *ABSENT_CODES)) or version
+    return version, (request.name and find(call, RPC.GetLatestWfSpec, request, *ABSENT_CODES)) or version
 
 
 def _class_schema(value: object) -> Schema:

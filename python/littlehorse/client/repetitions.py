@@ -12,6 +12,7 @@ from datetime import datetime
 from typing import Any, NamedTuple
 
 from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.declared.schemas import event_schema_in, fetch_version
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_schema import WRAPPED, Schema
@@ -67,7 +68,7 @@ def _fetch_waited_key(call: Call, event: ExternalEvent) -> str | None:
     id = NodeRunId(
         wf_run_id=event.id.wf_run_id, thread_run_number=event.thread_run_number, position=event.node_run_position
     )
-    wait = (find(call, "GetNodeRun", id, *ABSENT_CODES) or NodeRun()).external_event
+    wait = (find(call, RPC.GetNodeRun, id, *ABSENT_CODES) or NodeRun()).external_event
     is_known = wait.external_event_id == event.id and wait.correlation_key and not wait.mask_correlation_key
     return wait.correlation_key if is_known else None
 

@@ -13,6 +13,7 @@ import grpc
 
 from littlehorse._connection.admin.client import is_admin_rpc, rpc_on
 from littlehorse._connection.proxies import proxy_of
+from littlehorse._connection.rpc import Rpc
 from littlehorse._connection.server_choice import can_try_another
 from littlehorse._connection.trace_context import call_options
 from littlehorse.client.direct import PATHS, AsyncDirectChannel, DirectChannel
@@ -68,7 +69,7 @@ class _Rpcs:
     def _grpc_rpc(self, name: str) -> Any:
         config = self._config
         if is_admin_rpc(name):
-            return rpc_on(config.channel(async_channel=self._is_async), name)
+            return rpc_on(config.channel(async_channel=self._is_async), Rpc(name))
         return getattr(config.stub(async_channel=True) if self._is_async else config.stub(), name)
 
     def _can_try_another(self, name: str, error: grpc.RpcError, attempts: int, deadline: float) -> bool:

@@ -15,6 +15,8 @@ from littlehorse._connection.admin.signed_forms_pb2 import ExportSignaturesReque
 from littlehorse._connection.proxies import channel_options
 from littlehorse._connection.reads import UNIMPLEMENTED, Call, all_results, ignoring
 from littlehorse._connection.real_time import protect_deadlines
+from littlehorse._connection.rpc import AnyRpc, Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.delete import delete_with_signatures
 from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse.workflow import Workflow
@@ -33,9 +35,9 @@ def forget_everything(address: str) -> None:
     with grpc.insecure_channel(address, channel_options(address)) as channel:
         protect_deadlines()
         admin = AdminClient(channel)
-        for limit in admin.call("ListLimits", ListLimitsRequest(), _CALL_SECONDS).limits:
-            admin.call("DeleteLimit", DeleteLimitRequest(name=limit.name), _CALL_SECONDS)
-        listed = admin.call("ListSchedules", ListSchedulesRequest(exact=True), _CALL_SECONDS).schedules
+        for limit in admin.call(RPC.ListLimits, ListLimitsRequest(), _CALL_SECONDS).limits:
+            admin.call(RPC.DeleteLimit, DeleteLimitRequest(name=limit.name), _CALL_SECONDS)
+        listed = admin.call(RPC.ListSchedules, ListSchedulesRequest(exact=True), _CALL_SECONDS).schedules
         _delete(channel, "ScheduledWfRun", [it.schedule.id for it in listed])
         call = calls_on(channel, _CALL_SECONDS)
         signed_runs = _signed_runs(call)
@@ -50,7 +52,7 @@ def forget_everything(address: str) -> None:
             _delete(channel, kind, _search(channel, kind))
         # A transfer without an application removes the record of the owner.
         for kind, name in Owners(call).by_definition:
-            admin.call("TransferDefinition", Ownership(kind=kind, name=name), _CALL_SECONDS)
+            admin.call(RPC.TransferDefinition, Ownership(kind=kind, name=name), _CALL_SECONDS)
 
 
 def _signed_runs(call: Call) -> set[str]:
@@ -59,7 +61,7 @@ def _signed_runs(call: Call) -> set[str]:
     request = ExportSignaturesRequest()
     with ignoring(UNIMPLEMENTED):
         while True:
-            page = call("ExportSignatures", request)
+            page = call(RPC.ExportSignatures, request)
             runs.update(run_name(it.form.task.id.wf_run_id) for it in page.signatures if it.HasField("form"))
             if not page.bookmark:
                 break
@@ -70,21 +72,22 @@ def _signed_runs(call: Call) -> set[str]:
 def _delete_early_events(channel: grpc.Channel, runs: set[str]) -> None:
     """Deletes events of runs that were never started. Such events are deleted only together with a run of that id."""
     if runs:
-        rpc_on(channel, "PutWfSpec")(Workflow("forgetting", lambda thread: None).compile())
+        rpc_on(channel, RPC.PutWfSpec)(Workflow("forgetting", lambda thread: None).compile())
     for run in runs:
-        rpc_on(channel, "RunWf")(model.RunWfRequest(wf_spec_name="forgetting", id=run))
+        rpc_on(channel, RPC.RunWf)(model.RunWfRequest(wf_spec_name="forgetting", id=run))
     _delete(channel, "WfRun", [model.WfRunId(id=run) for run in runs])
 
 
 def _search(channel: grpc.Channel, kind: str, **filters: Any) -> list[Any]:
     """Returns the ids on all pages of a search."""
-    search = f"Search{kind}"
+    search: AnyRpc = Rpc(f"Search{kind}")
     return all_results(lambda rpc, request: rpc_on(channel, rpc)(request), search, request_class(search)(**filters))
 
 
 def _delete(channel: grpc.Channel, kind: str, ids: list[Any]) -> None:
     """Deletes all objects with these ids."""
-    delete, request = rpc_on(channel, f"Delete{kind}"), request_class(f"Delete{kind}")
+    rpc: AnyRpc = Rpc(f"Delete{kind}")
+    delete, request = rpc_on(channel, rpc), request_class(rpc)
     for first in range(0, len(ids), _CONCURRENT_CALLS):
         for call in [delete.future(request(id=id)) for id in ids[first : first + _CONCURRENT_CALLS]]:
             call.result()

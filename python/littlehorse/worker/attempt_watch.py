@@ -31,6 +31,7 @@ from typing import TYPE_CHECKING
 import grpc
 
 import littlehorse.worker.settings as settings
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.config import LHConfig
 from littlehorse.logs import Log
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
@@ -293,7 +294,7 @@ class AttemptWatch:
         if server == self._server and self.session is not None and self.session.is_open:
             serialized = await self.session.call("watch", request.SerializeToString(), timeout)
             return WatchTaskAttemptResponse.FromString(serialized)
-        rpc = rpc_on(self._config.channel(server, channel, async_channel=True), "WatchTaskAttempt")
+        rpc = rpc_on(self._config.channel(server, channel, async_channel=True), RPC.WatchTaskAttempt)
         response: WatchTaskAttemptResponse = await rpc(request, timeout=timeout)
         return response
 

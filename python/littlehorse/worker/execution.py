@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 
 import littlehorse.worker.settings as settings
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.trace_context import continue_trace, task_headers
 from littlehorse._text.truncation import truncate_text
 from littlehorse._values.passing.saved_rows import ReceivedRows, current_rows
@@ -215,7 +216,7 @@ async def _store_defaults(task: LHTask, scheduled: ScheduledTask, arguments: lis
         task_run_id=scheduled.task_run_id, attempt_number=scheduled.attempt_number, values=values
     )
     try:
-        await call_admin(scheduled, "CompleteTaskInputs", request)
+        await call_admin(scheduled, RPC.CompleteTaskInputs, request)
     except CallFailed as error:
         if not (isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() in _LASTING_CODES):
             raise

@@ -17,6 +17,7 @@ import grpc
 
 import littlehorse.worker.settings as settings
 from littlehorse._connection.progress_numbers import after_restart
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._values.passing.sending import send_for_display
 from littlehorse.config import LHConfig
 from littlehorse.logs import Log
@@ -145,7 +146,7 @@ class ProgressSender:
         if server == self._server and self.session is not None and self.session.is_open:
             await self.session.call("progress", request.SerializeToString(), settings.PROGRESS_TIMEOUT_SECONDS)
             return
-        rpc = rpc_on(self._config.channel(server, CHANNEL, async_channel=True), "ReportProgress")
+        rpc = rpc_on(self._config.channel(server, CHANNEL, async_channel=True), RPC.ReportProgress)
         await rpc(request, timeout=settings.PROGRESS_TIMEOUT_SECONDS)
 
     def _on_error(self, error: grpc.RpcError) -> None:

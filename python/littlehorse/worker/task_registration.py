@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from inspect import Parameter
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 import grpc
 
+from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.numbers import take_numbers, widened
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableDef
@@ -75,7 +77,7 @@ def register_task_def(
     put_task_def(lambda rpc, request: getattr(stub, rpc)(request, timeout=timeout), function, name)
 
 
-def put_task_def(call: Callable[[str, Any], Any], function: Callable[..., Any], name: str) -> TaskDef:
+def put_task_def(call: Call, function: Callable[..., Any], name: str) -> TaskDef:
     """Registers a function as a TaskDef, or adds its optional parameters and defaults to the existing one (PY-28a).
 
     `call` calls an RPC by its name. Raises ValueError if the function cannot be a task, and grpc.RpcError if the server
@@ -97,30 +99,30 @@ def put_task_def(call: Callable[[str, Any], Any], function: Callable[..., Any], 
     return stored
 
 
-def _put(call: Callable[[str, Any], Any], function: Callable[..., Any], request: PutTaskDefRequest) -> TaskDef:
+def _put(call: Call, function: Callable[..., Any], request: PutTaskDefRequest) -> TaskDef:
     """Sends the request as published clients do, and then the defaults, which not every server accepts."""
     try:
-        stored: TaskDef = call("PutTaskDef", request)
+        stored: TaskDef = call(RPC.PutTaskDef, request)
     except grpc.RpcError as error:
         extension = request_with_defaults(function, request.name, TaskDef())
         if error.code() is not grpc.StatusCode.ALREADY_EXISTS or extension is None:
             raise
-        return cast(TaskDef, call("PutTaskDef", extension))
+        return call(RPC.PutTaskDef, extension)
     if stored.input_vars and (defaults := request_with_defaults(function, request.name, stored)) is not None:
         try:
-            stored = call("PutTaskDef", defaults)
+            stored = call(RPC.PutTaskDef, defaults)
         except grpc.RpcError as error:  # an earlier release; the TaskDef works without its defaults
             if error.code() not in (grpc.StatusCode.ALREADY_EXISTS, grpc.StatusCode.FAILED_PRECONDITION):
                 raise
     return stored
 
 
-def _explain(error: Any, call: Callable[[str, Any], Any], request: PutTaskDefRequest) -> str | None:
+def _explain(error: Any, call: Call, request: PutTaskDefRequest) -> str | None:
     """Explains an ALREADY_EXISTS error. Returns None for other errors, or if the existing TaskDef cannot be read."""
     if error.code() is not grpc.StatusCode.ALREADY_EXISTS:
         return None
     try:
-        registered = call("GetTaskDef", TaskDefId(name=request.name))
+        registered = call(RPC.GetTaskDef, TaskDefId(name=request.name))
     except grpc.RpcError:  # deleted in the meantime, or no permission to read it: the original error is raised
         return None
     name = request.name

@@ -16,6 +16,8 @@ import grpc
 from google.protobuf.message import Message
 
 from littlehorse import lh_struct
+from littlehorse._connection.rpc import Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.retention import require_failed_retention
 from littlehorse._definitions.retry_policy import NEEDS_UPGRADE, has_extended_policy
 from littlehorse._definitions.spec_extensions import PYTHON_RULES
@@ -73,7 +75,7 @@ def register_workflow(
     stub = config.stub()
     if is_present_agent(request):
         get = _definitions(stub, timeout, _raise_unless_hidden)
-        choose_rules_of_agent(request, get("GetLatestWfSpec", GetLatestWfSpecRequest(name=request.name)))
+        choose_rules_of_agent(request, get(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=request.name)))
     for external_event in workflow.external_events_to_register:
         external_event_request = external_event.to_put_external_event_def_request()
         stub.PutExternalEventDef(external_event_request, timeout=timeout)
@@ -117,7 +119,7 @@ def _definitions(stub: LittleHorseStub, timeout: int | None, on_error: Callable[
     """Returns a function that gets each definition once. If that fails, it calls `on_error` and returns None."""
     definitions: dict[tuple[str, bytes], Any] = {}
 
-    def get(rpc: str, request: Message) -> Any:
+    def get[Request: Message, Response](rpc: Rpc[Request, Response], request: Request) -> Response | None:
         key = rpc, request.SerializeToString()
         if key not in definitions:
             try:
@@ -125,7 +127,8 @@ def _definitions(stub: LittleHorseStub, timeout: int | None, on_error: Callable[
             except grpc.RpcError as error:
                 definitions[key] = None
                 on_error(error)
-        return definitions[key]
+        response: Response | None = definitions[key]
+        return response
 
     return get
 

@@ -16,7 +16,6 @@ from types import TracebackType
 from typing import Any, NamedTuple
 
 import grpc
-from google.protobuf.message import Message
 
 from littlehorse._cli.access.sources import Contexts, Sources
 from littlehorse._cli.access.stored_login import LoginCredentials, LoginStore
@@ -26,6 +25,8 @@ from littlehorse._connection.admin.client import AdminClient, is_admin_rpc
 from littlehorse._connection.call_watch import CallWatch
 from littlehorse._connection.channel_clients import ChannelClients
 from littlehorse._connection.client_settings import OAUTH_AUDIENCE, OAUTH_SCOPE, ClientSettings
+from littlehorse._connection.rpc import Method, Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.server_choice import (
     CONNECT_SECONDS,
     Health,
@@ -184,9 +185,13 @@ class Connection:
         """The channel and its two clients, for code that calls them itself. Their calls name no tenant."""
         return ChannelClients(self._channel, self._stub, self._admin)
 
-    def call(
-        self, rpc: str, request: Any, seconds: float = CALL_SECONDS, metadata: tuple[tuple[str, str], ...] = ()
-    ) -> Any:
+    def call[Request, Response](
+        self,
+        rpc: Rpc[Request, Response],
+        request: Request,
+        seconds: float = CALL_SECONDS,
+        metadata: tuple[tuple[str, str], ...] = (),
+    ) -> Response:
         """Calls an RPC with this timeout, and returns its response. `metadata` applies to the contract's RPCs only.
 
         If the server fails, an RPC of the contract moves to another listed server, as in a client (03/E-1331). An
@@ -207,7 +212,9 @@ class Connection:
                     has_warned = True
             time.sleep(_RECONNECT_SECONDS)
 
-    def _call_any_server(self, rpc: str, request: Any, seconds: float, metadata: tuple[tuple[str, str], ...]) -> Any:
+    def _call_any_server[Request, Response](
+        self, rpc: Rpc[Request, Response], request: Request, seconds: float, metadata: tuple[tuple[str, str], ...]
+    ) -> Response:
         if is_admin_rpc(rpc):
             return self.call_admin(rpc, request, seconds)
         attempts_left = len(self.settings.listed)
@@ -216,7 +223,7 @@ class Connection:
             watch = CallWatch(rpc, self._choice, self.settings.listed, self.settings._probe)
             if watch.server not in (None, self.settings.address):
                 self._move_to(str(watch.server))
-            method = getattr(self._stub, rpc)
+            method: Method[Request, Response] = getattr(self._stub, rpc)
             try:
                 return watch.run(partial(method, request, timeout=seconds, metadata=(*self._metadata, *metadata)))
             except grpc.RpcError as error:
@@ -230,18 +237,22 @@ class Connection:
         for name in ("_channel", "_stub", "_admin"):
             vars(self).pop(name, None)
 
-    def call_admin(self, rpc: str, request: Message, seconds: float = CALL_SECONDS) -> Any:
+    def call_admin[Request, Response](
+        self, rpc: Rpc[Request, Response], request: Request, seconds: float = CALL_SECONDS
+    ) -> Response:
         """Calls an administrative RPC with this timeout; returns its response."""
         return self._admin.call(rpc, request, seconds, self._metadata)
 
-    def call_with_metadata(self, rpc: str, request: Any) -> tuple[Any, dict[str, str | bytes]]:
+    def call_with_metadata[Request, Response](
+        self, rpc: Rpc[Request, Response], request: Request
+    ) -> tuple[Response, dict[str, str | bytes]]:
         """Calls an RPC; returns its response and the initial metadata."""
         reply, call = getattr(self._stub, rpc).with_call(request, timeout=CALL_SECONDS, metadata=self._metadata)
         return reply, dict(call.initial_metadata())
 
     def struct_def(self, id: StructDefId) -> StructDef:
         """Calls GetStructDef."""
-        found: StructDef = self.call("GetStructDef", id)
+        found: StructDef = self.call(RPC.GetStructDef, id)
         return found
 
     def __enter__(self) -> Connection:

@@ -15,6 +15,7 @@ from littlehorse._cli.data_files.copy_errors import explaining_copy_errors
 from littlehorse._cli.display.output import CommandResult, FieldList, struct_of
 from littlehorse._cli.errors import CliError
 from littlehorse._connection.admin.admin_pb2 import BackupRequest, BackupResponse
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._values.readers.durations import parse_duration
 from littlehorse._values.readers.timestamps import latest, time_text
 
@@ -117,7 +118,7 @@ def backup(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             size = data_copy.back_up(arguments.data_dir, Path(directory))
         return _result(directory, size, "this machine")
     request = BackupRequest(directory=directory, kept_until_ms=kept_until_ms)
-    reply: BackupResponse = connection.call_admin("Backup", request, BACKUP_SECONDS)
+    reply: BackupResponse = connection.call_admin(RPC.Backup, request, BACKUP_SECONDS)
     if is_bucket:
         return _result(reply.directory, reply.bytes, "")
     return _result(directory, reply.bytes, f"the machine of the server at {connection.settings.address}")

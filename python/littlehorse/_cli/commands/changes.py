@@ -19,6 +19,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     ReadChangesResponse,
     Webhook,
 )
+from littlehorse._connection.rpc_table import RPC
 
 POLL_SECONDS = 0.5
 
@@ -78,7 +79,7 @@ def follow(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     """Calls ReadChanges, page after page."""
     position, pause = arguments.position, threading.Event()
     while True:
-        page: ReadChangesResponse = connection.call_admin("ReadChanges", ReadChangesRequest(position=position))
+        page: ReadChangesResponse = connection.call_admin(RPC.ReadChanges, ReadChangesRequest(position=position))
         position = page.position
         position_line = json.dumps({"position": position})
         for change in page.changes:
@@ -96,19 +97,19 @@ def put_webhook(connection: Connection, arguments: argparse.Namespace) -> Comman
     request = PutWebhookRequest(
         name=arguments.name, url=arguments.url, position=arguments.position, signature=arguments.signature
     )
-    reply: Webhook = connection.call_admin("PutWebhook", request)
+    reply: Webhook = connection.call_admin(RPC.PutWebhook, request)
     text = f"The server sends changes to {arguments.url} and signs them {secret_text(reply.signature, reply.secret)}"
     return CommandResult(reply, [], text)
 
 
 def list_webhooks(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
     """Calls ListWebhooks."""
-    reply: ListWebhooksResponse = connection.call_admin("ListWebhooks", ListWebhooksRequest())
+    reply: ListWebhooksResponse = connection.call_admin(RPC.ListWebhooks, ListWebhooksRequest())
     rows = [[hook.name, hook.url, str(hook.delivered), str(hook.gaps), hook.error] for hook in reply.webhooks]
     return CommandResult(reply, [Table(["NAME", "URL", "DELIVERED", "GAPS", "ERROR"], rows, complete=["ERROR"])])
 
 
 def delete_webhook(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls DeleteWebhook."""
-    reply = connection.call_admin("DeleteWebhook", DeleteWebhookRequest(name=arguments.name))
+    reply = connection.call_admin(RPC.DeleteWebhook, DeleteWebhookRequest(name=arguments.name))
     return CommandResult(reply, [], f"Deleted webhook {arguments.name}")

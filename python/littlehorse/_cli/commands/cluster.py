@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from typing import Any, cast
+from typing import Any
 
 import grpc
 from google.protobuf.json_format import MessageToDict
@@ -33,6 +33,7 @@ from littlehorse._connection.admin.cluster_advice import advice, reported_proble
 from littlehorse._connection.admin.cluster_view import SLOTS, ClusterView, ReplicaMove
 from littlehorse._connection.admin.struct_form import to_struct
 from littlehorse._connection.reads import ignoring
+from littlehorse._connection.rpc_table import RPC
 
 # A server that takes longer to report state from its memory counts as unavailable.
 CALL_TIMEOUT = 3.0
@@ -108,13 +109,13 @@ def _collected_status(connection: Connection) -> ClusterStatusResponse:
     with ThreadPoolExecutor(len(others) or 1) as executor, contextlib.ExitStack() as stack:
         for other in others:
             stack.callback(other.clients.channel.close)
-        calls = [executor.submit(other.call_admin, "ClusterStatus", request, COLLECT_TIMEOUT) for other in others]
+        calls = [executor.submit(other.call_admin, RPC.ClusterStatus, request, COLLECT_TIMEOUT) for other in others]
         try:
-            return cast(ClusterStatusResponse, connection.call_admin("ClusterStatus", request, COLLECT_TIMEOUT))
+            return connection.call_admin(RPC.ClusterStatus, request, COLLECT_TIMEOUT)
         except grpc.RpcError as error:
             for call in calls if error.code() in UNANSWERED else ():
                 with ignoring(*UNANSWERED):
-                    return cast(ClusterStatusResponse, call.result())
+                    return call.result()
             raise
 
 
@@ -130,9 +131,7 @@ def fetch_cluster(connection: Connection) -> ClusterView:
     def fetch_status(address: str) -> ClusterStatusResponse | None:
         try:
             with _connect(connection, address) as other:
-                return cast(
-                    ClusterStatusResponse, other.call_admin("ClusterStatus", ClusterStatusRequest(), CALL_TIMEOUT)
-                )
+                return other.call_admin(RPC.ClusterStatus, ClusterStatusRequest(), CALL_TIMEOUT)
         except grpc.RpcError:
             return None
 
@@ -169,7 +168,7 @@ def remove(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             f"Without server {server} the cluster would stop working, because {silent} does not answer: repair that "
             "first."
         )
-    connection.call_admin("RemoveServer", RemoveServerRequest(server=server))
+    connection.call_admin(RPC.RemoveServer, RemoveServerRequest(server=server))
     cluster = _wait_until(
         connection,
         lambda now: not now.stored(server),
@@ -181,7 +180,7 @@ def remove(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 def drain(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Moves leadership away from a server, and waits until it leads no shard."""
     server = arguments.server
-    connection.call_admin("DrainServer", DrainServerRequest(server=server, ends=arguments.end))
+    connection.call_admin(RPC.DrainServer, DrainServerRequest(server=server, ends=arguments.end))
     if arguments.end:
         return _result(fetch_cluster(connection), f"Server {server} may lead again.")
     cluster = _wait_until(
@@ -206,7 +205,7 @@ def transfer(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         )
     with _connect(connection, cluster.servers[leader].addresses[0]) as at_leader:
         reply: TransferShardResponse = at_leader.call_admin(
-            "TransferShard", TransferShardRequest(shard=shard, to=arguments.to)
+            RPC.TransferShard, TransferShardRequest(shard=shard, to=arguments.to)
         )
         new_leader = reply.server
     timeout_message = f"server {new_leader} does not lead shard {shard} yet: try again"
@@ -219,14 +218,14 @@ def transfer(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 def split(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Requests a shard that gets half of the runs of another one."""
     cluster = fetch_cluster(connection)
-    connection.call_admin("SplitShard", SplitShardRequest(shard=arguments.shard))
+    connection.call_admin(RPC.SplitShard, SplitShardRequest(shard=arguments.shard))
     note = f"A new shard gets half of the runs of shard {arguments.shard}. `lh cluster status` shows the progress."
     return _result(cluster, note)
 
 
 def set_copies(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Changes how many servers store each shard."""
-    connection.call_admin("SetCopies", SetCopiesRequest(copies=arguments.value))
+    connection.call_admin(RPC.SetCopies, SetCopiesRequest(copies=arguments.value))
     return _result(fetch_cluster(connection), "Shards will move as needed: `lh cluster status` shows the progress.")
 
 

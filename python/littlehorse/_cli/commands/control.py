@@ -20,6 +20,7 @@ from littlehorse._cli.lookup import find
 from littlehorse._cli.parser import add_override, whole_number
 from littlehorse._connection.admin.admin_pb2 import CancelWfRunRequest, RescuePlan
 from littlehorse._connection.reads import UNIMPLEMENTED, if_permitted, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import cancel as cancelling
 from littlehorse._operations import schedules
 from littlehorse._operations import stop as stopping
@@ -130,13 +131,13 @@ def stop(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     """Stops a thread. A thread that has ended already stays as it is (03/E-701)."""
     wf_run_id = parse_wf_run_id(arguments.wf_run)
     stopping.stop(connection.call, wf_run_id, arguments.thread)
-    reply: WfRun = connection.call("GetWfRun", wf_run_id)
+    reply: WfRun = connection.call(RPC.GetWfRun, wf_run_id)
     # A thread with a task in progress is HALTING until that task has ended.
     reason = current_reasons(connection, reply) if arguments.output != "json" else ""
     if _status(reply, arguments.thread) in (HALTED, HALTING):
         note = f"Next: lh runs resume {arguments.wf_run}{_thread_text(arguments)}"
         children = SearchWfRunRequest(parent_wf_run_id=wf_run_id, limit=1)
-        if if_permitted(lambda: connection.call("SearchWfRun", children).results, otherwise=[]):
+        if if_permitted(lambda: bool(connection.call(RPC.SearchWfRun, children).results), otherwise=False):
             note = f"Its child runs are not stopped; `lh runs search --parent {arguments.wf_run}` lists them\n{note}"
     else:
         note = f"It had already ended. Next: lh runs describe {arguments.wf_run}"
@@ -146,9 +147,9 @@ def stop(connection: Connection, arguments: argparse.Namespace) -> CommandResult
 def resume(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Resumes a thread and shows the run as it is now, because the response is empty even if nothing was stopped."""
     wf_run_id = parse_wf_run_id(arguments.wf_run)
-    before: WfRun = connection.call("GetWfRun", wf_run_id)
+    before: WfRun = connection.call(RPC.GetWfRun, wf_run_id)
     stopping.resume(connection.call, wf_run_id, arguments.thread)
-    reply: WfRun = connection.call("GetWfRun", wf_run_id)
+    reply: WfRun = connection.call(RPC.GetWfRun, wf_run_id)
     note = f"Next: lh runs describe {arguments.wf_run}"
     if others := _stopped_threads(reply):
         note = f"Thread {others[0]} remains stopped. Next: lh runs resume {arguments.wf_run} --thread {others[0]}"
@@ -202,7 +203,7 @@ def _wants_cleanup(pending: list[str]) -> bool:
 def _work_of_children(connection: Connection, wf_run_id: WfRunId) -> list[str]:
     """Returns a sentence for each cancelled run below this one of which a worker still has a task."""
     search = SearchWfRunRequest(parent_wf_run_id=wf_run_id, show_full_tree=True, limit=EXAMINED_CHILDREN_MAX + 1)
-    children = connection.call("SearchWfRun", search).results
+    children = connection.call(RPC.SearchWfRun, search).results
     sentences = []
     for id in children[:EXAMINED_CHILDREN_MAX]:
         child = find_run(connection.call, id)
@@ -225,7 +226,7 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         return _preview(connection, wf_run_id, arguments)
     if arguments.dismiss:
         execution.dismiss_handlers(connection.call, wf_run_id)
-        return _rescued(connection, connection.call("GetWfRun", wf_run_id), arguments, [_DISMISSED])
+        return _rescued(connection, connection.call(RPC.GetWfRun, wf_run_id), arguments, [_DISMISSED])
     if arguments.thread and skip == "origin":
         raise CliError("--skip-origin finds the thread by itself, and excludes --thread.", exit_code=2)
     if arguments.thread and arguments.migrate and arguments.result is None:
@@ -319,7 +320,7 @@ def _result_writer(connection: Connection, arguments: argparse.Namespace) -> pla
 
 def _has_failed_handlers(connection: Connection, wf_run_id: WfRunId) -> bool:
     with ignoring(UNIMPLEMENTED):  # an older server
-        return bool(connection.call("GetWfRunHistory", wf_run_id).failed_handlers)
+        return bool(connection.call(RPC.GetWfRunHistory, wf_run_id).failed_handlers)
     return False
 
 
@@ -328,7 +329,7 @@ def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> Comm
     deleted, lines = WfRunIdList(), []
     for wf_run_id in [parse_wf_run_id(text) for text in arguments.wf_run]:
         # DeleteWfRun responds the same in both cases, and also deletes events that were posted before a run (07/D-2).
-        existed = find(connection, "GetWfRun", wf_run_id) is not None
+        existed = find(connection, RPC.GetWfRun, wf_run_id) is not None
         signatures = 0
         if arguments.override_signatures:
             signatures = delete_with_signatures(connection.call, wf_run_id)
@@ -346,7 +347,7 @@ def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> Comm
 def delete_schedule(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Deletes a schedule. The server responds the same whether the schedule exists or not (07/SC-12)."""
     id = schedule.stored_id(connection, arguments)
-    existed = if_permitted(lambda: find(connection, "GetScheduledWfRun", id) is not None, otherwise=True)
+    existed = if_permitted(lambda: find(connection, RPC.GetScheduledWfRun, id) is not None, otherwise=True)
     schedules.delete(connection.call, id)
     deleted = f"Deleted schedule {arguments.id}. The runs that it started continue."
     return CommandResult(Empty(), [], deleted if existed else f"There was no schedule {arguments.id}")
@@ -355,7 +356,7 @@ def delete_schedule(connection: Connection, arguments: argparse.Namespace) -> Co
 def delete_correlated_event(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Deletes the events of a key. The server responds the same whether it has any or not (05/E-55, E-89)."""
     id = correlated_event_id(arguments.id)
-    existed = if_permitted(lambda: find(connection, "GetCorrelatedEvent", id) is not None, otherwise=True)
+    existed = if_permitted(lambda: find(connection, RPC.GetCorrelatedEvent, id) is not None, otherwise=True)
     delete_correlated_events(connection.call, id)
     events = f"events {id.external_event_def_id.name} with key {id.key}"
     deleted = f"Deleted all {events}. Runs keep those that they have received."

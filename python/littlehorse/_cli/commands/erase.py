@@ -26,6 +26,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     ValueMention,
 )
 from littlehorse._connection.reads import all_results
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.delete import delete_correlated_events
 from littlehorse._operations.schedules import delete as delete_schedule
 from littlehorse._text.run_ids import is_signature_record, run_id_of, run_name
@@ -92,8 +93,8 @@ def erase(connection: Connection, arguments: argparse.Namespace) -> CommandResul
             f"Deleted {len(found.runs)} runs, but data with this value is still there after {ROUNDS_MAX} searches. "
             "Stop what creates it, or finish the upgrade of the cluster, and repeat the command."
         )
-    webhooks: ListWebhooksResponse = connection.call_admin("ListWebhooks", ListWebhooksRequest())
-    backups = connection.call_admin("ListBackups", ListBackupsRequest())
+    webhooks: ListWebhooksResponse = connection.call_admin(RPC.ListWebhooks, ListWebhooksRequest())
+    backups = connection.call_admin(RPC.ListBackups, ListBackupsRequest())
     return erasure_result(found, value, backups, [it.name for it in webhooks.webhooks], is_dry_run=arguments.dry_run)
 
 
@@ -109,7 +110,7 @@ def _find(connection: Connection, first: FindWfRunsByValueRequest) -> FindWfRuns
     request, found = FindWfRunsByValueRequest(), FindWfRunsByValueResponse()
     request.CopyFrom(first)
     while True:
-        page: FindWfRunsByValueResponse = connection.call_admin("FindWfRunsByValue", request, CALL_SECONDS)
+        page: FindWfRunsByValueResponse = connection.call_admin(RPC.FindWfRunsByValue, request, CALL_SECONDS)
         found.MergeFrom(page)
         if not page.bookmark:
             return found
@@ -124,7 +125,7 @@ def _delete(
         delete_schedule(connection.call, schedule)
     events = []
     for name, event in {_event_name(id): id for id in left.correlated_events}.items():
-        if (newest := find(connection, "GetCorrelatedEvent", event)) is not None:
+        if (newest := find(connection, RPC.GetCorrelatedEvent, event)) is not None:
             if name in left.examined_ms and left.examined_ms[name] != newest.created_at.ToMilliseconds():
                 found.events.discard(name)
                 found.shared_keys.add(name)
@@ -139,21 +140,21 @@ def _delete(
         request = EraseWfRunsRequest(
             wf_runs=runs[part], correlated_events=events[part], variable=search.variable, value=search.value
         )
-        reply: EraseWfRunsResponse = connection.call_admin("EraseWfRuns", request, CALL_SECONDS)
+        reply: EraseWfRunsResponse = connection.call_admin(RPC.EraseWfRuns, request, CALL_SECONDS)
         found.changes += reply.changes
 
 
 def _correlated_by(connection: Connection, variable: str, value: str) -> Iterator[CorrelatedEventId]:
     """Yields the CorrelatedEvents with this key that a WfSpec awaits by this variable, also unclaimed ones."""
     names = set()
-    for id in all_results(connection.call, "SearchWfSpec", SearchWfSpecRequest()):
-        wf_spec: WfSpec | None = find(connection, "GetWfSpec", id)
+    for id in all_results(connection.call, RPC.SearchWfSpec, SearchWfSpecRequest()):
+        wf_spec: WfSpec | None = find(connection, RPC.GetWfSpec, id)
         for thread in [] if wf_spec is None else wf_spec.thread_specs.values():
             waits = [node.external_event for node in thread.nodes.values()]
             names |= {it.external_event_def_id.name for it in waits if it.correlation_key.variable_name == variable}
     for name in sorted(names):
         event_id = CorrelatedEventId(key=value, external_event_def_id=ExternalEventDefId(name=name))
-        if find(connection, "GetCorrelatedEvent", event_id) is not None:
+        if find(connection, RPC.GetCorrelatedEvent, event_id) is not None:
             yield event_id
 
 
@@ -188,12 +189,12 @@ def _cells(connection: Connection, id: WfRunId) -> list[str]:
     """Returns workflow, status and start of a run, and the numbers of its events and user tasks."""
     if is_signature_record(id):
         return ["", "only signatures", "", "0", "0"]
-    received = all_results(connection.call, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=id))
-    run: WfRun | None = find(connection, "GetWfRun", id)
+    received = all_results(connection.call, RPC.ListExternalEvents, ListExternalEventsRequest(wf_run_id=id))
+    run: WfRun | None = find(connection, RPC.GetWfRun, id)
     if run is None:
         return ["", "only events" if received else "only changes", "", str(len(received)), "0"]
-    thrown = all_results(connection.call, "ListWorkflowEvents", ListWorkflowEventsRequest(wf_run_id=id))
-    user_tasks = all_results(connection.call, "ListUserTaskRuns", ListUserTaskRunRequest(wf_run_id=id))
+    thrown = all_results(connection.call, RPC.ListWorkflowEvents, ListWorkflowEventsRequest(wf_run_id=id))
+    user_tasks = all_results(connection.call, RPC.ListUserTaskRuns, ListUserTaskRunRequest(wf_run_id=id))
     events = len(received) + len(thrown)
     status, start = LHStatus.Name(run.status), second_text(run.start_time)
     return [run.wf_spec_id.name, status, start, str(events), str(len(user_tasks))]

@@ -20,6 +20,7 @@ from littlehorse._cli.parser import whole_number
 from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._connection.inbox_calls import with_inbox
 from littlehorse._connection.reads import ABSENT_CODES, find, if_permitted
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.declared.schemas import fetch_variable_schema
 from littlehorse._runs.display.spelling import is_current
 from littlehorse._runs.fallback.names import is_python
@@ -56,7 +57,7 @@ def add_kind_arguments(parser: argparse.ArgumentParser, name: str) -> None:
 def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetWfRun."""
     (text,) = id_parts(arguments.id, "RUN")
-    reply = connection.call("GetWfRun", parse_wf_run_id(text))
+    reply = connection.call(RPC.GetWfRun, parse_wf_run_id(text))
     blocks = run_status(connection, reply, arguments.output)
     # A single block means that there is no table of threads, which would show the error. The reason replaces it.
     if len(blocks) == 1 and reply.status != COMPLETED:
@@ -71,14 +72,14 @@ def node_run(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     node_run_id = NodeRunId(
         wf_run_id=parse_wf_run_id(text), thread_run_number=id_number(thread), position=id_number(position)
     )
-    reply = connection.call("GetNodeRun", node_run_id)
+    reply = connection.call(RPC.GetNodeRun, node_run_id)
     return CommandResult(reply, show.node_run(reply, fetch_program(connection.call, reply.wf_spec_id)))
 
 
 def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetTaskRun."""
     text, guid = id_parts(arguments.id, "RUN/GUID")
-    reply = connection.call("GetTaskRun", TaskRunId(wf_run_id=parse_wf_run_id(text), task_guid=guid))
+    reply = connection.call(RPC.GetTaskRun, TaskRunId(wf_run_id=parse_wf_run_id(text), task_guid=guid))
     return CommandResult(reply, show.task_run(reply))
 
 
@@ -87,8 +88,8 @@ def user_task_run(connection: Connection, arguments: argparse.Namespace) -> Comm
     from littlehorse._operations.forms import as_for_signer  # these are slow to import
     from littlehorse.client.catalog.signed_forms import has_signed_values, signer_warnings
 
-    reply = with_inbox(connection.call)("GetUserTaskRun", parse_user_task_run_id(arguments.id))
-    found: InboxTask | None = find(connection.call, "GetInboxTask", reply.id, *ABSENT_CODES)
+    reply = with_inbox(connection.call)(RPC.GetUserTaskRun, parse_user_task_run_id(arguments.id))
+    found: InboxTask | None = find(connection.call, RPC.GetInboxTask, reply.id, *ABSENT_CODES)
     if found is None or not has_signed_values(found):
         return CommandResult(reply, show_user_task.user_task_run(reply))
     reply = as_for_signer(reply, found)
@@ -108,7 +109,7 @@ def variable(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     is_short = len(parts) == 2 and not parts[1].isdecimal()
     text, thread, name = id_parts([parts[0], "0", parts[1]] if is_short else arguments.id, "RUN/THREAD/NAME")
     variable_id = VariableId(wf_run_id=parse_wf_run_id(text), thread_run_number=id_number(thread), name=name)
-    reply = connection.call("GetVariable", variable_id)
+    reply = connection.call(RPC.GetVariable, variable_id)
     program = fetch_program(connection.call, reply.wf_spec_id)
     schema = fetch_variable_schema(connection.call, variable_id.wf_run_id, name) if program and is_current() else None
     return CommandResult(reply, show.variable(reply, program, schema or None))
@@ -129,9 +130,9 @@ def wf_spec(connection: Connection, arguments: argparse.Namespace) -> CommandRes
 def task_def(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetTaskDef."""
     (name,) = id_parts(arguments.id, "NAME")
-    reply = connection.call("GetTaskDef", TaskDefId(name=name))
+    reply = connection.call(RPC.GetTaskDef, TaskDefId(name=name))
     is_for_people = is_current() and arguments.output != "json"
-    stored = find(connection.call, "GetTaskDefSchema", reply.id, *ABSENT_CODES) if is_for_people else None
+    stored = find(connection.call, RPC.GetTaskDefSchema, reply.id, *ABSENT_CODES) if is_for_people else None
     blocks = show.task_def(reply, json.loads(stored.json) if stored and stored.json else None)
     owner = ownership_blocks(connection, "task", name) if is_for_people else []
     return CommandResult(reply, [*blocks, *owner])

@@ -24,6 +24,7 @@ from littlehorse._cli.input.acls import (
 )
 from littlehorse._cli.lookup import find
 from littlehorse._cli.parser import whole_number
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.trouble import common_name
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
@@ -141,10 +142,10 @@ def put_tenant(connection: Connection, arguments: argparse.Namespace) -> Command
     if arguments.changes:
         request.output_topic_config.SetInParent()
     elif not arguments.no_changes:
-        existing: Tenant | None = find(connection, "GetTenant", TenantId(id=arguments.id))
+        existing: Tenant | None = find(connection, RPC.GetTenant, TenantId(id=arguments.id))
         if existing is not None and existing.HasField("output_topic_config"):
             request.output_topic_config.CopyFrom(existing.output_topic_config)
-    reply: Tenant = connection.call("PutTenant", request)
+    reply: Tenant = connection.call(RPC.PutTenant, request)
     return CommandResult(reply, [], f"Stored tenant {reply.id.id}. Clients choose it with LHC_TENANT_ID.")
 
 
@@ -153,7 +154,7 @@ def put_quota(connection: Connection, arguments: argparse.Namespace) -> CommandR
     principal_id = None if arguments.principal is None else PrincipalId(id=arguments.principal)
     tenant, rate = TenantId(id=arguments.tenant), arguments.rate
     request = PutQuotaRequest(tenant=tenant, principal=principal_id, write_requests_per_second=rate)
-    reply: Quota = connection.call("PutQuota", request)
+    reply: Quota = connection.call(RPC.PutQuota, request)
     return CommandResult(reply, [], f"Clients wait when they make more than {rate} changes per second.")
 
 
@@ -169,10 +170,10 @@ def put_principal(connection: Connection, arguments: argparse.Namespace) -> Comm
         request.per_tenant_acls[arguments.tenant].CopyFrom(acls)
     else:
         request.global_acls.CopyFrom(acls)
-    before = find(connection, "GetPrincipal", PrincipalId(id=arguments.id)) if arguments.add else None
+    before = find(connection, RPC.GetPrincipal, PrincipalId(id=arguments.id)) if arguments.add else None
     if before is not None:
         _add_to(request, before)
-    reply: Principal = connection.call("PutPrincipal", request)
+    reply: Principal = connection.call(RPC.PutPrincipal, request)
     return CommandResult(reply, principal_blocks(reply))
 
 
@@ -191,7 +192,7 @@ def principal_blocks(found: Principal) -> list[Block]:
 
 def whoami(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
     """Calls Whoami, and shows the settings that identify the caller."""
-    reply: Principal = connection.call("Whoami", Empty())
+    reply: Principal = connection.call(RPC.Whoami, Empty())
     settings = connection.settings
     name = reply.id.id
     if name == ANONYMOUS:

@@ -22,6 +22,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     ListLimitUseRequest,
     ListLimitUseResponse,
 )
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import WhenFull, has_numbers, is_pause, rate_text, subjects_of, when_full
 from littlehorse._runs.display.spelling import is_current
 from littlehorse._text.definition_names import definition_name
@@ -119,7 +120,7 @@ def put(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     except ValueError as error:
         raise CliError(f"{error}.", exit_code=2) from error
     limit.shared_with.extend(map(definition_name, arguments.shared_with))
-    reply: Limit = connection.call_admin("PutLimit", limit)
+    reply: Limit = connection.call_admin(RPC.PutLimit, limit)
     return CommandResult(
         reply,
         [_table([reply])],
@@ -130,22 +131,22 @@ def put(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
 def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetLimit or ListLimits."""
     if arguments.name is not None:
-        limit: Limit = connection.call_admin("GetLimit", GetLimitRequest(name=_stored_name(arguments.name)))
+        limit: Limit = connection.call_admin(RPC.GetLimit, GetLimitRequest(name=_stored_name(arguments.name)))
         return CommandResult(limit, [_table([limit])], _counting([limit]))
-    found: ListLimitsResponse = connection.call_admin("ListLimits", ListLimitsRequest())
+    found: ListLimitsResponse = connection.call_admin(RPC.ListLimits, ListLimitsRequest())
     return CommandResult(found, [_table(found.limits)], _counting(found.limits))
 
 
 def list_use(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls ListLimitUse. A limit that nothing uses now has zeros."""
     request = ListLimitUseRequest(limit=_stored_name(arguments.name), count=arguments.count)
-    found: ListLimitUseResponse = connection.call_admin("ListLimitUse", request)
+    found: ListLimitUseResponse = connection.call_admin(RPC.ListLimitUse, request)
     if arguments.name:
-        limit: Limit = connection.call_admin("GetLimit", GetLimitRequest(name=_stored_name(arguments.name)))
+        limit: Limit = connection.call_admin(RPC.GetLimit, GetLimitRequest(name=_stored_name(arguments.name)))
         rows = [[use.value, str(use.running), str(use.starts), str(use.waiting)] for use in found.uses]
         table = Table([limit.by.upper() or "VALUE", "RUNNING", "STARTED", "WAITING"], rows)
         return CommandResult(found, [table], _counting([limit]))
-    limits: ListLimitsResponse = connection.call_admin("ListLimits", ListLimitsRequest())
+    limits: ListLimitsResponse = connection.call_admin(RPC.ListLimits, ListLimitsRequest())
     uses = {use.limit: use for use in found.uses}
     unused = [LimitUse(limit=limit.name) for limit in limits.limits if limit.name not in uses and has_numbers(limit)]
     rows = [[use.limit, str(use.running), str(use.starts), str(use.waiting)] for use in [*found.uses, *unused]]
@@ -156,7 +157,7 @@ def list_use(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 
 def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls DeleteLimit."""
-    reply = connection.call_admin("DeleteLimit", DeleteLimitRequest(name=_stored_name(arguments.name)))
+    reply = connection.call_admin(RPC.DeleteLimit, DeleteLimitRequest(name=_stored_name(arguments.name)))
     return CommandResult(reply, [], f"Deleted limit {arguments.name}. Work that was waiting for it continues.")
 
 

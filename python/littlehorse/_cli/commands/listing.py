@@ -16,6 +16,8 @@ from littlehorse._cli.parser import whole_number
 from littlehorse._connection.admin.client import request_class
 from littlehorse._connection.inbox_calls import with_inbox
 from littlehorse._connection.reads import all_results, find
+from littlehorse._connection.rpc import AnyRpc, Page, Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.display.spelling import newest_first
 from littlehorse._runs.story.program import Program
 from littlehorse._runs.story.run_data import fetch_program
@@ -54,14 +56,14 @@ def add_user_task_arguments(parser: argparse.ArgumentParser) -> None:
 
 def node_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls ListNodeRuns."""
-    found = _all_of_run(connection, "ListNodeRuns", arguments.wf_run, thread_run_number=arguments.thread)
+    found = _all_of_run(connection, RPC.ListNodeRuns, arguments.wf_run, thread_run_number=arguments.thread)
     found = newest_first(found, lambda node: node.arrival_time.ToNanoseconds())
     return CommandResult(NodeRunList(results=found), [show.node_runs(found, _program(connection, found))])
 
 
 def variables(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls ListVariables."""
-    found = _all_of_run(connection, "ListVariables", arguments.wf_run)
+    found = _all_of_run(connection, RPC.ListVariables, arguments.wf_run)
     return CommandResult(VariableList(results=found), [show.variables(found, _program(connection, found))])
 
 
@@ -72,7 +74,7 @@ def _program(connection: Connection, parts: Sequence[Any]) -> Program | None:
     return None if latest is None else fetch_program(connection.call, latest)
 
 
-def _parts(rpc: str, reply: Any, table: Callable[[Any], Table], time: str) -> Callable[..., CommandResult]:
+def _parts(rpc: AnyRpc, reply: Any, table: Callable[[Any], Table], time: str) -> Callable[..., CommandResult]:
     """Returns the command that lists one kind of parts of a WfRun; `time` is their field with a time."""
 
     def parts(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -83,10 +85,10 @@ def _parts(rpc: str, reply: Any, table: Callable[[Any], Table], time: str) -> Ca
     return parts
 
 
-task_runs = _parts("ListTaskRuns", TaskRunList, show.task_runs, "scheduled_at")
-_user_tasks_of_run = _parts("ListUserTaskRuns", UserTaskRunList, show_user_task.user_task_runs, "scheduled_time")
-external_events = _parts("ListExternalEvents", ExternalEventList, show.external_events, "created_at")
-workflow_events = _parts("ListWorkflowEvents", WorkflowEventList, show.workflow_events, "created_at")
+task_runs = _parts(RPC.ListTaskRuns, TaskRunList, show.task_runs, "scheduled_at")
+_user_tasks_of_run = _parts(RPC.ListUserTaskRuns, UserTaskRunList, show_user_task.user_task_runs, "scheduled_time")
+external_events = _parts(RPC.ListExternalEvents, ExternalEventList, show.external_events, "created_at")
+workflow_events = _parts(RPC.ListWorkflowEvents, WorkflowEventList, show.workflow_events, "created_at")
 
 
 def user_task_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -98,9 +100,9 @@ def user_task_runs(connection: Connection, arguments: argparse.Namespace) -> Com
     has_more = False
     for status in (UNASSIGNED, ASSIGNED):
         request = SearchUserTaskRunRequest(status=status, limit=OPEN_USER_TASKS_MAX)
-        page = newest_page(partial(call, "SearchUserTaskRun"), request)
+        page = newest_page(partial(call, RPC.SearchUserTaskRun), request)
         has_more |= page.HasField("bookmark")
-        found += filter(None, (find(call, "GetUserTaskRun", id) for id in page.results))
+        found += filter(None, (find(call, RPC.GetUserTaskRun, id) for id in page.results))
     found.sort(key=lambda task: task.scheduled_time.ToNanoseconds(), reverse=True)
     is_cut = has_more or len(found) > OPEN_USER_TASKS_MAX
     del found[OPEN_USER_TASKS_MAX:]
@@ -109,10 +111,10 @@ def user_task_runs(connection: Connection, arguments: argparse.Namespace) -> Com
     return CommandResult(UserTaskRunList(results=found), [table], next_page=more)
 
 
-def _all_of_run(connection: Connection, rpc: str, run: str, **filters: Any) -> list[Any]:
+def _all_of_run[Item](connection: Connection, rpc: Rpc[Any, Page[Item]], run: str, **filters: Any) -> list[Item]:
     """Fetches all pages. If they are empty, calls GetWfRun, because only it returns NOT_FOUND for a missing run."""
     request = request_class(rpc)(wf_run_id=parse_wf_run_id(run), **filters)
     found = all_results(connection.call, rpc, request)
     if not found:
-        connection.call("GetWfRun", request.wf_run_id)
+        connection.call(RPC.GetWfRun, request.wf_run_id)
     return found

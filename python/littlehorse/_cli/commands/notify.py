@@ -21,6 +21,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     PutNotificationChannelRequest,
     TestNotificationChannelRequest,
 )
+from littlehorse._connection.rpc_table import RPC
 
 TOPICS = ("failures", "queues", "waits", "schedules", "servers")
 FORMATS = ("slack", "teams", "discord", "google-chat", "pagerduty", "json")
@@ -85,7 +86,7 @@ def put_channel(connection: Connection, arguments: argparse.Namespace) -> Comman
         format=arguments.format,
         signature=arguments.signature,
     )
-    reply: NotificationChannel = connection.call_admin("PutNotificationChannel", request)
+    reply: NotificationChannel = connection.call_admin(RPC.PutNotificationChannel, request)
     text = "The first message is being sent. `lh notifications list` shows whether it was accepted."
     if reply.sent:
         text = f"Changed notification channel {reply.name}. `lh notifications test {reply.name}` sends a trial message."
@@ -97,14 +98,14 @@ def put_channel(connection: Connection, arguments: argparse.Namespace) -> Comman
 def send_trial(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls TestNotificationChannel."""
     request = TestNotificationChannelRequest(name=arguments.name)
-    reply = connection.call_admin("TestNotificationChannel", request, TRIAL_SECONDS)
+    reply = connection.call_admin(RPC.TestNotificationChannel, request, TRIAL_SECONDS)
     return CommandResult(reply, [], f"The receiver of {arguments.name} has accepted the trial message.")
 
 
 def list_channels(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
     """Calls ListNotificationChannels."""
     reply: ListNotificationChannelsResponse = connection.call_admin(
-        "ListNotificationChannels", ListNotificationChannelsRequest()
+        RPC.ListNotificationChannels, ListNotificationChannelsRequest()
     )
     rows = [
         [
@@ -124,7 +125,7 @@ def list_channels(connection: Connection, _arguments: argparse.Namespace) -> Com
 
 def delete_channel(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls DeleteNotificationChannel."""
-    reply = connection.call_admin("DeleteNotificationChannel", DeleteNotificationChannelRequest(name=arguments.name))
+    reply = connection.call_admin(RPC.DeleteNotificationChannel, DeleteNotificationChannelRequest(name=arguments.name))
     return CommandResult(reply, [], f"Deleted notification channel {arguments.name}")
 
 

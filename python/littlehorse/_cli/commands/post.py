@@ -18,6 +18,7 @@ from littlehorse._cli.lookup import find
 from littlehorse._cli.parser import whole_number
 from littlehorse._connection.event_ids import SENT_BEFORE
 from littlehorse._connection.reads import if_permitted
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.event_types import own_event_types, reads_untyped, with_own_type
 from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse._operations.events import plan_for_key, plan_for_run
@@ -131,7 +132,7 @@ def _repetition_note(
         external_event_def_id=request.external_event_def_id,
         guid=request.guid,
     )
-    earlier = if_permitted(lambda: find(connection, "GetExternalEvent", id), otherwise=None)
+    earlier = if_permitted(lambda: find(connection, RPC.GetExternalEvent, id), otherwise=None)
     difference = earlier and fetch_difference(connection.call, earlier, request.content, correlation_key)
     if difference and difference.is_certain:
         raise CliError(f"This id has already sent an event with {difference.text}.")
@@ -148,11 +149,11 @@ def _event_id(arguments: argparse.Namespace) -> str | None:
 def _event_state(connection: Connection, event: ExternalEvent) -> str:
     """Describes the state of a posted event. The server accepts events for any id, even of missing runs (05/E-19)."""
     name = run_name(event.id.wf_run_id)
-    run: WfRun | None = find(connection, "GetWfRun", event.id.wf_run_id)
+    run: WfRun | None = find(connection, RPC.GetWfRun, event.id.wf_run_id)
     if run is None:
         return f"There is no run {name}. The event waits until a run starts with this id."
     next_step = f"Next: lh runs describe {name}"
-    current: ExternalEvent = connection.call("GetExternalEvent", event.id)
+    current: ExternalEvent = connection.call(RPC.GetExternalEvent, event.id)
     if current.claimed:
         return next_step
     if run.status in (COMPLETED, ERROR, EXCEPTION):
@@ -207,7 +208,7 @@ def event_content(
             raise CliError("--type needs a VALUE.", exit_code=2)
         return VariableValue()
     event = arguments.event
-    shared: ExternalEventDef = connection.call("GetExternalEventDef", ExternalEventDefId(name=event))
+    shared: ExternalEventDef = connection.call(RPC.GetExternalEventDef, ExternalEventDefId(name=event))
     run = getattr(arguments, "wf_run", None)
     version = fetch_version(connection.call, parse_wf_run_id(run)) if run else WfSpec()
     if started is not None and event_waits(started, event):  # otherwise the open run may have an earlier version

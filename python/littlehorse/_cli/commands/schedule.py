@@ -37,6 +37,7 @@ from littlehorse._connection.admin.schedules import (
     timing_text,
 )
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.calls import omitted_inputs
 from littlehorse._operations import schedules
 from littlehorse._runs.fallback.refusals import refusal_reason
@@ -152,7 +153,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         cron_expression=change.cron,
     )
     unknown = PERMISSION_DENIED, UNIMPLEMENTED
-    existing = find(connection.call, "GetScheduledWfRun", ScheduledWfRunId(id=id), *unknown) if id else None
+    existing = find(connection.call, RPC.GetScheduledWfRun, ScheduledWfRunId(id=id), *unknown) if id else None
     is_known = is_plain and existing
     if existing and not arguments.update:
         _keep_inputs_without_notes(request, existing)
@@ -209,7 +210,7 @@ def update(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     id = stored_id(connection, arguments)
     request = _change_request(id.id, [] if arguments.when is None else [arguments.when], arguments)
     if arguments.var or arguments.input is not None:
-        found: Schedule = connection.call_admin("GetSchedule", id)
+        found: Schedule = connection.call_admin(RPC.GetSchedule, id)
         version = [getattr(found, name) if found.HasField(name) else None for name in ("major_version", "revision")]
         arguments.wf_spec, (arguments.major, arguments.revision) = found.schedule.wf_spec_id.name, version
         wf_spec = declaring_inputs(connection, arguments)
@@ -244,7 +245,7 @@ def run_now(connection: Connection, arguments: argparse.Namespace) -> CommandRes
 def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetScheduledWfRun. Shows also its latest starts, and why one has failed (07/SC-3)."""
     reply: ScheduledWfRun
-    reply, metadata = connection.call_with_metadata("GetScheduledWfRun", stored_id(connection, arguments))
+    reply, metadata = connection.call_with_metadata(RPC.GetScheduledWfRun, stored_id(connection, arguments))
     found = _details(connection, reply)
     if found is None or not found.time_zone:
         return CommandResult(reply, _blocks(reply, found), _refused_start(metadata))
@@ -297,7 +298,9 @@ def _next_text(row: Schedule) -> str:
 def _schedules(connection: Connection, wf_spec: str) -> list[Schedule]:
     """Returns the schedules of a WfSpec with details that the contract lacks; empty if the server has no such RPC."""
     with ignoring(UNIMPLEMENTED, PERMISSION_DENIED):
-        return list(connection.call_admin("ListSchedules", ListSchedulesRequest(wf_spec=wf_spec, exact=True)).schedules)
+        return list(
+            connection.call_admin(RPC.ListSchedules, ListSchedulesRequest(wf_spec=wf_spec, exact=True)).schedules
+        )
     return []
 
 
@@ -315,7 +318,7 @@ def search(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     if not arguments.wf_spec:
         if arguments.major is not None or arguments.revision is not None:
             raise CliError("--major and --revision need a WORKFLOW.", exit_code=2)
-        listed = connection.call_admin("ListSchedules", ListSchedulesRequest(exact=True))
+        listed = connection.call_admin(RPC.ListSchedules, ListSchedulesRequest(exact=True))
         keep_owned(
             connection, arguments.application, listed.schedules, lambda row: ("workflow", row.schedule.wf_spec_id.name)
         )
@@ -325,7 +328,7 @@ def search(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     request = SearchScheduledWfRunRequest(
         wf_spec_name=arguments.wf_spec, major_version=arguments.major, revision=arguments.revision
     )
-    reply: ScheduledWfRunIdList = connection.call("SearchScheduledWfRun", request)
+    reply: ScheduledWfRunIdList = connection.call(RPC.SearchScheduledWfRun, request)
     found = {id.id for id in reply.results}
     rows = [row for row in _schedules(connection, arguments.wf_spec) if row.schedule.id.id in found]
     table = _table(rows) if rows else Table(["SCHEDULE"], [[id.id] for id in reply.results])

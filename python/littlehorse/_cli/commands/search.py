@@ -27,6 +27,8 @@ from littlehorse._cli.parser import whole_number
 from littlehorse._connection.inbox_calls import with_inbox
 from littlehorse._connection.reads import PERMISSION_DENIED, find
 from littlehorse._connection.roles import named_versions
+from littlehorse._connection.rpc import AnyRpc, Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.display.spelling import is_current, word
 from littlehorse._runs.display.statuses import task_status
 from littlehorse._runs.fallback.names import queue_title
@@ -151,7 +153,7 @@ def _simple(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     return _with_objects(connection, arguments, reply, [*kind.columns, *headings], kind.row, get, cells_of)
 
 
-def _owned_page(connection: Connection, rpc: str, request: Any, kind: str, application: str) -> Any:
+def _owned_page(connection: Connection, rpc: AnyRpc, request: Any, kind: str, application: str) -> Any:
     """Returns a page of definitions. For an application, it reads on until the page is full."""
     reply = connection.call(rpc, request)
     if not application:
@@ -171,7 +173,7 @@ def _owned_page(connection: Connection, rpc: str, request: Any, kind: str, appli
         reply = connection.call(rpc, request)
 
 
-def _by_time(connection: Connection, rpc: str, request: Any) -> Any:
+def _by_time[Request, Response](connection: Connection, rpc: Rpc[Request, Response], request: Request) -> Response:
     """Returns a page of a search whose results are ordered by time."""
     call = partial(with_inbox(connection.call), rpc)
     return newest_page(call, request) if is_current() else call(request)
@@ -186,10 +188,10 @@ def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     """Calls SearchWfRun."""
     request = search_request(connection, arguments)
     request.MergeFrom(SearchWfRunRequest(**_page(arguments)))
-    reply = _by_time(connection, "SearchWfRun", request)
+    reply = _by_time(connection, RPC.SearchWfRun, request)
     headings = _with_error(["WF RUN", "STATUS", "STARTED", "WF SPEC", "TOOK"], "ERROR")
     return _with_objects(
-        connection, arguments, reply, headings, lambda found: [run_name(found)], "GetWfRun", _wf_run_cells
+        connection, arguments, reply, headings, lambda found: [run_name(found)], RPC.GetWfRun, _wf_run_cells
     )
 
 
@@ -209,19 +211,19 @@ def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         latest_start=arguments.latest,
         **_page(arguments),
     )
-    reply = _by_time(connection, "SearchTaskRun", request)
+    reply = _by_time(connection, RPC.SearchTaskRun, request)
     result = _with_objects(
         connection,
         arguments,
         reply,
         _with_error(["WF RUN", "TASK RUN", "STATUS", "SCHEDULED"], "ERROR"),
         lambda found: [run_name(found.wf_run_id), found.task_guid],
-        "GetTaskRun",
+        RPC.GetTaskRun,
         _task_run_cells,
     )
     # The result is empty, too, if the name is misspelt.
     needs_no_check = arguments.output == "json" or reply.results
-    if not needs_no_check and find(connection.call, "GetTaskDef", TaskDefId(name=arguments.task_def)) is None:
+    if not needs_no_check and find(connection.call, RPC.GetTaskDef, TaskDefId(name=arguments.task_def)) is None:
         result.note = f"There is no task {arguments.task_def}"
     return result
 
@@ -246,14 +248,14 @@ def user_task_run(connection: Connection, arguments: argparse.Namespace) -> Comm
         latest_start=arguments.latest,
         **_page(arguments),
     )
-    reply = _by_time(connection, "SearchUserTaskRun", request)
+    reply = _by_time(connection, RPC.SearchUserTaskRun, request)
     return _with_objects(
         connection,
         arguments,
         reply,
         ["WF RUN", "USER TASK RUN", "STATUS", "FORM", "USER", "GROUP", "SCHEDULED"],
         lambda found: [run_name(found.wf_run_id), found.user_task_guid],
-        "GetUserTaskRun",
+        RPC.GetUserTaskRun,
         _user_task_run_cells,
     )
 
@@ -278,7 +280,7 @@ def variable(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         wf_spec_revision=arguments.revision,
         **_page(arguments),
     )
-    reply = connection.call("SearchVariable", request)
+    reply = connection.call(RPC.SearchVariable, request)
     rows = [[run_name(found.wf_run_id), str(found.thread_run_number), found.name] for found in reply.results]
     return _result(reply, Table(["WF RUN", "THREAD", "NAME"], rows))
 
@@ -289,7 +291,7 @@ def wf_spec(connection: Connection, arguments: argparse.Namespace) -> CommandRes
         name=arguments.name, prefix=arguments.prefix, task_def_name=arguments.task_def, **_page(arguments)
     )
     try:
-        reply = _owned_page(connection, "SearchWfSpec", request, "workflow", arguments.application)
+        reply = _owned_page(connection, RPC.SearchWfSpec, request, "workflow", arguments.application)
     except grpc.RpcError as error:
         is_filtered = request.WhichOneof("wf_spec_criteria") or arguments.application
         if error.code() is not PERMISSION_DENIED or is_filtered:
@@ -308,7 +310,7 @@ def _with_objects(
     reply: Any,
     headings: list[str],
     ids: Callable[[Any], list[str]],
-    get: str,
+    get: AnyRpc,
     cells_of: Callable[[Any], list[str]],
 ) -> CommandResult:
     """Fetches each object, because searches return ids only. `ids` and `cells_of` return the cells of its row."""

@@ -16,6 +16,7 @@ from littlehorse._cli.input.values import parse_user_task_run_id, parse_value, r
 from littlehorse._cli.parser import Assignments
 from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._connection.inbox_calls import with_inbox
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import forms
 from littlehorse._operations.forms import fetch_form, has_answers, save_answers, submit_answers
 from littlehorse._text.run_ids import run_name
@@ -94,7 +95,7 @@ def assign(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 def claim(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Takes a task: of two concurrent claims, the server rejects the second (06/U-25)."""
     user_task_run_id = parse_user_task_run_id(arguments.id)
-    current: UserTaskRun = with_inbox(connection.call)("GetUserTaskRun", user_task_run_id)
+    current: UserTaskRun = with_inbox(connection.call)(RPC.GetUserTaskRun, user_task_run_id)
     request = AssignUserTaskRunRequest(
         user_task_run_id=user_task_run_id,
         user_id=arguments.user,
@@ -247,7 +248,7 @@ def _is_emptied_by_null(found: InboxTask, name: str) -> bool:
 
 def _current(connection: Connection, id: UserTaskRunId) -> CommandResult:
     """Shows a task as it is after a change, whose response is empty."""
-    return _result(with_inbox(connection.call)("GetUserTaskRun", id))
+    return _result(with_inbox(connection.call)(RPC.GetUserTaskRun, id))
 
 
 def _result(run: UserTaskRun, note: str = "") -> CommandResult:

@@ -17,6 +17,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     SetArchiveRequest,
     StoredBackup,
 )
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.display.spelling import newest_first
 from littlehorse._values.readers.durations import duration_text
 from littlehorse._values.readers.timestamps import from_milliseconds, time_text
@@ -39,14 +40,14 @@ def follow(connection: Connection, arguments: argparse.Namespace, *, is_bucket: 
         )
         raise CliError(text, exit_code=2)
     status: ArchiveStatus = connection.call_admin(
-        "SetArchive", SetArchiveRequest(directory=directory, kept_seconds=arguments.keep or 0)
+        RPC.SetArchive, SetArchiveRequest(directory=directory, kept_seconds=arguments.keep or 0)
     )
     if not directory:
         return CommandResult(status, [], "The log is no longer being archived. The existing archive is kept.")
     until = time.monotonic() + FIRST_COPY_SECONDS
     while time.monotonic() < until and not _is_ready(status):
         time.sleep(POLL_SECONDS)
-        status = connection.call_admin("GetArchive", GetArchiveRequest())
+        status = connection.call_admin(RPC.GetArchive, GetArchiveRequest())
     if any(server.problem for server in status.servers):
         return CommandResult(
             status, _blocks(status), "The servers will keep trying until the cause is fixed.", exit_code=1
@@ -62,8 +63,8 @@ def follow(connection: Connection, arguments: argparse.Namespace, *, is_bucket: 
 
 def show(connection: Connection) -> CommandResult:
     """Shows the state of the archive, and the backups that the server has recorded."""
-    archive: ArchiveStatus = connection.call_admin("GetArchive", GetArchiveRequest())
-    backups = connection.call_admin("ListBackups", ListBackupsRequest()).backups
+    archive: ArchiveStatus = connection.call_admin(RPC.GetArchive, GetArchiveRequest())
+    backups = connection.call_admin(RPC.ListBackups, ListBackupsRequest()).backups
     blocks = _blocks(archive)
     others = newest_first((it for it in backups if it.directory != archive.directory), lambda it: it.created_ms)
     if others:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Awaitable, Sequence
+from typing import Any, cast, overload
 
 import grpc
 from google.protobuf.message import Message
@@ -11,6 +11,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from littlehorse._connection.admin.admin_pb2 import DESCRIPTOR
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc import AnyRpc, Method, Rpc
 from littlehorse.model import service_pb2
 
 SERVICE = DESCRIPTOR.services_by_name["Admin"]
@@ -27,7 +28,13 @@ def request_class(rpc: str) -> Any:
     return GetMessageClass((SERVICE if is_admin_rpc(rpc) else _CONTRACT).methods_by_name[rpc].input_type)
 
 
-def rpc_on(channel: Any, rpc: str) -> Any:
+@overload
+def rpc_on[Request, Response](channel: grpc.Channel, rpc: Rpc[Request, Response]) -> Method[Request, Response]: ...
+@overload
+def rpc_on[Request, Response](
+    channel: grpc.aio.Channel, rpc: Rpc[Request, Response]
+) -> Method[Request, Awaitable[Response]]: ...
+def rpc_on(channel: Any, rpc: AnyRpc) -> Any:
     """Returns a function that calls an RPC of either service on a channel, which may be synchronous or for asyncio."""
     method = (SERVICE if is_admin_rpc(rpc) else _CONTRACT).methods_by_name[rpc]
     return channel.unary_unary(
@@ -48,9 +55,12 @@ class AdminClient:
     def __init__(self, channel: grpc.Channel) -> None:
         self._channel = channel
 
-    def call(self, rpc: str, request: Message, seconds: float, metadata: Sequence[tuple[str, str]] = ()) -> Any:
+    def call[Request, Response](
+        self, rpc: Rpc[Request, Response], request: Request, seconds: float, metadata: Sequence[tuple[str, str]] = ()
+    ) -> Response:
         """Calls an RPC with this timeout; returns its response, a message as `proto/admin/admin.proto` declares it."""
         method = SERVICE.methods_by_name[rpc]
-        if request.DESCRIPTOR.full_name != method.input_type.full_name:
-            raise TypeError(f"the request of {rpc} is a {method.input_type.name}, not a {request.DESCRIPTOR.name}")
+        given = cast(Message, request).DESCRIPTOR
+        if given.full_name != method.input_type.full_name:
+            raise TypeError(f"the request of {rpc} is a {method.input_type.name}, not a {given.name}")
         return rpc_on(self._channel, rpc)(request, timeout=seconds, metadata=tuple(metadata))

@@ -13,6 +13,7 @@ from littlehorse._connection.admin.definition_owners_pb2 import (
     WorkflowCalls,
 )
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, ignoring
+from littlehorse._connection.rpc_table import RPC
 
 OwnedKind = Literal["task", "workflow", "limit", "schedule"]
 
@@ -79,7 +80,7 @@ class Owners:
         """Whether all servers know applications."""
         listed = ListOwnersResponse()
         try:
-            listed = call("ListOwners", ListOwnersRequest())
+            listed = call(RPC.ListOwners, ListOwnersRequest())
         except grpc.RpcError as error:
             if is_required or error.code() not in (PERMISSION_DENIED, UNIMPLEMENTED):
                 raise
@@ -109,5 +110,5 @@ class Owners:
 def latest_calls(call: Call) -> list[WorkflowCalls]:
     """Returns what the latest version of each workflow calls; nothing if the server does not tell this caller."""
     with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
-        return list(call("ListWorkflowCalls", ListWorkflowCallsRequest()).workflows)
+        return list(call(RPC.ListWorkflowCalls, ListWorkflowCallsRequest()).workflows)
     return []

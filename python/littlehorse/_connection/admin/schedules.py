@@ -13,6 +13,7 @@ import grpc
 from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest, Schedule
 from littlehorse._connection.admin.schedule_options_pb2 import ScheduledTime, ScheduleOptions, ScheduleStart
 from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._text.keys import id_of_key
 from littlehorse.model import ScheduledWfRunId, WfRunId
 
@@ -93,13 +94,13 @@ def find_schedule_id(call: Call, key: str, new_id: str) -> str:
     """
     ids = list(dict.fromkeys([new_id, key, id_of_key(key)])) if key and key.isprintable() else []
     absent = PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMENT
-    stored = (it for it in ids if find(call, "GetScheduledWfRun", ScheduledWfRunId(id=it), *absent))
+    stored = (it for it in ids if find(call, RPC.GetScheduledWfRun, ScheduledWfRunId(id=it), *absent))
     return next(stored, new_id) if len(ids) > 1 else new_id
 
 
 def start_now(call: Call, schedule_id: str, run_id: str) -> ScheduleStart:
     """Has a schedule start a run; returns once that exists, or it is known why not. Raises grpc.RpcError."""
-    schedule: Schedule = call("GetSchedule", ScheduledWfRunId(id=schedule_id))
+    schedule: Schedule = call(RPC.GetSchedule, ScheduledWfRunId(id=schedule_id))
     start = ScheduleStart(wf_run_id={"id": run_id}, time={"schedule_id": schedule_id, "is_manual": True})
     if schedule.schedule.HasField("parent_wf_run_id"):
         start.wf_run_id.parent_wf_run_id.CopyFrom(schedule.schedule.parent_wf_run_id)
@@ -113,7 +114,7 @@ def start_now(call: Call, schedule_id: str, run_id: str) -> ScheduleStart:
             start.reason = f"the id {run_id} belongs to a run that this schedule has not started"
             start.time.time_ms = round(time.time() * 1000)
         return start
-    schedule = call("ChangeSchedule", ChangeScheduleRequest(id=schedule_id, run_id=run_id))
+    schedule = call(RPC.ChangeSchedule, ChangeScheduleRequest(id=schedule_id, run_id=run_id))
     deadline, pause = time.monotonic() + _DECISION_SECONDS, 0.005
     while True:
         start = next((it for it in schedule.starts if it.wf_run_id.id == run_id), start)
@@ -123,7 +124,7 @@ def start_now(call: Call, schedule_id: str, run_id: str) -> ScheduleStart:
             start.time.CopyFrom(found)  # the schedule may have recorded the start only after it was read
             return start
         time.sleep(pause := min(2 * pause, 0.5))
-        schedule = call("GetSchedule", schedule.schedule.id)
+        schedule = call(RPC.GetSchedule, schedule.schedule.id)
 
 
 def _time_of_run(call: Call, start: ScheduleStart) -> ScheduledTime | None:
@@ -134,5 +135,5 @@ def _time_of_run(call: Call, start: ScheduleStart) -> ScheduledTime | None:
 
 def _scheduled_time(call: Call, id: WfRunId) -> ScheduledTime | None:
     """Returns None if there is no such run, and an empty message if no schedule has started it."""
-    history = find(call, "GetWfRun", id) and find(call, "GetWfRunHistory", id)
+    history = find(call, RPC.GetWfRun, id) and find(call, RPC.GetWfRunHistory, id)
     return history.scheduled if history else None

@@ -180,7 +180,7 @@ def _as_provider_errors(issuer: str) -> Iterator[None]:
     try:
         yield
     except AuthlibBaseError as error:
-        raise _refusal(issuer, error.error, error.description) from error
+        raise _refusal(issuer, error.error or "", error.description) from error
     except FetchError as error:
         raise ProviderError(f"The provider at {issuer} {error}.") from error
     except (requests.ConnectionError, requests.Timeout) as error:

@@ -9,6 +9,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     SetVariableRequest,
 )
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.model import (
     Variable,
 )
@@ -16,5 +17,5 @@ from littlehorse.model import (
 
 def execute(call: Call, request: SetVariableRequest) -> Variable:
     """Corrects a variable, and returns it with its new value."""
-    variable: Variable = call("SetVariable", request)
+    variable: Variable = call(RPC.SetVariable, request)
     return variable

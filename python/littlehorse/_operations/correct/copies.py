@@ -8,6 +8,7 @@ from itertools import islice
 
 from littlehorse._connection.admin.admin_pb2 import VariableCorrection
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.correct.kept_values import arguments_with, reads
 from littlehorse._runs.story.resumable.step_context import context_of
 from littlehorse._runs.story.run_data import fetch_program, find_run, list_node_runs
@@ -54,7 +55,7 @@ def describe_copies(call: Call, run: WfRun, correction: VariableCorrection) -> l
 
 def open_copies(call: Call, run: WfRun, variable: str, correction: VariableCorrection | None = None) -> Iterator[Copy]:
     """Yields the copies in child runs and threads that can still continue, except those made after `correction`."""
-    wf_spec: WfSpec = call("GetWfSpec", run.wf_spec_id)
+    wf_spec: WfSpec = call(RPC.GetWfSpec, run.wf_spec_id)
     program = fetch_program(call, run.wf_spec_id)
     passed: dict[tuple[str, str], list[str | None]] = {}
     for thread_name, thread_spec in wf_spec.thread_specs.items():

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from littlehorse._connection.admin.admin_pb2 import CorrectedTask, VariableCorrection, WfRunHistory
 from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.correct.copies import describe_copies
 from littlehorse._operations.correct.kept_values import kept_values
 from littlehorse._runs.fallback.names import is_branch
@@ -19,7 +20,7 @@ _COLLECTIONS = ("json_arr", "json_obj", "array", "map")
 
 def latest_correction(call: Call, wf_run_id: WfRunId, name: str, thread: int = 0) -> VariableCorrection:
     """Returns the latest correction of a variable; an empty one if the history has none."""
-    history: WfRunHistory = call("GetWfRunHistory", wf_run_id)
+    history: WfRunHistory = call(RPC.GetWfRunHistory, wf_run_id)
     found = (it for it in reversed(history.corrections) if (it.name, it.thread_run_number) == (name, thread))
     return next(found, VariableCorrection())
 
@@ -52,14 +53,14 @@ def describe_tasks(correction: VariableCorrection) -> list[str]:
 
 def unreached(wf_run_id: WfRunId, correction: VariableCorrection, call: Call) -> list[str]:
     """Returns a sentence, without a full stop, for each kind of open step that keeps the value before a correction."""
-    run: WfRun = call("GetWfRun", wf_run_id)
+    run: WfRun = call(RPC.GetWfRun, wf_run_id)
     name, kind = correction.name, correction.before.WhichOneof("value")
     # A bool is neither a collection nor a correlation key, so no open step needs to be examined for it.
     threads = [it for it in run.thread_runs if it.status != COMPLETED and kind != "bool"]
     rerun, sentences = "A rerun from that step can use the new value", kept_values(call, run.wf_spec_id, name)
     for thread in threads[:THREADS_MAX]:
         id = NodeRunId(wf_run_id=run.id, thread_run_number=thread.number, position=thread.current_node_position)
-        node: NodeRun = call("GetNodeRun", id)
+        node: NodeRun = call(RPC.GetNodeRun, id)
         wait, is_call = node.external_event, node.WhichOneof("node_type") in ("task", "wait_for_child_wf")
         if node.arrival_time.ToMilliseconds() > correction.time.ToMilliseconds():
             continue

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from google.protobuf.message import Message
 
 from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.story.program import Program
 from littlehorse._runs.story.run_data import fetch_program
 from littlehorse.model import VariableAssignment, WfSpec, WfSpecId
@@ -23,7 +24,7 @@ _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 def kept_values(call: Call, id: WfSpecId, name: str) -> list[str]:
     """Returns a sentence, without a full stop, if functions, variables or calls of tasks may keep the old value."""
     program = fetch_program(call, id)
-    wf_spec: WfSpec | None = find(call, "GetWfSpec", id, *ABSENT_CODES) if program else None
+    wf_spec: WfSpec | None = find(call, RPC.GetWfSpec, id, *ABSENT_CODES) if program else None
     if program is None or wf_spec is None or (main := program.definition()) is None:
         return []
     shown, nodes = program.variables.get(name, name), wf_spec.thread_specs[wf_spec.entrypoint_thread_name].nodes

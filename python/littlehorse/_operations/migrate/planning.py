@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import is_resumable
 from littlehorse._operations.migrate.names import plan_name
 from littlehorse._operations.migrate.python.plan import StepPair, pair_steps
@@ -51,10 +52,10 @@ def _with_obstacles(call: Call, old: Version, new: WfSpec, migration: Migration)
     from littlehorse.durable.format.bundle import Bundle  # slow to import
     from littlehorse.durable.migration.pairs import Pairs
 
-    codes = [find(call, "GetWfSpecCode", it.id, PERMISSION_DENIED) for it in (old.wf_spec, new)]
-    if not all(codes):
+    old_code, new_code = (find(call, RPC.GetWfSpecCode, it.id, PERMISSION_DENIED) for it in (old.wf_spec, new))
+    if old_code is None or new_code is None:
         return migration
-    before, after = (Bundle.from_bytes(it.bundle) for it in codes)
+    before, after = Bundle.from_bytes(old_code.bundle), Bundle.from_bytes(new_code.bundle)
     nodes = migration.request.thread_migrations[old.wf_spec.entrypoint_thread_name].node_migrations
     variables = (it.var_def for it in new.thread_specs[new.entrypoint_thread_name].variable_defs)
     pairs = Pairs(before, after, {name: entry.new_node_name for name, entry in nodes.items()})

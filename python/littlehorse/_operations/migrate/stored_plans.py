@@ -13,6 +13,7 @@ from littlehorse._connection.admin.admin_pb2 import (
 )
 from littlehorse._connection.admin.signed_forms_pb2 import MigrationOptions
 from littlehorse._connection.reads import Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import is_resumable
 from littlehorse._operations.migrate.names import plan_request
 from littlehorse._operations.migrate.planning import Migration, fetch_migration
@@ -35,7 +36,7 @@ _log = logging.getLogger("littlehorse.client")
 
 def store(call: Call, migration: Migration) -> WorkflowMigrationPlan:
     """Stores a plan, so that runs and repairs can name it."""
-    stored: WorkflowMigrationPlan = call("PutWorkflowMigrationPlan", migration.request)
+    stored: WorkflowMigrationPlan = call(RPC.PutWorkflowMigrationPlan, migration.request)
     return stored
 
 
@@ -48,7 +49,7 @@ def execute(call: Call, id: WfRunId, migration: Migration, override_signatures: 
 
 def _send(call: Call, request: ApplyWorkflowMigrationPlanRequest, override_signatures: bool) -> WfRun:
     request.MergeFromString(MigrationOptions(overrides_signatures=override_signatures).SerializeToString())
-    run: WfRun = call("ApplyWorkflowMigrationPlan", request)
+    run: WfRun = call(RPC.ApplyWorkflowMigrationPlan, request)
     return run
 
 
@@ -70,7 +71,7 @@ def put_plans(call: Call, runs: Sequence[OutdatedRun]) -> None:
 
 def put_plan(call: Call, old: WfSpecId, new: WfSpecId) -> None:
     """Stores the plan between two versions. Raises ValueError if a pair of steps is unclear."""
-    store(call, fetch_migration(call, call("GetWfSpec", old), call("GetWfSpec", new)))
+    store(call, fetch_migration(call, call(RPC.GetWfSpec, old), call(RPC.GetWfSpec, new)))
 
 
 def put_plans_of_failed_runs(call: Call, workflow: str, status: str = "RUNNING") -> list[str]:
@@ -79,17 +80,17 @@ def put_plans_of_failed_runs(call: Call, workflow: str, status: str = "RUNNING")
     It also covers the runs with a further `status`: open ones may have failed handlers, and a rerun may select any.
     Returns why there is no plan for some versions that need one.
     """
-    if find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow)) is None:
+    if find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=workflow)) is None:
         return []
-    call("SearchWfRun", SearchWfRunRequest(wf_spec_name=workflow, limit=1))  # it brings the counts up to date
+    call(RPC.SearchWfRun, SearchWfRunRequest(wf_spec_name=workflow, limit=1))  # it brings the counts up to date
     problems = []
     names = [workflow]
     for name in names:
-        latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
-        counts = call("CountWfRuns", CountWfRunsRequest(wf_spec=name, all_days=True)).counts
+        latest = find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name))
+        counts = call(RPC.CountWfRuns, CountWfRunsRequest(wf_spec=name, all_days=True)).counts
         failed = (count for count in counts if any(map(count.runs.get, ("ERROR", "EXCEPTION", status))))
         for major, revision in sorted({(count.major_version, count.revision) for count in failed}):
-            spec = find(call, "GetWfSpec", WfSpecId(name=name, major_version=major, revision=revision))
+            spec = find(call, RPC.GetWfSpec, WfSpecId(name=name, major_version=major, revision=revision))
             if spec is None or latest is None:
                 continue
             names += sorted({child.name for child in Version(spec).children()}.difference(names))
@@ -128,7 +129,7 @@ def _apply_plan(call: Call, run: OutdatedRun, override_signatures: bool) -> str:
 def apply_if_open(call: Call, run: OutdatedRun, override_signatures: bool = False) -> str:
     """Like `_apply_plan`, but ignores the refusal for a run that has ended since its rescue."""
     refusal = _apply_plan(call, run, override_signatures)
-    return refusal if refusal and not call("GetWfRun", run.wf_run_id).HasField("end_time") else ""
+    return refusal if refusal and not call(RPC.GetWfRun, run.wf_run_id).HasField("end_time") else ""
 
 
 def version_pairs(runs: Iterable[OutdatedRun]) -> list[tuple[WfSpecId, WfSpecId]]:

@@ -16,6 +16,7 @@ from littlehorse._connection.admin.admin_pb2 import (
 )
 from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse._connection.reads import ABSENT_CODES, Call, find, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import replays
 from littlehorse._operations.correct.kept_values import kept_values
 from littlehorse._operations.migrate import stored_plans
@@ -77,7 +78,7 @@ def check(call: Call, request: RerunWfRunRequest) -> str:
     warnings = _check_arguments(call, request)
     with ignoring(*ABSENT_CODES):
         for name in sorted(request.variables):
-            warnings += kept_values(call, call("GetWfRun", request.wf_run_id).wf_spec_id, name)
+            warnings += kept_values(call, call(RPC.GetWfRun, request.wf_run_id).wf_spec_id, name)
     if request.uses_latest:
         warnings.append("A worker checks the new code only when the rerun starts, and may still refuse it.")
     return "\n".join(warnings)
@@ -89,7 +90,7 @@ def _check_on_server(call: Call, request: RerunWfRunRequest) -> bool:
         return False
     dry = copy.copy(request)
     dry.is_dry = True
-    call("RerunWfRun", dry)
+    call(RPC.RerunWfRun, dry)
     return True
 
 
@@ -106,13 +107,13 @@ def _check_arguments(call: Call, request: RerunWfRunRequest) -> list[str]:
 
 
 def _old_arguments(call: Call, request: RerunWfRunRequest) -> list[OldArgument]:
-    run: WfRun = call("GetWfRun", request.wf_run_id)
+    run: WfRun = call(RPC.GetWfRun, request.wf_run_id)
     if (program := fetch_program(call, run.wf_spec_id)) is None:
         return []
     id = NodeRunId(wf_run_id=run.id, thread_run_number=request.thread_run_number, position=request.position)
-    nodes, first = list_node_runs(call, run.id), call("GetNodeRun", id)
+    nodes, first = list_node_runs(call, run.id), call(RPC.GetNodeRun, id)
     return old_arguments(
-        program, nodes, first, request.variables, lambda it: find(call, "GetTaskRun", it, *ABSENT_CODES)
+        program, nodes, first, request.variables, lambda it: find(call, RPC.GetTaskRun, it, *ABSENT_CODES)
     )
 
 
@@ -124,13 +125,13 @@ def execute(call: Call, request: RerunWfRunRequest) -> Outcome:
     warnings = _check_arguments(call, request)
     if request.uses_latest:
         replays.require_support(call, request.wf_run_id)
-        own: WfSpecId = call("GetWfRun", request.wf_run_id).wf_spec_id
-        latest: WfSpecId = call("GetLatestWfSpec", GetLatestWfSpecRequest(name=own.name)).id
+        own: WfSpecId = call(RPC.GetWfRun, request.wf_run_id).wf_spec_id
+        latest: WfSpecId = call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=own.name)).id
         if latest != own:
             stored_plans.put_plans(call, [OutdatedRun(wf_spec_id=own, latest=latest, is_resumable=True)])
-    run: WfRun = call("RerunWfRun", request)
+    run: WfRun = call(RPC.RerunWfRun, request)
     if not request.uses_latest or not (status := replays.await_end(call, run.id)).number:
         return Outcome(run, None, warnings)
     advice = f"The rerun has executed nothing. To force it: lh runs rescue {run_name(run.id)} --migrate --force"
     replays.require_applied(status, [advice] if any(report.needs_force for report in status.reports) else [])
-    return Outcome(call("GetWfRun", run.id), status, warnings)
+    return Outcome(call(RPC.GetWfRun, run.id), status, warnings)

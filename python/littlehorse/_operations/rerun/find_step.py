@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import RAISE
 from littlehorse._runs.fallback.names import is_internal, node_title
 from littlehorse._runs.story.outcome import outcome_of
@@ -29,7 +30,7 @@ def find_step(call: Call, wf_run_id: WfRunId, step: str) -> NodeRunId:
     if place := _PLACE.fullmatch(step):
         return NodeRunId(wf_run_id=wf_run_id, thread_run_number=int(place[1]), position=int(place[2]))
     nodes = list_node_runs(call, wf_run_id)
-    steps = _Steps(with_programs(call, RunData(call("GetWfRun", wf_run_id), nodes)))
+    steps = _Steps(with_programs(call, RunData(call(RPC.GetWfRun, wf_run_id), nodes)))
     found = steps.named(step) or steps.named(step.replace("_", "-")) or steps.at_line(step)
     if found is not None:
         id: NodeRunId = found.id

@@ -16,6 +16,7 @@ from littlehorse._connection.admin.admin_pb2 import (
 )
 from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse._connection.reads import ABSENT_CODES, Call, find, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import MIGRATION_SECONDS
 from littlehorse._operations import replays
 from littlehorse._operations.migrate import stored_plans
@@ -67,7 +68,7 @@ def execute(call: Call, plan: Plan) -> Outcome:
     statuses: list[ReplayStatus] = []
     run = send_all(call, failure, request, options, statuses.append)
     if request.wf_run_id != plan.wf_run_id or failure.further or options.migrate:
-        run = find(call, "GetWfRun", plan.wf_run_id) or run
+        run = find(call, RPC.GetWfRun, plan.wf_run_id) or run
     return Outcome(
         run=run,
         replay_statuses=statuses,
@@ -100,13 +101,13 @@ def send_all(
 def _send(call: Call, request: RescueThreadRunRequest, on_replay: replays.Listener | None) -> WfRun:
     """Sends a rescue. With a listener, it waits for any replay, and raises OperationRefused for a refusal."""
     earlier = None if on_replay is None else replays.latest_status(call, request.wf_run_id)
-    run: WfRun = call("RescueThreadRun", request)
+    run: WfRun = call(RPC.RescueThreadRun, request)
     if on_replay is not None and earlier is not None:
         status = replays.await_end(call, request.wf_run_id)
         if status.number > earlier.number:
             replays.require_applied(status, [])
             on_replay(status)
-            run = find(call, "GetWfRun", request.wf_run_id) or run
+            run = find(call, RPC.GetWfRun, request.wf_run_id) or run
     return run
 
 
@@ -118,7 +119,7 @@ def preview_rescue(call: Call, id: WfRunId, *, force: bool = False) -> ReplaySta
     request = with_options(planned_request(plan, skips=False), force=force, migrate=True, is_dry=True)
     replays.require_support(call, request.wf_run_id)
     stored_plans.put_plans(call, replayed_runs(plan, migrate=True))
-    call("RescueThreadRun", request)
+    call(RPC.RescueThreadRun, request)
     status = replays.await_end(call, request.wf_run_id)
     if status.state == ReplayStatus.PENDING:
         raise OperationRefused(
@@ -132,9 +133,9 @@ def dismiss_handlers(call: Call, id: WfRunId) -> WfRun:
     if not fetch_history(call, id).failed_handlers:
         raise OperationRefused(f"Run {run_name(id)} has no failed handlers of events.")
     try:
-        response: WfRun = call("RescueThreadRun", dismissing_request(id))
+        response: WfRun = call(RPC.RescueThreadRun, dismissing_request(id))
     except grpc.RpcError as error:
-        if error.code() in REFUSAL_CODES and call("GetWfRun", id).status == ERROR:
+        if error.code() in REFUSAL_CODES and call(RPC.GetWfRun, id).status == ERROR:
             raise OperationRefused(f"Run {run_name(id)} has failed itself. Rescue or cancel it first.") from error
         raise
     return response
@@ -155,7 +156,7 @@ def is_being_rescued(call: Call, id: WfRunId) -> bool:
     """Returns whether a run that was just seen failed waits for the replay of a rescue, or has continued since."""
     status = replays.latest_status(call, id)
     is_pending = bool(status.number) and status.state == ReplayStatus.PENDING and not status.is_dry
-    return is_pending or call("GetWfRun", id).status not in (ERROR, EXCEPTION)
+    return is_pending or call(RPC.GetWfRun, id).status not in (ERROR, EXCEPTION)
 
 
 def staying_runs(plan: RescuePlan) -> str:

@@ -20,6 +20,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     RescuePlan,
 )
 from littlehorse._connection.reads import Call, if_permitted
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.rescue.requests import (
     planned_request,
     refusal_of_request,
@@ -123,5 +124,5 @@ def _own_request(id: WfRunId, options: Options) -> RescueThreadRunRequest:
 
 def _is_handler(call: Call, id: WfRunId, thread: int) -> bool:
     """Returns whether a thread is a handler, whose rescue continues after the steps that it has executed."""
-    run: WfRun = call("GetWfRun", id)
+    run: WfRun = call(RPC.GetWfRun, id)
     return any(it.number == thread and it.type in (FAILURE_HANDLER, INTERRUPT) for it in run.thread_runs)

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from littlehorse._connection.admin.admin_pb2 import OutdatedRun, RescueOptions, RescuePlan, SuppliedResult, WfRunHistory
 from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, find, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.rerun.repeated_steps import counted_titles
 from littlehorse._runs.fallback.names import node_title
 from littlehorse._runs.story.outcome import outcome_of
@@ -35,7 +36,7 @@ _SUPPLIED_RESULT_TAG = b"\xa2\x4c"
 def rescue_plan(call: Call, wf_run_id: WfRunId, *, force: bool = False, migrate: bool = False) -> RescuePlan:
     """Returns how a run is rescued, or why it must not be (03/E-1200). An older server gives no reasons."""
     with ignoring(UNIMPLEMENTED):
-        history: WfRunHistory = call("GetWfRunHistory", wf_run_id)
+        history: WfRunHistory = call(RPC.GetWfRunHistory, wf_run_id)
         if (plan := plan_in(history, force=force, migrate=migrate)) is not None:
             return plan
         if any(handler.is_held for handler in history.failed_handlers):
@@ -47,8 +48,8 @@ def rescue_plan(call: Call, wf_run_id: WfRunId, *, force: bool = False, migrate:
 def _plan_of_handlers(call: Call, wf_run_id: WfRunId) -> RescuePlan:
     """Returns the plan for an open run whose handlers wait at failed calls (03/E-2325)."""
     plan = RescuePlan(wf_run_id=wf_run_id, origin_wf_run_id=wf_run_id)
-    run: WfRun = call("GetWfRun", wf_run_id)
-    latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=run.wf_spec_id.name), *ABSENT_CODES)
+    run: WfRun = call(RPC.GetWfRun, wf_run_id)
+    latest = find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=run.wf_spec_id.name), *ABSENT_CODES)
     if latest is not None and latest.id != run.wf_spec_id:
         outdated = plan.outdated.add(
             wf_run_id=wf_run_id, wf_spec_id=run.wf_spec_id, latest=latest.id, is_resumable=True
@@ -133,7 +134,7 @@ def supplying_request(
     call: Call, plan: RescuePlan, write: Callable[[TypeDefinition], VariableValue]
 ) -> RescueThreadRunRequest:
     """Returns the request that gives the failed task of a plan a result, which `write` converts (03/E-2230)."""
-    task_def: TaskDef = call("GetTaskDef", TaskDefId(name=plan.task_def))
+    task_def: TaskDef = call(RPC.GetTaskDef, TaskDefId(name=plan.task_def))
     supplied = SuppliedResult()
     supplied.value.CopyFrom(write(task_def.return_type.return_type))
     supplied.value.SetInParent()
@@ -193,7 +194,7 @@ def rescue_target(call: Call, wf_run_id: WfRunId) -> tuple[WfRunId, int]:
     Threads and runs that wait for it are rescued with it (03/E-735, E-736). Without a known failure, it is the first
     thread of the run.
     """
-    run: WfRun = call("GetWfRun", wf_run_id)
+    run: WfRun = call(RPC.GetWfRun, wf_run_id)
     outcome = outcome_of(run)
     if run.status == ERROR and not outcome.path:
         outcome = outcome_of(run, list_node_runs(call, run.id))

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import is_resumable
 from littlehorse._operations.rescue.planning import Plan
 from littlehorse._runs.fallback.names import node_title
@@ -63,8 +64,8 @@ def _runs_upwards(origin: WfRunId, top: WfRunId) -> Iterator[WfRunId]:
 
 def _remaining_steps(call: Call, id: WfRunId, continued_thread: int | None) -> Iterator[str]:
     """Yields the titles of the steps that follow the failed steps of a run, except in the thread that continues."""
-    run: WfRun | None = find(call, "GetWfRun", id, *ABSENT_CODES)
-    spec: WfSpec | None = None if run is None else find(call, "GetWfSpec", run.wf_spec_id, *ABSENT_CODES)
+    run: WfRun | None = find(call, RPC.GetWfRun, id, *ABSENT_CODES)
+    spec: WfSpec | None = None if run is None else find(call, RPC.GetWfSpec, run.wf_spec_id, *ABSENT_CODES)
     if run is None or spec is None:
         if continued_thread is None:
             yield f"any later steps of the unreadable run {run_name(id)}"

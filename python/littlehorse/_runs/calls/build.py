@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import cache
 
 from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import ACTIVATION_NODE, EXCEPTION, is_resumable
 from littlehorse._runs.calls.interventions import add_interventions
 from littlehorse._runs.calls.model import FAILED, CallNode, CallTree
@@ -25,7 +26,7 @@ Definition = tuple[WfSpec, Program | None]
 
 def fetch_definition(call: Call, id: WfSpecId) -> Definition:
     """Fetches a version of a workflow with its source."""
-    return find(call, "GetWfSpec", id, *ABSENT_CODES) or WfSpec(id=id), fetch_program(call, id)
+    return find(call, RPC.GetWfSpec, id, *ABSENT_CODES) or WfSpec(id=id), fetch_program(call, id)
 
 
 def call_tree(records: RunRecords, definition_of: Callable[[WfSpecId], Definition]) -> CallTree:

@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from littlehorse._connection.reads import ABSENT_CODES, PERMISSION_DENIED, Call, find, ignoring
+from littlehorse._connection.rpc import AnyRpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.calls.records import RunRecords, StepKey, key_of_task
 from littlehorse._runs.story.run_data import PAGE_SIZE
 from littlehorse.model import COMPLETED, ERROR, ListNodeRunsRequest, ListTaskRunsRequest, NodeRun, WfRun, WfRunId
@@ -23,7 +25,7 @@ class _PagedList:
     bookmark and the first key of every page allows reading only the pages around the steps that may have changed.
     """
 
-    def __init__(self, rpc: str, request: Any, key_of: Callable[[Any], StepKey]) -> None:
+    def __init__(self, rpc: AnyRpc, request: Any, key_of: Callable[[Any], StepKey]) -> None:
         self._rpc = rpc
         self._request = request
         self._key_of = key_of
@@ -73,8 +75,8 @@ class RunReader:
         """Whether all steps have been read at least once."""
         nodes = ListNodeRunsRequest(wf_run_id=run.id, limit=PAGE_SIZE)
         tasks = ListTaskRunsRequest(wf_run_id=run.id, limit=PAGE_SIZE)
-        self._nodes = _PagedList("ListNodeRuns", nodes, _key_of_node)
-        self._tasks = _PagedList("ListTaskRuns", tasks, key_of_task)
+        self._nodes = _PagedList(RPC.ListNodeRuns, nodes, _key_of_node)
+        self._tasks = _PagedList(RPC.ListTaskRuns, tasks, key_of_task)
         self._pass: Iterator[None] | None = None
         self._read_run: WfRun | None = None
         """The run as it was before the latest pass that has finished."""
@@ -100,7 +102,7 @@ class RunReader:
                 return
 
     def _read_history(self, call: Call) -> None:
-        history = find(call, "GetWfRunHistory", self.records.run.id, *ABSENT_CODES)
+        history = find(call, RPC.GetWfRunHistory, self.records.run.id, *ABSENT_CODES)
         if history is not None and history != self.records.history:
             self.records.history = history
             self.changes += 1
@@ -111,7 +113,7 @@ class RunReader:
             for node in nodes:
                 is_answered = node.status == COMPLETED and node.user_task.HasField("user_task_run_id")
                 if is_answered and _key_of_node(node) not in self.records.forms:
-                    if (user_task := find(call, "GetUserTaskRun", node.user_task.user_task_run_id)) is not None:
+                    if (user_task := find(call, RPC.GetUserTaskRun, node.user_task.user_task_run_id)) is not None:
                         self.records.add(user_tasks=[user_task])
                     yield
 
@@ -154,7 +156,7 @@ class RunReader:
 
 def read_run(call: Call, id: WfRunId) -> RunRecords:
     """Fetches all steps of a run."""
-    run: WfRun = call("GetWfRun", id)
+    run: WfRun = call(RPC.GetWfRun, id)
     reader = RunReader(run)
     reader.advance(call, run)
     return reader.records

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_schemas import schemas_of, task_of_jobs
 from littlehorse.model import ExternalEventNode, GetLatestWfSpecRequest, SearchWfSpecRequest, TaskDefId, WfRunId, WfSpec
 
@@ -38,9 +39,9 @@ def event_waits(wf_spec: WfSpec, event: str) -> list[ExternalEventNode]:
 
 def fetch_receivers(call: Call, event: str) -> list[WfSpec]:
     """Returns the latest versions that take an event; none if there are too many workflows to find out."""
-    page = find(call, "SearchWfSpec", SearchWfSpecRequest(limit=_VERSIONS_MAX), *ABSENT_CODES)
+    page = find(call, RPC.SearchWfSpec, SearchWfSpecRequest(limit=_VERSIONS_MAX), *ABSENT_CODES)
     names = {id.name for id in page.results} if page and not page.bookmark else set()
-    latest = (find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name), *ABSENT_CODES) for name in names)
+    latest = (find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name), *ABSENT_CODES) for name in names)
     return [wf_spec for wf_spec in latest if wf_spec and event_waits(wf_spec, event)]
 
 
@@ -55,7 +56,7 @@ def common_event_schema(receivers: Iterable[WfSpec], event: str) -> dict[str, An
 def fetch_task_schemas(call: Call, wf_spec: WfSpec) -> str:
     """Returns the schemas of the task whose jobs are the runs of a workflow; empty if the caller can read none."""
     task = task_of_jobs(wf_spec)
-    stored = task and find(call, "GetTaskDefSchema", task, *ABSENT_CODES)
+    stored = task and find(call, RPC.GetTaskDefSchema, task, *ABSENT_CODES)
     return str(stored.json) if stored else ""
 
 
@@ -67,7 +68,7 @@ def fetch_input_schema(call: Call, wf_spec: WfSpec) -> Schema:
 
 def fetch_result_schema(call: Call, task: str) -> Schema:
     """Returns the schema by which a supplied result of a task is read; an empty one if the caller can read none."""
-    stored = find(call, "GetTaskDefSchema", TaskDefId(name=task), *ABSENT_CODES)
+    stored = find(call, RPC.GetTaskDefSchema, TaskDefId(name=task), *ABSENT_CODES)
     result = json.loads(stored.json).get("result", {}) if stored and stored.json else {}
     return _unchecked(result, result)
 
@@ -101,5 +102,5 @@ def variable_in(schemas: dict[str, dict[str, dict[str, Schema]]], name: str) -> 
 
 def fetch_version(call: Call, run: WfRunId) -> WfSpec:
     """Returns the version of a run; an empty one if the caller cannot read it."""
-    found = find(call, "GetWfRun", run, *ABSENT_CODES)
-    return (found and find(call, "GetWfSpec", found.wf_spec_id, *ABSENT_CODES)) or WfSpec()
+    found = find(call, RPC.GetWfRun, run, *ABSENT_CODES)
+    return (found and find(call, RPC.GetWfSpec, found.wf_spec_id, *ABSENT_CODES)) or WfSpec()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.story.model import CheckpointLog
 from littlehorse._runs.story.run_data import RunData
 from littlehorse.model import CheckpointId
@@ -20,7 +21,7 @@ def fetch_checkpoints(call: Call, data: RunData) -> None:
         logs = [CheckpointLog(0, None, f"{first} earlier checkpoints are not shown")] if first else []
         for number in range(first, task.total_checkpoints):
             id = CheckpointId(task_run=task.id, checkpoint_number=number)
-            if (found := find(call, "GetCheckpoint", id, PERMISSION_DENIED)) is None:
+            if (found := find(call, RPC.GetCheckpoint, id, PERMISSION_DENIED)) is None:
                 logs.append(CheckpointLog(number, None, "the checkpoints were deleted, or you may not read them"))
                 break
             if found.logs:

@@ -8,6 +8,7 @@ import grpc
 
 from littlehorse._connection.admin.admin_pb2 import WfRunMoment
 from littlehorse._connection.reads import UNIMPLEMENTED, Call, all_results, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import is_resumable
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._runs.fallback.names import named_variables
@@ -70,11 +71,11 @@ def _declared_inputs(wf_spec: WfSpec) -> dict[str, ThreadVarDef]:
 def _at_start(call: Call, id: WfRunId, wf_spec: WfSpec) -> WfRunMoment:
     """Returns the variables at the start. If the server lacks them, returns those that cannot have changed."""
     with ignoring(grpc.StatusCode.FAILED_PRECONDITION, UNIMPLEMENTED):
-        start: WfRunMoment = call("GetWfRunMoment", NodeRunId(wf_run_id=id))
+        start: WfRunMoment = call(RPC.GetWfRunMoment, NodeRunId(wf_run_id=id))
         return start
     if is_resumable(wf_spec):  # an activation may change any variable
         return WfRunMoment()
     nodes = (node for thread in wf_spec.thread_specs.values() for node in thread.nodes.values())
     changed = {each.lhs_name for node in nodes for edge in node.outgoing_edges for each in edge.variable_mutations}
-    variables = all_results(call, "ListVariables", ListVariablesRequest(wf_run_id=id))
+    variables = all_results(call, RPC.ListVariables, ListVariablesRequest(wf_run_id=id))
     return WfRunMoment(variables=variables, unknown_variables=sorted(changed))

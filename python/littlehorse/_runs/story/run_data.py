@@ -16,7 +16,6 @@ import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any
 
 import grpc
@@ -37,8 +36,11 @@ from littlehorse._connection.reads import (
     Call,
     all_results,
     find,
+    if_permitted,
     ignoring,
 )
+from littlehorse._connection.rpc import Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK, RAISE, step_queue
 from littlehorse._runs.fallback.names import is_branch
 from littlehorse._runs.story.model import CheckpointLog
@@ -143,16 +145,16 @@ class RunData:
 
 def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHIVED_THREADS) -> RunData:
     """Fetches all data of a WfRun, with the newest of its archived threads."""
-    run: WfRun = call("GetWfRun", wf_run_id)
+    run: WfRun = call(RPC.GetWfRun, wf_run_id)
     data = RunData(run, nodes=list_node_runs(call, wf_run_id))
-    data.variables = all_results(call, "ListVariables", ListVariablesRequest(wf_run_id=wf_run_id, limit=PAGE_SIZE))
+    data.variables = all_results(call, RPC.ListVariables, ListVariablesRequest(wf_run_id=wf_run_id, limit=PAGE_SIZE))
     data.tasks = _fetch_tasks(call, data)
     kinds = {node.WhichOneof("node_type") for node in data.nodes}
     # Events may wait unclaimed, so their absence is reported even if no step has received one.
     with _omitting(data, "the events that were sent to it"):
-        data.events = all_results(call, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=wf_run_id))
+        data.events = all_results(call, RPC.ListExternalEvents, ListExternalEventsRequest(wf_run_id=wf_run_id))
     with _omitting(data, "the events that it has emitted" if "throw_event" in kinds else ""):
-        data.thrown = all_results(call, "ListWorkflowEvents", ListWorkflowEventsRequest(wf_run_id=wf_run_id))
+        data.thrown = all_results(call, RPC.ListWorkflowEvents, ListWorkflowEventsRequest(wf_run_id=wf_run_id))
     with _omitting(data, "its user tasks" if "user_task" in kinds else ""):
         data.user_tasks = _fetch_user_tasks(call, data)
     # A thread may have started after the run was read.
@@ -180,12 +182,12 @@ def _omitting(data: RunData, part: str) -> Iterator[None]:
 def _fetch_tasks(call: Call, data: RunData) -> list[TaskRun]:
     """Fetches the tasks. Their list needs the right to read tasks, but a single one only that to read the run."""
     with ignoring(PERMISSION_DENIED):
-        return all_results(call, "ListTaskRuns", ListTaskRunsRequest(wf_run_id=data.run.id, limit=PAGE_SIZE))
+        return all_results(call, RPC.ListTaskRuns, ListTaskRunsRequest(wf_run_id=data.run.id, limit=PAGE_SIZE))
     steps = [node for node in data.nodes if node.task.HasField("task_run_id")]
     steps.sort(key=lambda node: node.arrival_time.ToNanoseconds())
     if len(steps) > _SINGLE_TASKS_MAX:
         data.forbidden.append(f"the list of its tasks, of which the latest {_SINGLE_TASKS_MAX} are shown")
-    found = (find(call, "GetTaskRun", node.task.task_run_id) for node in steps[-_SINGLE_TASKS_MAX:])
+    found = (find(call, RPC.GetTaskRun, node.task.task_run_id) for node in steps[-_SINGLE_TASKS_MAX:])
     return [task for task in found if task is not None]
 
 
@@ -193,9 +195,9 @@ def _fetch_user_tasks(call: Call, data: RunData) -> list[UserTaskRun]:
     """Fetches the user tasks of the steps. For their list, the server reads all steps of the run at once."""
     ids = [node.user_task.user_task_run_id for node in data.nodes if node.user_task.HasField("user_task_run_id")]
     if len(ids) > len(data.nodes) // _STEPS_PER_CALL:
-        return all_results(call, "ListUserTaskRuns", ListUserTaskRunRequest(wf_run_id=data.run.id))
+        return all_results(call, RPC.ListUserTaskRuns, ListUserTaskRunRequest(wf_run_id=data.run.id))
     # A step that has failed on arrival refers to a task that was never created (06/U-20).
-    return [task for id in ids if (task := find(call, "GetUserTaskRun", id)) is not None]
+    return [task for id in ids if (task := find(call, RPC.GetUserTaskRun, id)) is not None]
 
 
 def with_programs(call: Call, data: RunData) -> RunData:
@@ -224,7 +226,7 @@ def without_rescue(wf_run_id: WfRunId) -> WfRunId:
 
 def fetch_history(call: Call, wf_run_id: WfRunId) -> WfRunHistory:
     """Fetches the history of a run without the plan of its rescue."""
-    history: WfRunHistory = call("GetWfRunHistory", without_rescue(wf_run_id))
+    history: WfRunHistory = call(RPC.GetWfRunHistory, without_rescue(wf_run_id))
     return history
 
 
@@ -243,9 +245,9 @@ def _add_origin(call: Call, data: RunData) -> None:
         id = NodeRunId(wf_run_id=data.run.id, thread_run_number=number, position=place.position)
         node = next((it for it in data.nodes if it.id == id), None)
         if node is None:
-            data.nodes.append(node := call("GetNodeRun", id))
+            data.nodes.append(node := call(RPC.GetNodeRun, id))
         if node.task.HasField("task_run_id") and all(it.id != node.task.task_run_id for it in data.tasks):
-            data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
+            data.tasks += _list_if_permitted(call, RPC.GetTaskRun, node.task.task_run_id)
         if all(it.number != number for it in (*data.run.thread_runs, *data.archived)):
             data.archived.append(archived_thread(call, data.run, number))
 
@@ -258,7 +260,7 @@ def fetch_program(call: Call, id: WfSpecId) -> Program | None:
 
 def fetch_source(call: Call, id: WfSpecId) -> WfSpecSource | None:
     """Fetches the source of a version; None if the server has none, or the caller may not read it."""
-    source: WfSpecSource | None = find(call, "GetWfSpecSource", GetWfSpecSourceRequest(wf_spec_id=id), *ABSENT_CODES)
+    source: WfSpecSource | None = find(call, RPC.GetWfSpecSource, GetWfSpecSourceRequest(wf_spec_id=id), *ABSENT_CODES)
     return source
 
 
@@ -272,10 +274,10 @@ def fetch_failed_steps(call: Call, run: WfRun) -> RunData:
         data.nodes = list_node_runs(call, run.id)
     else:
         data.nodes = fetch_newest_steps(call, run, _NEWEST_STEPS).nodes
-    data.variables = all_results(call, "ListVariables", ListVariablesRequest(wf_run_id=run.id))
+    data.variables = all_results(call, RPC.ListVariables, ListVariablesRequest(wf_run_id=run.id))
     tasks = [it for it in data.nodes if it.failures and it.task.HasField("task_run_id")]
     for node in sorted(tasks, key=lambda it: it.arrival_time.ToNanoseconds())[-THREADS_MAX:]:
-        data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
+        data.tasks += _list_if_permitted(call, RPC.GetTaskRun, node.task.task_run_id)
     present = {thread.number for thread in run.thread_runs}
     failed = sorted({node.id.thread_run_number for node in data.nodes if node.failures} - present)
     data.archived = [archived_thread(call, run, number) for number in failed[-THREADS_MAX:]]
@@ -291,12 +293,12 @@ def count_steps(run: WfRun) -> int:
 
 def list_node_runs(call: Call, wf_run_id: WfRunId) -> list[NodeRun]:
     """Fetches all NodeRuns of a WfRun."""
-    return all_results(call, "ListNodeRuns", ListNodeRunsRequest(wf_run_id=wf_run_id, limit=PAGE_SIZE))
+    return all_results(call, RPC.ListNodeRuns, ListNodeRunsRequest(wf_run_id=wf_run_id, limit=PAGE_SIZE))
 
 
 def find_run(call: Call, wf_run_id: WfRunId) -> WfRun | None:
     """Fetches a WfRun; returns None if it was deleted."""
-    run: WfRun | None = find(call, "GetWfRun", wf_run_id)
+    run: WfRun | None = find(call, RPC.GetWfRun, wf_run_id)
     return run
 
 
@@ -305,13 +307,13 @@ def run_name_of_key(call: Call, text: str) -> str:
     unknown = grpc.StatusCode.INVALID_ARGUMENT, PERMISSION_DENIED, UNIMPLEMENTED
 
     def exists(name: str) -> bool:
-        return is_run_name(name) and find(call, "GetWfRun", run_id_of(name), *unknown) is not None
+        return is_run_name(name) and find(call, RPC.GetWfRun, run_id_of(name), *unknown) is not None
 
     if not text.strip() or id_of_key(text) == text or exists(text):
         return text
     ids = [id_of_key(key) for key in dict.fromkeys([text, text.removeprefix(KEY_PREFIX)]) if key]
     for id in ids:
-        history = find(call, "GetWfRunHistory", without_rescue(WfRunId(id=id)), *unknown)
+        history = find(call, RPC.GetWfRunHistory, without_rescue(WfRunId(id=id)), *unknown)
         if history and history.runs_of_key:
             return str(history.runs_of_key[-1].id)
         if exists(id):
@@ -336,11 +338,11 @@ def fetch_current_steps(call: Call, run: WfRun) -> RunData:
         position = NodeRunId(wf_run_id=run.id, thread_run_number=thread.number, position=thread.current_node_position)
         # A run that continues as new deletes its steps.
         with ignoring(*[grpc.StatusCode.NOT_FOUND] if run.status == RUNNING else []):
-            node: NodeRun = call("GetNodeRun", position)
+            node: NodeRun = call(RPC.GetNodeRun, position)
             if node.task.HasField("task_run_id"):
-                data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
+                data.tasks += _list_if_permitted(call, RPC.GetTaskRun, node.task.task_run_id)
             if node.user_task.HasField("user_task_run_id"):
-                data.user_tasks += _list_if_permitted(call, "GetUserTaskRun", node.user_task.user_task_run_id)
+                data.user_tasks += _list_if_permitted(call, RPC.GetUserTaskRun, node.user_task.user_task_run_id)
             data.nodes.append(node)
     _add_origin(call, data)
     _fetch_workers(call, data)
@@ -364,15 +366,18 @@ def fetch_newest_steps(call: Call, run: WfRun, most: int) -> RunData:
             if (thread.number, position) in known:
                 continue
             id = NodeRunId(wf_run_id=run.id, thread_run_number=thread.number, position=position)
-            node: NodeRun = call("GetNodeRun", id)
+            node: NodeRun = call(RPC.GetNodeRun, id)
             data.nodes.append(node)
             if node.task.HasField("task_run_id"):
-                data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
+                data.tasks += _list_if_permitted(call, RPC.GetTaskRun, node.task.task_run_id)
     return data
 
 
 def _fetch_workers(call: Call, data: RunData) -> None:
-    add_workers(lambda name: _list_if_permitted(partial(find, call), "GetTaskWorkerGroup", TaskDefId(name=name)), data)
+    def groups_of(name: str) -> list[TaskWorkerGroup | None]:
+        return if_permitted(lambda: [find(call, RPC.GetTaskWorkerGroup, TaskDefId(name=name))], otherwise=[])
+
+    add_workers(groups_of, data)
 
 
 def add_workers(groups_of: Callable[[str], list[TaskWorkerGroup | None]], data: RunData) -> None:
@@ -397,19 +402,19 @@ def fetch_permit_waits(call: Call, data: RunData) -> None:
     with ignoring(*ABSENT_CODES):
         for guid in [""] if data.run.status == STARTING else waiting:
             id = data.run.id
-            wait = call("GetPermitWait", GetPermitWaitRequest(wf_run_id=id, task_guid=guid))
+            wait = call(RPC.GetPermitWait, GetPermitWaitRequest(wf_run_id=id, task_guid=guid))
             # A rescued child has no request of its own while an ancestor waits for its turn (04/L-7).
             while not guid and not wait.HasField("limit_use") and id.HasField("parent_wf_run_id"):
                 id = id.parent_wf_run_id
-                wait = call("GetPermitWait", GetPermitWaitRequest(wf_run_id=id))
+                wait = call(RPC.GetPermitWait, GetPermitWaitRequest(wf_run_id=id))
             if wait.HasField("limit_use"):
                 data.permit_waits[guid] = wait
             elif not guid:
-                history = call("GetWfRunHistory", data.run.id)
+                history = call(RPC.GetWfRunHistory, data.run.id)
                 data.starts_at = history.starts_at if history.HasField("starts_at") else None
 
 
-def _list_if_permitted(call: Call, rpc: str, request: Any) -> list[Any]:
+def _list_if_permitted[Request, Response](call: Call, rpc: Rpc[Request, Response], request: Request) -> list[Response]:
     """Returns the response in a list; an empty list if the caller lacks the right for this part of the run (08/A-7)."""
     with ignoring(PERMISSION_DENIED):
         return [call(rpc, request)]
@@ -419,6 +424,6 @@ def _list_if_permitted(call: Call, rpc: str, request: Any) -> list[Any]:
 def archived_thread(call: Call, run: WfRun, number: int) -> ThreadRun:
     """Fetches a thread that has left the record of its run."""
     inactive: InactiveThreadRun = call(
-        "GetInactiveThreadRun", InactiveThreadRunId(wf_run_id=run.id, thread_run_number=number)
+        RPC.GetInactiveThreadRun, InactiveThreadRunId(wf_run_id=run.id, thread_run_number=number)
     )
     return inactive.thread_run

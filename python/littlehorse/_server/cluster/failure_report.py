@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest, DrainServerRequest
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._process.loggers import logger_of
 from littlehorse._server import engine
 from littlehorse._server.cluster.transfer.copy_client import CopySource
@@ -39,9 +40,9 @@ def report_failure(data_dir: Path, failure: str) -> None:
     def send(address: str) -> None:
         try:
             with CopySource(address, is_awaited=False, timeout=REPORT_SECONDS) as member:
-                if member.call("ClusterStatus", ClusterStatusRequest()).cluster != cluster.hex():
+                if member.call(RPC.ClusterStatus, ClusterStatusRequest()).cluster != cluster.hex():
                     raise StartError(f"{address} belongs to another cluster")
-                member.call("DrainServer", request)
+                member.call(RPC.DrainServer, request)
             errors.put(None)
         except (StartError, OSError, ValueError) as error:  # OSError and ValueError: from invalid LHC_ settings
             errors.put(str(error))

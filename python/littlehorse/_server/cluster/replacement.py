@@ -32,6 +32,7 @@ from littlehorse._connection.admin.admin_pb2 import (
 )
 from littlehorse._connection.admin.cluster_advice import last_resort
 from littlehorse._connection.admin.cluster_view import ClusterView
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._process.loggers import logger_of
 from littlehorse._server import engine
 from littlehorse._server.cluster.bootstrap import configured_servers, find_or_begin_cluster
@@ -123,7 +124,7 @@ class ClusterSurvey:
 
     def _ask_at(self, address: str) -> ClusterView:
         with CopySource(address, is_awaited=False, timeout=ANSWER_TIMEOUT) as member:
-            status: ClusterStatusResponse = member.call("ClusterStatus", ClusterStatusRequest(with_others=True))
+            status: ClusterStatusResponse = member.call(RPC.ClusterStatus, ClusterStatusRequest(with_others=True))
             if status.cluster != self._cluster:
                 raise StartError(
                     f"{address} belongs to another cluster now: if `lh cluster recover` or a restore has made that, "
@@ -132,7 +133,7 @@ class ClusterSurvey:
             if status.server == self._this or status.is_damaged:
                 raise StartError(f"{address} is not another sound server of this cluster")
             # This call has no effect. It only tests whether this server has the rights that a join needs.
-            member.call("CopyForMember", CopyForMemberRequest(server=self._this, is_done=True))
+            member.call(RPC.CopyForMember, CopyForMemberRequest(server=self._this, is_done=True))
         return ClusterView(status, status.others)
 
     def obstacle(self, *, is_stopped: bool) -> str | None:

@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse, CopyForMemberRequest
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._process.loggers import logger_of
 from littlehorse._server import engine
 from littlehorse._server.cluster.compat.whole_server import has_all_shards
@@ -118,7 +119,7 @@ class Resync:
         with CopySource(address) as member:
             if not member.wait_reachable(CONNECT_TIMEOUT):
                 raise StartError(f"No server answers at {address}.")
-            status: ClusterStatusResponse = member.call("ClusterStatus", ClusterStatusRequest())
+            status: ClusterStatusResponse = member.call(RPC.ClusterStatus, ClusterStatusRequest())
             if status.cluster != cluster.this.cluster.hex() or status.server == self._server:
                 raise StartError(f"{address} is not another server of this cluster.")
             if status.run_shards not in (0, len(cluster.replicas.run_stores)):
@@ -157,7 +158,7 @@ class Resync:
                 if not has_all_shards(copy, self._data_dir, member.address):
                     # The copy has no run shards. Without its empty folder, this server's run shards stay in place.
                     shutil.rmtree(copy / "shards")
-                member.call("CopyForMember", CopyForMemberRequest(server=self._server, is_done=True))
+                member.call(RPC.CopyForMember, CopyForMemberRequest(server=self._server, is_done=True))
                 return
         raise StartError(f"{member.address} lacks data that this server has.")
 

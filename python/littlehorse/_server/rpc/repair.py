@@ -338,7 +338,7 @@ def _to_message(repair: RepairJob) -> Repair:
     search = ParseDict(repair.search, SearchWfRunRequest())
     for match in search.variable_filters:
         match.ClearField("value")
-    fields = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
+    fields: dict[str, Any] = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
     del fields["parts"], fields["principal"], fields["rescues"], fields["has_masks"], fields["own_workflows"]
     del fields["type_notes"], fields["overrider"]
     fields |= {

@@ -273,7 +273,9 @@ def parts_at(container: Schema, name: str | int) -> list[Schema]:
         return [container["properties"][name]]
     fields = container["properties"].values()
     # If an alias is a longer path, the name holds a container around the field, which may be anything.
-    found = [each if len(path) == 1 else {} for each in fields for path in each.get(ALIASES, ()) if path[0] == name]
+    found: list[Schema] = [
+        each if len(path) == 1 else {} for each in fields for path in each.get(ALIASES, ()) if path[0] == name
+    ]
     return found or ([{}] if container.get("additionalProperties") == {} else [])
 
 

@@ -10,6 +10,7 @@ import grpc
 from starlette.requests import Request
 
 from littlehorse._connection.admin.client import rpc_on
+from littlehorse._connection.rpc import Rpc
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.direct import PATHS, AsyncDirectChannel
 from littlehorse.client.waiting import ServerWaits
@@ -85,6 +86,9 @@ class CallerConnection(AsyncConnection):
         """Returns a connection whose calls have further metadata."""
         return CallerConnection(self._server, self.metadata + metadata) if metadata else self
 
-    async def call_admin(self, rpc: str, request: Any, seconds: float = CALL_SECONDS, channel: str = "") -> Any:
+    async def call_admin[Request, Response](
+        self, rpc: Rpc[Request, Response], request: Request, seconds: float = CALL_SECONDS, channel: str = ""
+    ) -> Response:
         """Calls an RPC that is no part of the contract. Raises ClientError."""
-        return await self.call(getattr(self.rpcs, rpc), request, seconds)
+        response: Response = await self.call(getattr(self.rpcs, rpc), request, seconds)
+        return response

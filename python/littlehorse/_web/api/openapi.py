@@ -186,7 +186,7 @@ def _with_own_keywords(schema: Schema) -> Schema:
         for name, each in aliased.items()
         if name in required
     ]
-    patterns = {
+    patterns: dict[str, Any] = {
         f"^{_SPECIAL.sub(_ESCAPED, path[0])}$": {} if path[1:] else each
         for each in aliased.values()
         for path in each[ALIASES]

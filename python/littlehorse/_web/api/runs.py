@@ -12,6 +12,7 @@ from typing import Any
 from starlette.responses import Response, StreamingResponse
 
 from littlehorse._connection.admin.admin_pb2 import CancelWfRunRequest
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import cancel
 from littlehorse._operations.rescue import execution, planning
 from littlehorse._operations.rescue.signed_skip import signature_refusal
@@ -80,7 +81,7 @@ async def _result_of(connection: CallerConnection, run: WfRun) -> dict[str, Any]
     found = await outcome(connection, run, to_result_json)
     result = found.pop("output", None)
     # A real result may equal the mask, so only the history can tell whether it is masked.
-    if result == MASK and (await connection.call_admin("GetWfRunHistory", run.id)).has_masked_output:
+    if result == MASK and (await connection.call_admin(RPC.GetWfRunHistory, run.id)).has_masked_output:
         return {"is_masked": True}
     if is_wrapper(result) and (wf_spec := await connection.read(connection.rpcs.GetWfSpec, run.wf_spec_id)):
         workflow = await Catalog(connection).describe(wf_spec)

@@ -20,6 +20,7 @@ from littlehorse._connection.admin.schedules import (
     set_policies,
     start_now,
 )
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import schedules
 from littlehorse._runs.fallback.names import named_task
 from littlehorse._values.converter.json_schema import Schema, record_schema, text_schema
@@ -123,13 +124,13 @@ async def _patch(call: Call) -> Response:
 
 
 async def _get(call: Call) -> Response:
-    found = await call.connection.call_admin("GetSchedule", ScheduledWfRunId(id=await _id(call)))
+    found = await call.connection.call_admin(RPC.GetSchedule, ScheduledWfRunId(id=await _id(call)))
     return json_response(_schedule_json(found))
 
 
 async def _list(call: Call) -> Response:
     request = ListSchedulesRequest(wf_spec=call.query.get("workflow"), exact=True)
-    found = await call.connection.call_admin("ListSchedules", request)
+    found = await call.connection.call_admin(RPC.ListSchedules, request)
     return json_response({"schedules": [_schedule_json(each) for each in found.schedules]})
 
 

@@ -8,6 +8,7 @@ import grpc
 from starlette.responses import Response
 
 from littlehorse._connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.start_fields import unknown_inputs_of, with_key
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse._web.api import response_schemas as schemas
@@ -51,7 +52,7 @@ async def start_with_options(call: Call, request: StartWfRunRequest) -> StartWfR
     try:
         with refusals_at():
             connection = call.connection.with_metadata(call.trace_context)
-            response: StartWfRunResponse = await connection.call_admin("StartWfRun", request)
+            response: StartWfRunResponse = await connection.call_admin(RPC.StartWfRun, request)
     except Conflict as error:
         if not _is_in_use(error):
             raise
@@ -126,7 +127,7 @@ async def _require_repetition(
         if stored is not None and workflow.differs(name, request.variables[name], stored.value):
             different.add(name)
     if different:
-        history = await connection.call_admin("GetWfRunHistory", run.id)
+        history = await connection.call_admin(RPC.GetWfRunHistory, run.id)
         different -= {correction.name for correction in history.corrections}
     if different:
         names = ", ".join(sorted(different))

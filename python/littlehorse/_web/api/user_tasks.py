@@ -9,6 +9,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from starlette.responses import Response
 
 from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask, SearchInboxRequest
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.forms import change_in_inbox, merged_results
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.converter.json_schema import Schema, or_null, record_schema
@@ -55,7 +56,7 @@ async def _search(call: Call) -> Response:
         limit=query.get("limit", schemas.PAGE_SIZE),
         bookmark=schemas.bookmark_in(query) or b"",
     )
-    page = await call.connection.call_admin("SearchInbox", request)
+    page = await call.connection.call_admin(RPC.SearchInbox, request)
     listed = _SUMMARY | _DEADLINE
     tasks = [{name: value for name, value in _describe(found).items() if name in listed} for found in page.tasks]
     content = {"user_tasks": tasks, "matches": page.matches, "missing_shards": list(page.missing_shards)}
@@ -67,7 +68,7 @@ async def _id(call: Call) -> UserTaskRunId:
 
 
 async def _get(call: Call) -> Response:
-    return json_response(_describe(await call.connection.call_admin("GetInboxTask", await _id(call))))
+    return json_response(_describe(await call.connection.call_admin(RPC.GetInboxTask, await _id(call))))
 
 
 def _read_answers(found: InboxTask, answers: dict[str, Any]) -> dict[str, VariableValue]:
@@ -83,7 +84,7 @@ def _read_answers(found: InboxTask, answers: dict[str, Any]) -> dict[str, Variab
 async def _change(action: ChangeInboxTaskRequest.Action, call: Call) -> Response:
     fields, id = await call.fields(), await _id(call)
     must_read = "answers" in fields or "opened_ms" in fields
-    found = await call.connection.call_admin("GetInboxTask", id) if must_read else InboxTask()
+    found = await call.connection.call_admin(RPC.GetInboxTask, id) if must_read else InboxTask()
     if fields.get("opened_ms") not in (None, found.task.scheduled_time.ToMilliseconds()):
         raise Problem(404, "This user task was deleted. A new run with the same id has opened another one")
     answers = await process(call.body, lambda: _read_answers(found, fields["answers"])) if "answers" in fields else None

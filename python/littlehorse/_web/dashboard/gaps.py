@@ -12,6 +12,7 @@ from contextvars import ContextVar
 from typing import Any
 
 from littlehorse._connection.reads import PERMISSION_DENIED, ignoring
+from littlehorse._connection.rpc import Limited, Page, Rpc
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.server_client import ServerClient
 
@@ -70,7 +71,9 @@ def first_of[T](items: Sequence[T], most: int, noun: str) -> list[T]:
     return list(items[:most])
 
 
-def first_results(client: ServerClient, rpc: str, request: Any, most: int, noun: str) -> list[Any]:
+def first_results[Request: Limited, Item](
+    client: ServerClient, rpc: Rpc[Request, Page[Item]], request: Request, most: int, noun: str
+) -> list[Item]:
     """Returns the first results of a search or list, and notes if there are more."""
     found = list(client.results(rpc, request, most + 1))
     if len(found) > most:

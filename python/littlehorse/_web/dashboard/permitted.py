@@ -9,6 +9,7 @@ import grpc
 from littlehorse._connection.admin.admin_pb2 import CallerProfile
 from littlehorse._connection.reads import PERMISSION_DENIED
 from littlehorse._connection.roles import has_right, named_versions
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._web.dashboard.gaps import first_of, first_results, note_gap
 from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse.model import (
@@ -30,7 +31,7 @@ def workflow_versions(client: ServerClient, most: int, noun: str, prefix: str = 
     Raises the server's refusal if the user may read no workflow at all.
     """
     try:
-        return first_results(client, "SearchWfSpec", SearchWfSpecRequest(prefix=prefix or None), most, noun)
+        return first_results(client, RPC.SearchWfSpec, SearchWfSpecRequest(prefix=prefix or None), most, noun)
     except grpc.RpcError as error:
         if error.code() is not PERMISSION_DENIED or not (named := named_versions(client.call, client.tenant)):
             raise

@@ -8,6 +8,7 @@ from typing import Any
 import grpc
 
 from littlehorse._connection.reads import PERMISSION_DENIED, if_permitted
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.titles import text_in_title
 from littlehorse._runs.story import RunData, Story, WaitReason, describe_run, fetch_current_steps, wait_reasons
 from littlehorse._runs.story.outcome import RootFailure, root_failure
@@ -30,7 +31,7 @@ from littlehorse.model import (
 
 def row(client: ServerClient, id: WfRunId) -> dict[str, Any] | None:
     """Fetches the row of one run; None if the run has been deleted."""
-    run: WfRun | None = client.find("GetWfRun", id)
+    run: WfRun | None = client.find(RPC.GetWfRun, id)
     if run is None:
         return None
     try:
@@ -39,7 +40,7 @@ def row(client: ServerClient, id: WfRunId) -> dict[str, Any] | None:
         if not data.variables:
             data.variables += client.variables(run.id)
     except grpc.RpcError as error:
-        if error.code() is grpc.StatusCode.NOT_FOUND and client.find("GetWfRun", id) is None:
+        if error.code() is grpc.StatusCode.NOT_FOUND and client.find(RPC.GetWfRun, id) is None:
             return None
         raise
     return row_of(client, run, data.variables, _waits(data))
@@ -50,7 +51,7 @@ def fetch_waits(client: ServerClient, data: RunData) -> list[dict[str, Any]]:
     if data.run.status not in (COMPLETED, ERROR, EXCEPTION):
         for node in data.nodes:
             if node.user_task.HasField("user_task_run_id"):
-                task = client.find("GetUserTaskRun", node.user_task.user_task_run_id, PERMISSION_DENIED)
+                task = client.find(RPC.GetUserTaskRun, node.user_task.user_task_run_id, PERMISSION_DENIED)
                 data.user_tasks += [] if task is None else [task]
         if len(data.nodes) > 1:  # one of the threads may belong to a handler
             spec = data.run.wf_spec_id

@@ -6,6 +6,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.calls.build import call_tree
 from littlehorse._runs.calls.model import CallTree
 from littlehorse._runs.calls.reader import RunReader
@@ -63,7 +64,7 @@ class RunCalls:
 @contextmanager
 def run_calls(client: ServerClient, id: WfRunId) -> Iterator[RunCalls]:
     """Reads a further portion of a run. Its records do not change during the block; a tree never does."""
-    run: WfRun = client.call("GetWfRun", id)
+    run: WfRun = client.call(RPC.GetWfRun, id)
     cache = client.large_runs if count_steps(run) >= LARGE_STEPS_MIN else client.small_runs
     calls = cache.get(id.SerializeToString(deterministic=True), lambda: RunCalls(client, run))
     with calls.lock:

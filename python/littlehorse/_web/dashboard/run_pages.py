@@ -18,6 +18,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     WfRunRow,
 )
 from littlehorse._connection.admin.run_query_pb2 import RunQuery, RunSummary
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.refusals import is_full_disk
 from littlehorse._runs.search.declared import DeclaredValue
 from littlehorse._runs.search.query import EARLIER_SERVER, extension_of, is_misunderstood, with_query
@@ -138,7 +139,7 @@ def fetch_page(
             request.bookmark = base64.b64decode(bookmark, altchars=b"-_", validate=True)
         except binascii.Error as error:
             raise RequestError(400, "no place", "before is not a position in the list.") from error
-    found: ListWfRunsResponse = client.call_admin("ListWfRuns" if newest_first else "ListOldestWfRuns", request)
+    found: ListWfRunsResponse = client.call_admin(RPC.ListWfRuns if newest_first else RPC.ListOldestWfRuns, request)
     if is_misunderstood(request, found):
         raise RequestError(400, "earlier release", EARLIER_SERVER)
     rows = list(found.rows)
@@ -225,7 +226,7 @@ def run_counts(
         by_cause=with_late_failures or with_origins,
         only_late=not with_origins,
     )
-    found: CountWfRunsResponse = client.call_admin("CountWfRuns", request)
+    found: CountWfRunsResponse = client.call_admin(RPC.CountWfRuns, request)
     note_unexamined(found.failures_left_out)
     for row in (*found.counts, *found.late_failures):
         yield DailyRunCounts(
@@ -259,7 +260,7 @@ def chosen_version(client: ServerClient, workflow: str, text: str) -> WfSpec:
     """Returns the version that a text names, or the latest one if it is empty. Raises RequestError."""
     if text:
         return client.wf_spec(version_named(workflow, text))
-    latest: WfSpec = client.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow))
+    latest: WfSpec = client.call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=workflow))
     return latest
 
 

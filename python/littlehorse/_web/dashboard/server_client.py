@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import grpc
-from google.protobuf.message import Message
 
 from littlehorse._connection.admin.client import is_admin_rpc
 from littlehorse._connection.event_ids import event_metadata
 from littlehorse._connection.reads import find
+from littlehorse._connection.rpc import Limited, Page, Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.version_key import VersionKey
 from littlehorse._runs.story.program import Program
 from littlehorse._runs.story.run_data import fetch_program
@@ -116,33 +117,42 @@ class ServerClient:
         """HOST:PORT of the server."""
         return self._target.address
 
-    def call(self, rpc: str, request: Any) -> Any:
+    def call[Request, Response](self, rpc: Rpc[Request, Response], request: Request) -> Response:
         """Calls an RPC; returns its response. Raises grpc.RpcError."""
         if is_admin_rpc(rpc):
             return self.call_admin(rpc, request)
         # Each event that a person sends is a new one.
         metadata = self._metadata() + (event_metadata() if rpc == "PutCorrelatedEvent" else ())
-        return getattr(self._channel.connect().stub, rpc)(request, timeout=CALL_SECONDS, metadata=metadata)
+        response: Response = getattr(self._channel.connect().stub, rpc)(
+            request, timeout=CALL_SECONDS, metadata=metadata
+        )
+        return response
 
-    def call_with_metadata(self, rpc: str, request: Any) -> tuple[Any, dict[str, str | bytes]]:
+    def call_with_metadata[Request, Response](
+        self, rpc: Rpc[Request, Response], request: Request
+    ) -> tuple[Response, dict[str, str | bytes]]:
         """Calls an RPC; returns its response and the initial metadata."""
         method = getattr(self._channel.connect().stub, rpc)
         reply, call = method.with_call(request, timeout=CALL_SECONDS, metadata=self._metadata())
         return reply, dict(call.initial_metadata())
 
-    def call_admin(self, rpc: str, request: Message) -> Any:
+    def call_admin[Request, Response](self, rpc: Rpc[Request, Response], request: Request) -> Response:
         """Calls an administrative RPC; returns its response. Raises grpc.RpcError."""
         return self._channel.connect().admin.call(rpc, request, CALL_SECONDS, self._metadata())
 
-    def find(self, rpc: str, request: Any, *others: grpc.StatusCode) -> Any:
+    def find[Request, Response](
+        self, rpc: Rpc[Request, Response], request: Request, *others: grpc.StatusCode
+    ) -> Response | None:
         """Calls an RPC; returns its response, or None if the object does not exist, or for one of these statuses."""
         return find(self.call, rpc, request, *others)
 
-    def find_each(self, rpc: str, ids: Iterable[Any]) -> list[Any]:
+    def find_each[Id, Found](self, rpc: Rpc[Id, Found], ids: Iterable[Id]) -> list[Found]:
         """Returns the objects that a search has found, without those that have been deleted since."""
         return [found for id in ids if (found := self.find(rpc, id)) is not None]
 
-    def results(self, rpc: str, request: Any, most: int) -> Iterator[Any]:
+    def results[Request: Limited, Item](
+        self, rpc: Rpc[Request, Page[Item]], request: Request, most: int
+    ) -> Iterator[Item]:
         """Yields up to `most` results of a search or list, page by page."""
         remaining = most
         while remaining > 0:
@@ -156,12 +166,12 @@ class ServerClient:
 
     def variables(self, id: WfRunId) -> Iterator[Variable]:
         """Yields the variables of a run, as many as a page can use."""
-        return self.results("ListVariables", ListVariablesRequest(wf_run_id=id), _VARIABLES_MAX)
+        return self.results(RPC.ListVariables, ListVariablesRequest(wf_run_id=id), _VARIABLES_MAX)
 
     def wf_spec(self, id: WfSpecId) -> WfSpec:
         """Returns a version of a workflow. If it was deleted, which its runs survive, it has no threads."""
         key = VersionKey.from_id(id)
-        return self._wf_specs.get(key, lambda: self.find("GetWfSpec", id) or WfSpec(id=id))
+        return self._wf_specs.get(key, lambda: self.find(RPC.GetWfSpec, id) or WfSpec(id=id))
 
     def program(self, id: WfSpecId) -> Program | None:
         """Returns the source of a version of a Python workflow; None for other workflows."""
@@ -176,12 +186,12 @@ class ServerClient:
         """Returns when a version of a workflow was created, in ms since the epoch; 0 if it was deleted."""
         key = VersionKey.from_id(id)
         return self._creation_times.get(
-            key, lambda: to_milliseconds((self.find("GetWfSpec", id) or WfSpec()).created_at)
+            key, lambda: to_milliseconds((self.find(RPC.GetWfSpec, id) or WfSpec()).created_at)
         )
 
     def workers(self, task_def: str) -> TaskWorkerGroup | None:
         """Returns the workers of a task; None if there has never been one."""
-        return self._workers.get(task_def, lambda: self.find("GetTaskWorkerGroup", TaskDefId(name=task_def)))
+        return self._workers.get(task_def, lambda: self.find(RPC.GetTaskWorkerGroup, TaskDefId(name=task_def)))
 
     def in_tenant(self, tenant: str) -> ServerClient:
         """Returns a client of this user for another tenant, on the same channel. Raises RequestError."""

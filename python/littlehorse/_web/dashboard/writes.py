@@ -15,6 +15,7 @@ from google.protobuf.struct_pb2 import Struct
 from littlehorse._connection.admin.client import request_class
 from littlehorse._connection.admin.struct_form import InvalidStruct, from_struct, to_struct
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc import Rpc
 from littlehorse._operations import cancel, delete, forms, queues, repairs, schedules, stop
 from littlehorse._operations.migrate.stored_plans import put_plans_of_failed_runs
 from littlehorse._operations.refusal import OperationRefused
@@ -99,7 +100,7 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
             raise RequestError(409, "FAILED_PRECONDITION", str(refusal)) from refusal
     request = _parse(body, request_class(rpc)())
     logger.info("%s asks for %s of %s", user, rpc, _object_of(request))
-    response = _OPERATIONS[rpc](client.call, request) if rpc in _OPERATIONS else client.call(rpc, request)
+    response = _OPERATIONS[rpc](client.call, request) if rpc in _OPERATIONS else client.call(Rpc(rpc), request)
     return as_json({} if response is None else MessageToDict(response))
 
 
@@ -158,7 +159,7 @@ def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
     if rpc == "switch":
         return as_json(switch_view(client, Query({name: [str(it)] for name, it in request.items()}), form))
     logger.info("%s asks for %s of %s", user, rpc, _object_of(request))
-    return as_json(MessageToDict(FORMS[rpc](client, rpc, request, form)))
+    return as_json(MessageToDict(FORMS[rpc](client, Rpc(rpc), request, form)))
 
 
 def repair_of(client: ServerClient, body: bytes) -> Struct:

@@ -23,6 +23,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from littlehorse._connection.reads import UNIMPLEMENTED, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._process.loggers import logger_of
 from littlehorse._web.dashboard.pages import Viewer
 from littlehorse._web.dashboard.response import RequestError, as_json
@@ -177,7 +178,7 @@ class LoginRoutes:
         """Creates the viewer of a user, with the name and the tenant that the server reports."""
         from littlehorse._web.dashboard.views.access import home_tenant
 
-        principal = client.call("Whoami", Empty())
+        principal = client.call(RPC.Whoami, Empty())
         at_home = client.in_tenant(self._server.tenant or home_tenant(principal))
         return Viewer(at_home, _user_id(at_home) or principal.id.id)
 
@@ -207,7 +208,7 @@ def require_same_origin(page_url: Any, origin: str) -> str:
 def _user_id(client: ServerClient) -> str:
     """Returns the user's own name, also if the principal is `anonymous`; empty if the server reports none."""
     with ignoring(UNIMPLEMENTED):  # an older server
-        return str(client.call_admin("GetCallerProfile", Empty()).user_id)
+        return str(client.call_admin(RPC.GetCallerProfile, Empty()).user_id)
     return ""
 
 

@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.client.asynchronous.prepared import CORRECTABLE, AsyncPreparedStart
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.connection import AsyncConnection
@@ -96,7 +97,7 @@ class AsyncBulkStart:
         items, self._batch, self._batch_bytes = list(self._batch.values()), {}, 0
         if not items or self._outage is not None:
             return
-        responses = await self._connection.call_many("RunWf", [item.request for item in items])
+        responses = await self._connection.call_many(RPC.RunWf, [item.request for item in items])
         refused: list[tuple[_Item, Conflict]] = []
         for item, response in zip(items, responses, strict=True):
             if isinstance(response, Conflict):
@@ -120,7 +121,9 @@ class AsyncBulkStart:
 
     async def _find_existing(self, refused: list[tuple[_Item, Conflict]]) -> None:
         """Gives each refused item the existing run of its key, or else the error."""
-        runs = await self._connection.call_many("GetWfRun", [run_with_key(item.request, why) for item, why in refused])
+        runs = await self._connection.call_many(
+            RPC.GetWfRun, [run_with_key(item.request, why) for item, why in refused]
+        )
         for (item, conflict), run in zip(refused, runs, strict=True):
             if isinstance(run, ClientError) and not isinstance(run, (NotFound, NotAllowed)):
                 self._fail(item.position, run)

@@ -10,6 +10,7 @@ from zoneinfo import ZoneInfo
 
 from littlehorse._connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse._connection.admin.schedules import CatchUp, Overlap, set_dates
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import is_pause
 from littlehorse._runs.fallback.names import named_task
 from littlehorse._text.definition_names import definition_name
@@ -545,16 +546,16 @@ class AsyncClient:
         Raises InvalidRequest for a limit on an unknown task, workflow, input or variable, or one that would have no
         effect. The client needs the right to change the TaskDef or WfSpec.
         """
-        await self._connection.call_admin("PutLimit", limit.to_message())
+        await self._connection.call_admin(RPC.PutLimit, limit.to_message())
 
     async def limits(self) -> list[Limit]:
         """Returns all limits by name."""
-        found = await self._connection.call_admin("ListLimits", ListLimitsRequest())
+        found = await self._connection.call_admin(RPC.ListLimits, ListLimitsRequest())
         return [Limit.from_message(limit) for limit in found.limits if not is_pause(limit.name)]
 
     async def delete_limit(self, name: str) -> None:
         """Deletes a limit. Work that was waiting for it continues. Raises NotFound if there is none."""
-        await self._connection.call_admin("DeleteLimit", DeleteLimitRequest(name=definition_name(name)))
+        await self._connection.call_admin(RPC.DeleteLimit, DeleteLimitRequest(name=definition_name(name)))
 
     async def user_task(self, id: str) -> AsyncUserTask:
         """Finds a user task. Raises NotFound if it does not exist.

@@ -6,6 +6,7 @@ import time
 from collections.abc import AsyncIterator, Iterable
 from itertools import groupby
 
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_of_key import AsyncRunOfKey
 from littlehorse.client.connection import CALL_SECONDS
@@ -67,7 +68,7 @@ class AsyncCompletionWait[R]:
         seconds = min(max(self._end - sent, CALL_SECONDS_MIN), CALL_SECONDS)
         wait = self._waits[connection]
         wait.require_open()
-        responses = await connection.call_many("GetWfRun", [run.wf_run_id for run in batch], seconds)
+        responses = await connection.call_many(RPC.GetWfRun, [run.wf_run_id for run in batch], seconds)
         errors = []
         for run, response in zip(batch, responses, strict=True):
             if isinstance(response, NotFound):

@@ -15,6 +15,7 @@ from operator import attrgetter
 from littlehorse._connection.admin.admin_pb2 import FollowWfRunRequest, TaskProgress
 from littlehorse._connection.polling import POLL_SECONDS_MAX
 from littlehorse._connection.reads import NOT_FOUND, UNIMPLEMENTED
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.errors import ignoring_status
 from littlehorse.client.following import (
@@ -112,7 +113,7 @@ class AsyncRunFollower:
         position = self._server_position if seconds else self._server_position[:LOG_POSITION_BYTES]
         seconds = seconds or CALL_SECONDS
         request = FollowWfRunRequest(wf_run_id=self._wf_run_id, position=position, wait_ms=math.ceil(seconds * 1000))
-        page = await self._connection.call_admin("FollowWfRun", request, seconds + CALL_SECONDS, self._channel)
+        page = await self._connection.call_admin(RPC.FollowWfRun, request, seconds + CALL_SECONDS, self._channel)
         before, self._server_position = self._server_position, page.position.ljust(SERVER_POSITION_BYTES, b"\0")
         self._has_changed |= has_run_changed(before, self._server_position)
         start = 0

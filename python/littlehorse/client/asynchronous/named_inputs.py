@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.declared.schemas import fetch_input_schema, fetch_version
 from littlehorse._runs.declared.variables import declared_variables
 from littlehorse._values.converter.json_schema import Schema
@@ -82,5 +83,5 @@ async def wrapped_inputs(
 def _input_schema(call: Call, receiver: str | WfRunId) -> Schema:
     if isinstance(receiver, WfRunId):
         return fetch_input_schema(call, fetch_version(call, receiver))
-    latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=receiver), *ABSENT_CODES)
+    latest = find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=receiver), *ABSENT_CODES)
     return fetch_input_schema(call, latest or WfSpec())

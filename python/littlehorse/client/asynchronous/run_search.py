@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from littlehorse._connection.admin.run_query_pb2 import RunQuery, RunSummary
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.search.query import EARLIER_SERVER, is_misunderstood, result_in, with_query
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, InvalidRequest
@@ -74,7 +75,7 @@ class AsyncRunSearch:
         while True:
             request.limit = limit - len(summaries)
             request.bookmark = bookmark
-            page = await self._connection.call_admin("ListWfRuns" if newest_first else "ListOldestWfRuns", request)
+            page = await self._connection.call_admin(RPC.ListWfRuns if newest_first else RPC.ListOldestWfRuns, request)
             result = result_in(page)
             if result is None and (needs_values or is_misunderstood(request, page)):
                 raise ClientError(EARLIER_SERVER)

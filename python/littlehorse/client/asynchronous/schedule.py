@@ -11,6 +11,7 @@ from zoneinfo import ZoneInfo
 from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest
 from littlehorse._connection.admin.admin_pb2 import Schedule as StoredSchedule
 from littlehorse._connection.admin.schedules import CatchUp, Overlap, find_schedule_id, set_dates, start_now
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.calls import BINDING_INPUT
 from littlehorse._operations import schedules
 from littlehorse._values.notes.senders import without_sender
@@ -48,7 +49,7 @@ class AsyncSchedule:
 
     async def status(self) -> ScheduleStatus:
         """Returns its options, its next start, and what has become of the latest ones."""
-        return self._status(await self._connection.fetch_with(lambda call: call("GetSchedule", self._id)))
+        return self._status(await self._connection.fetch_with(lambda call: call(RPC.GetSchedule, self._id)))
 
     async def update(
         self,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from littlehorse._connection.admin.admin_pb2 import ListLimitsRequest
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import is_pause
 from littlehorse._operations import queues
 from littlehorse.client.connection import AsyncConnection
@@ -29,7 +30,7 @@ class AsyncTaskQueue:
 
     async def is_paused(self) -> bool:
         """Returns whether the task is paused."""
-        found = await self._connection.call_admin("ListLimits", ListLimitsRequest())
+        found = await self._connection.call_admin(RPC.ListLimits, ListLimitsRequest())
         return any(limit.task == self.task and is_pause(limit.name) for limit in found.limits)
 
     async def retry_now(self) -> int:

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._connection.inbox_calls import with_inbox
 from littlehorse._connection.reads import UNIMPLEMENTED, Call
+from littlehorse._connection.rpc import Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import forms
 from littlehorse._operations.forms import as_for_signer, fetch_form, require_accepted, save_answers, submit_answers
 from littlehorse._text.run_ids import run_name
@@ -47,7 +49,9 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-async def _call(connection: AsyncConnection, rpc: str, request: object) -> Any:
+async def _call[Request, Response](
+    connection: AsyncConnection, rpc: Rpc[Request, Response], request: Request
+) -> Response:
     """Calls an RPC for user tasks, with the right `inbox` if necessary."""
     return await connection.fetch_with(lambda call: with_inbox(call)(rpc, request))
 
@@ -79,7 +83,7 @@ class AsyncUserTask:
         """Returns the form with its schema, if it has one, which is requested once."""
         if self._described is None:
             with ignoring_status(UNIMPLEMENTED):  # a server with only the RPCs of the contract has no schemas
-                self._described = await self._connection.call_admin("GetInboxTask", self._id)
+                self._described = await self._connection.call_admin(RPC.GetInboxTask, self._id)
         return self._described or InboxTask()
 
     def _show(self, task: UserTaskRun) -> None:
@@ -113,7 +117,7 @@ class AsyncUserTask:
         await self._update(await self._fetch())
 
     async def _fetch(self) -> UserTaskRun:
-        task: UserTaskRun = await _call(self._connection, "GetUserTaskRun", self._id)
+        task: UserTaskRun = await _call(self._connection, RPC.GetUserTaskRun, self._id)
         self._require_same(task)
         return task
 
@@ -215,12 +219,12 @@ class AsyncForms:
 
     async def find(self, id: UserTaskRunId) -> AsyncUserTask:
         """Returns the user task with this id."""
-        return await self.of(await _call(self._connection, "GetUserTaskRun", id))
+        return await self.of(await _call(self._connection, RPC.GetUserTaskRun, id))
 
     async def search(self, request: SearchUserTaskRunRequest) -> AsyncIterator[AsyncUserTask]:
         """Yields the user tasks that match. Staff with the right `inbox` find those in their inbox."""
         while True:
-            page = await _call(self._connection, "SearchUserTaskRun", request)
+            page = await _call(self._connection, RPC.SearchUserTaskRun, request)
             for id in page.results:
                 yield await self.find(id)
             if not page.HasField("bookmark"):

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 
 from littlehorse._connection.admin.admin_pb2 import GetWfSpecSourceRequest, WfSpecSource
 from littlehorse._connection.reads import ABSENT_CODES
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_schemas import task_of_jobs
 from littlehorse._runs.story.program import program_of
 from littlehorse.client.catalog.schemas import StructDefs, struct_ids
@@ -72,7 +73,7 @@ class Catalog:
         request = GetWfSpecSourceRequest(wf_spec_id=id)
         try:
             async with self._slots:
-                source: WfSpecSource = await self._connection.call_admin("GetWfSpecSource", request)
+                source: WfSpecSource = await self._connection.call_admin(RPC.GetWfSpecSource, request)
         except NotFound, NotAllowed:
             return WfSpecSource()
         return source
@@ -95,7 +96,7 @@ class Catalog:
         if (task := task_of_jobs(wf_spec)) is not None:
             with ignoring_status(*ABSENT_CODES):
                 async with self._slots:
-                    return str((await self._connection.call_admin("GetTaskDefSchema", task)).json)
+                    return str((await self._connection.call_admin(RPC.GetTaskDefSchema, task)).json)
         return ""
 
     async def struct_defs_of(self, types: Iterable[TypeDefinition]) -> StructDefs:

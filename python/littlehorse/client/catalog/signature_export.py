@@ -17,6 +17,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from littlehorse._connection.admin.admin_pb2 import FoundSignature, InboxTask
 from littlehorse._connection.admin.signed_forms_pb2 import ExportSignaturesRequest, ForcedChange, FormSignature
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.form_json import finite, reported_field
 from littlehorse._runs.signatures import Difference, Signature, kind_name, precedes
 from littlehorse._text.csv_table import Cell, csv_rows
@@ -104,7 +105,7 @@ def read_page(call: Call, selection: Selection, bookmark: bytes = b"", limit: in
         limit=min(limit, _WHOLE_EXPORT_PAGE_SIZE),
         bookmark=bookmark,
     )
-    page = call("ExportSignatures", request)
+    page = call(RPC.ExportSignatures, request)
     return ExportPage([entry for found in page.signatures for entry in _entries(found, request)], page.bookmark)
 
 

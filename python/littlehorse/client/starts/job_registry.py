@@ -16,6 +16,7 @@ import grpc
 
 from littlehorse._connection import redirection
 from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.start_fields import with_result_schema
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse.client.starts.job_call import JobCall
@@ -80,9 +81,9 @@ class JobRegistry:
             task_def = _task_def(job_call, call)
             if job_call.needs_stored_rules:
                 job_call.rules_by_name = job_call_rules(call, task_def)
-            schemas = find(call, "GetTaskDefSchema", task_def.id, *ABSENT_CODES)
+            schemas = find(call, RPC.GetTaskDefSchema, task_def.id, *ABSENT_CODES)
             job_call.is_deployed = bool(schemas and schemas.json)
-            job_call.input_schema = json.loads(schemas.json).get("inputs", {}) if job_call.is_deployed else {}
+            job_call.input_schema = json.loads(schemas.json).get("inputs", {}) if schemas and schemas.json else {}
             job_call.input_names = tuple(variable.name for variable in task_def.input_vars)
             job_call.encodes_files = True
             workflow, request = register_job_workflow(call, task_def, job_call.to_job(task_def))
@@ -128,7 +129,7 @@ def _task_def(job_call: JobCall, call: Call) -> TaskDef:
     is_external = isinstance(job_call.task, TaskDefinition) and job_call.task.is_external
     name, function = job_call.name, None if is_external else job_call.function
     try:
-        task_def: TaskDef = call("GetTaskDef", TaskDefId(name=name))
+        task_def: TaskDef = call(RPC.GetTaskDef, TaskDefId(name=name))
     except grpc.RpcError as error:
         if error.code() is not grpc.StatusCode.NOT_FOUND or function is None or isinstance(job_call.task, str):
             raise

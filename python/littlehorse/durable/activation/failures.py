@@ -65,7 +65,7 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
     sources = [each for each in sources if is_rescuable(json.loads(each[1]))] or sources
     first = json.loads(sources[0][1]) if sources else {}
     origin = first["origin"] | {"exception": "".join(first["classes"][:1])} if first.get("origin") else None
-    failure = first if SOURCE in vars(error) else own_failure(error) | {"origin": origin}
+    failure: dict[str, Any] = first if SOURCE in vars(error) else own_failure(error) | {"origin": origin}
     if (host := getattr(scope, "host", None)) is not None and SOURCE not in vars(error):
         failure["classes"] = _with_aliases(failure["classes"], host.program.facts.get("aliases", {}))
     if type(error).__name__ == EXPIRED_ROW_ERROR and SOURCE not in vars(error):

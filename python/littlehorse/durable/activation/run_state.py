@@ -114,7 +114,7 @@ def _decoded(change: StateChange) -> _DecodedChange:
         header, rows = json.loads(text)
         if header["machine"] > STATE_VERSION:
             raise CannotExecute("A worker with a newer release of littlehorse has stored this run: upgrade this one")
-        if type(header["count"]) is not int or type(header["notes"]) is not dict:
+        if (type(header["count"]), type(header["notes"])) != (int, dict):
             raise TypeError("its header is invalid")
         by_number = dict(zip(map(int, rows), rows.values(), strict=True))
         if texts := header.get("texts", ()):

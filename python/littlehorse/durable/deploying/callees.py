@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING
 
 from littlehorse._connection.admin.owners import Owners
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.compatibility import unadapted
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._runs.versions import Version
@@ -148,7 +149,7 @@ class Callees:
 
     def _find_workflow(self, name: str, major_version: int | None = None) -> WfSpec | None:
         request = GetLatestWfSpecRequest(name=name, major_version=major_version)
-        found: WfSpec | None = find(self._call, "GetLatestWfSpec", request)
+        found: WfSpec | None = find(self._call, RPC.GetLatestWfSpec, request)
         return found
 
     @cached_property
@@ -163,11 +164,12 @@ class Callees:
     def _bind_task(self, task: AnyTask) -> None:
         """Compares the caller's description of a task with the deployed schemas, and adds the task to the binding."""
         id = TaskDefId(name=task.name)
-        task_def = find(self._call, "GetTaskDef", id)
+        task_def = find(self._call, RPC.GetTaskDef, id)
         if conflict := task_def_conflict(task, task_def):
             self._binding.conflicts.append(conflict)
             return
-        stored = find(self._call, "GetTaskDefSchema", id, UNIMPLEMENTED, PERMISSION_DENIED)
+        assert task_def is not None, "a missing TaskDef is a conflict"
+        stored = find(self._call, RPC.GetTaskDefSchema, id, UNIMPLEMENTED, PERMISSION_DENIED)
         if not (stored and stored.json):  # the task is in another language, or was never deployed
             self._check_without_schemas(task, task_def)
             return

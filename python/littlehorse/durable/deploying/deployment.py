@@ -20,6 +20,7 @@ from contextvars import ContextVar
 import grpc
 
 from littlehorse._connection.admin.client import calls_on
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.trouble import is_connection_failure
 from littlehorse._definitions.spec_extensions import PYTHON_RULES
 from littlehorse._definitions.workflow_release import release_of_environment
@@ -335,7 +336,7 @@ class Deployment:
         plan = Plan(self, config)
         if not plan.releases.is_superseded:
             stored = StoredDefinitions(calls_on(config.channel(), CALL_SECONDS))
-            stored.read_ahead("GetLatestWfSpec", self._workflows)
+            stored.read_ahead(RPC.GetLatestWfSpec, self._workflows)
             for workflow in self._workflows.values():
                 workflow.check(stored)
                 self._record_raised(workflow)
@@ -358,8 +359,8 @@ class Deployment:
         call = calls_on(config.channel(), CALL_SECONDS)
         self._register_tasks(config, plan, replaced)
         stored = StoredDefinitions(call)
-        stored.read_ahead("GetLatestWfSpec", self._workflows)
-        stored.read_ahead("GetTaskDef", self._steps)
+        stored.read_ahead(RPC.GetLatestWfSpec, self._workflows)
+        stored.read_ahead(RPC.GetTaskDef, self._steps)
         for workflow in self._workflows.values():
             if ("workflow", workflow.name) not in plan.releases.higher:
                 workflow.form_versions = register_events_and_forms(stored, workflow.compiled)
@@ -367,7 +368,7 @@ class Deployment:
                 plan.bind(workflow)
                 workflow.register(config, stored)
         registered = StoredDefinitions(call)
-        registered.read_ahead("ListWfSpecCode", self._workflows)
+        registered.read_ahead(RPC.ListWfSpecCode, self._workflows)
         lacks_shared_key = not had_key and is_far_from_workers(config)
         for workflow in reversed(self._workflows.values()):
             if workflow.warn_if_untrusted(config, registered, lacks_shared_key):
@@ -383,15 +384,15 @@ class Deployment:
         names = [name for name in own if ("task", name) not in plan.releases.higher]
         release = self.release
         stored = StoredDefinitions(calls_on(config.channel(), CALL_SECONDS))
-        stored.read_ahead("GetTaskDef", names[1:])
-        stored.read_ahead("GetTaskDefSchema", names[1:])
-        stored.read_ahead("GetLatestWfSpec", (f"task-{name}" for name in names[1:]))
+        stored.read_ahead(RPC.GetTaskDef, names[1:])
+        stored.read_ahead(RPC.GetTaskDefSchema, names[1:])
+        stored.read_ahead(RPC.GetLatestWfSpec, (f"task-{name}" for name in names[1:]))
         for name in names:
             task = self.tasks[name]
             is_changed = not is_unchanged(task, release, stored)
             if is_changed:
                 put_with_schemas(task, config, CALL_SECONDS, release, name in replaced)
-            if is_changed or not stored.is_missing("GetLatestWfSpec", f"task-{name}"):
+            if is_changed or not stored.is_missing(RPC.GetLatestWfSpec, f"task-{name}"):
                 update_jobs(task, config)
 
 

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.event_types import EventTypes, event_types, own_event_types
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._definitions.workflow_source import shown_path
@@ -38,7 +39,7 @@ def register_events_and_forms(call: Call, workflow: CompiledWorkflow) -> dict[st
     versions = {}
     for request in workflow.definitions:
         if isinstance(request, PutUserTaskDefRequest):
-            form = _unchanged_form(call, workflow.request.name, request) or call("PutUserTaskDef", request)
+            form = _unchanged_form(call, workflow.request.name, request) or call(RPC.PutUserTaskDef, request)
             versions[request.name] = form.version
         else:
             _register_event(call, request, request.name in with_schemas)
@@ -55,13 +56,13 @@ def choose_event_types(call: Call, workflow: CompiledWorkflow, warn: Callable[[s
     if not requests or workflow.code is None:
         return None
     name = workflow.request.name
-    latest: WfSpec | None = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name), PERMISSION_DENIED)
+    latest: WfSpec | None = find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name), PERMISSION_DENIED)
     has_shared_types = latest is not None and own_event_types(latest) is None
     is_unchanged = latest is not None and has_source(latest, workflow)
     keeps_shared_types = has_shared_types and is_unchanged
     keyed = {request.name for request in requests if request.HasField("correlated_event_config")}
     for event, place in workflow.untyped_events.items():
-        shared: ExternalEventDef | None = find(call, "GetExternalEventDef", ExternalEventDefId(name=event))
+        shared: ExternalEventDef | None = find(call, RPC.GetExternalEventDef, ExternalEventDefId(name=event))
         if shared is None or not shared.type_information.HasField("return_type"):
             continue
         subject = f"Workflow {name}: {shown_path(place.file)}:{place.line}: the event {event}"
@@ -79,11 +80,11 @@ def _unchanged_form(call: Call, workflow: str, request: PutUserTaskDefRequest) -
 
     The latest version of the form may be that of another workflow with a form of the same name (02/E-4261).
     """
-    latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow), PERMISSION_DENIED)
+    latest = find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=workflow), PERMISSION_DENIED)
     for node in Version(latest).nodes if latest else ():
         if node.user_task.user_task_def_name == request.name:
             id = UserTaskDefId(name=request.name, version=node.user_task.user_task_def_version)
-            stored: UserTaskDef | None = find(call, "GetUserTaskDef", id, PERMISSION_DENIED)
+            stored: UserTaskDef | None = find(call, RPC.GetUserTaskDef, id, PERMISSION_DENIED)
             if stored and (stored.fields, stored.description) == (request.fields, request.description):
                 return stored
     return None
@@ -98,11 +99,11 @@ def _register_event(
     contract cannot express that type.
     """
     if isinstance(request, PutWorkflowEventDefRequest):
-        if find(call, "GetWorkflowEventDef", WorkflowEventDefId(name=request.name)) is None:  # it cannot be changed
-            call("PutWorkflowEventDef", request)
+        if find(call, RPC.GetWorkflowEventDef, WorkflowEventDefId(name=request.name)) is None:  # it cannot be changed
+            call(RPC.PutWorkflowEventDef, request)
     else:
-        stored = find(call, "GetExternalEventDef", ExternalEventDefId(name=request.name))
-        call("PutExternalEventDef", request if stored is None else _merged(request, stored, has_schema))
+        stored = find(call, RPC.GetExternalEventDef, ExternalEventDefId(name=request.name))
+        call(RPC.PutExternalEventDef, request if stored is None else _merged(request, stored, has_schema))
 
 
 def _merged(

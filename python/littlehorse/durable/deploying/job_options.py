@@ -17,6 +17,7 @@ from littlehorse._connection.admin.admin_pb2 import ListLimitsRequest
 from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.admin.owners import taken_text
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import have_same_rules, set_subjects, subjects_of
 from littlehorse.config import LHConfig
 from littlehorse.durable.definitions import AnyTask
@@ -67,16 +68,16 @@ def store_unless_deployed(task: AnyTask, config: LHConfig) -> None:
 def _add_limits(call: Call, limits: tuple[Limit, ...]) -> None:
     """Creates the limits that the server lacks, and adds the task to those that it has with the same rules."""
     with _limits_lock:
-        stored = {message.name: message for message in call("ListLimits", ListLimitsRequest()).limits}
+        stored = {message.name: message for message in call(RPC.ListLimits, ListLimitsRequest()).limits}
         for limit in map(Limit.to_message, limits):
             known = stored.get(limit.name)
             if known is None:
-                call("PutLimit", limit)
+                call(RPC.PutLimit, limit)
             elif not have_same_rules(known, limit):
                 _log.warning("The limit %s differs on the server, and stays so until it is deployed", limit.name)
             elif subjects_of(limit)[0] not in subjects_of(known):
                 set_subjects(known, subjects_of(known) + subjects_of(limit))
-                call("PutLimit", known)
+                call(RPC.PutLimit, known)
 
 
 def _reason(error: Exception) -> str:

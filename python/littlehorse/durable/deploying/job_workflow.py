@@ -27,6 +27,7 @@ from typing import NamedTuple
 import grpc
 
 from littlehorse._connection.reads import NOT_FOUND, PERMISSION_DENIED, Call, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.calls import (
     BINDING_INPUT,
     PLAIN_CALLS,
@@ -196,7 +197,7 @@ def _shapes_jobs(options: TaskOptions) -> bool:
 def _deployed_options(call: Call, task_def: TaskDef) -> TaskOptions | None:
     """Returns the `stored_options` of a task, if it has any."""
     try:
-        stored = json.loads(call("GetTaskDefSchema", task_def.id).json or "{}").get("options")
+        stored = json.loads(call(RPC.GetTaskDefSchema, task_def.id).json or "{}").get("options")
     except grpc.RpcError as error:
         if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
             raise
@@ -312,7 +313,7 @@ def set_task_options(call: Call, task: str, options: TaskOptions, *, creates: bo
         return
     if latest is not None and task_of_jobs(latest.wf_spec) is None:  # a workflow of the user has this name
         return
-    _register(call, call("GetTaskDef", TaskDefId(name=task)), None, options, latest)
+    _register(call, call(RPC.GetTaskDef, TaskDefId(name=task)), None, options, latest)
 
 
 def _register(
@@ -350,7 +351,7 @@ def _register(
         latest.backoff = options.backoff
     if latest is None or latest.branches != branches or _interface(latest.wf_spec) != _interface(wanted):
         try:
-            registered = JobWorkflow(task_def, call("PutWfSpec", wanted))
+            registered = JobWorkflow(task_def, call(RPC.PutWfSpec, wanted))
             require_failed_retention(wanted, registered.wf_spec)
             registered.backoff = options.backoff
             registered.is_first = latest is None
@@ -383,7 +384,7 @@ def _has_encoded_files(call: Call, latest: JobWorkflow) -> bool:
     if latest.encodes_files or latest.wf_spec.id == first:
         return latest.encodes_files
     with ignoring(NOT_FOUND, PERMISSION_DENIED):
-        return encodes_files(call("GetWfSpec", first))
+        return encodes_files(call(RPC.GetWfSpec, first))
     return False
 
 
@@ -403,7 +404,7 @@ def register_if_missing(call: Call, workflow: str, *, creates: bool = True) -> N
     if not task:
         return
     with ignoring(NOT_FOUND, PERMISSION_DENIED):
-        task_def = call("GetTaskDef", TaskDefId(name=task))
+        task_def = call(RPC.GetTaskDef, TaskDefId(name=task))
         latest = _find_latest(call, task_def, workflow)
         if latest is None and not creates:
             return
@@ -414,7 +415,7 @@ def register_if_missing(call: Call, workflow: str, *, creates: bool = True) -> N
 def _find_latest(call: Call, task_def: TaskDef, name: str) -> JobWorkflow | None:
     """Returns the latest version; None if there is none, or the caller may not read it."""
     with ignoring(NOT_FOUND, PERMISSION_DENIED):
-        return JobWorkflow(task_def, call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name)))
+        return JobWorkflow(task_def, call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name)))
     return None
 
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from littlehorse._connection.admin import admin_pb2 as admin
 from littlehorse._connection.admin.owners import Owners
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import have_same_rules, rules_text, set_subjects, subjects_of
 from littlehorse.durable.definitions import AnyDefinition
 from littlehorse.durable.deploying.check.findings import Problem
@@ -46,7 +47,7 @@ class SourceModule:
 def stored_limits(call: Call) -> dict[str, admin.Limit]:
     """Returns the limits of the tenant by name; none if the caller may not list them."""
     with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
-        return {limit.name: limit for limit in call("ListLimits", admin.ListLimitsRequest()).limits}
+        return {limit.name: limit for limit in call(RPC.ListLimits, admin.ListLimitsRequest()).limits}
     return {}
 
 
@@ -57,8 +58,8 @@ def _names(subjects: Iterable[Subject]) -> str:
 def exists(call: Call, kind: str, name: str) -> bool:
     """Returns whether a task or a workflow is stored."""
     if kind == "task":
-        return find(call, "GetTaskDef", TaskDefId(name=name)) is not None
-    return find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name)) is not None
+        return find(call, RPC.GetTaskDef, TaskDefId(name=name)) is not None
+    return find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name)) is not None
 
 
 def _imported_with(name: str) -> set[Subject]:
@@ -174,7 +175,7 @@ class DeclaredLimits:
             request = self._request(call, owners, name, stored.get(name))
             if not owners.are_supported:  # earlier servers refuse unknown fields
                 request = Limit.from_message(request).to_message()
-            call("PutLimit", request)
+            call(RPC.PutLimit, request)
 
     def removed(self, call: Call, owners: Owners) -> Iterator[tuple[admin.Limit, list[Subject]]]:
         """Yields each stored limit that is no longer declared, with the deployed functions that have dropped it."""
@@ -201,9 +202,9 @@ def remove_subjects(call: Call, stored: admin.Limit, subjects: Iterable[Subject]
     """Removes some subjects from a stored limit. Deletes the limit and returns True if it has no subject left."""
     remaining = [subject for subject in set(subjects_of(stored)).difference(subjects) if exists(call, *subject)]
     if not remaining:
-        find(call, "DeleteLimit", admin.DeleteLimitRequest(name=stored.name))
+        find(call, RPC.DeleteLimit, admin.DeleteLimitRequest(name=stored.name))
         return True
     set_subjects(stored, remaining)
     stored.application = owner
-    call("PutLimit", stored)
+    call(RPC.PutLimit, stored)
     return False

@@ -15,6 +15,7 @@ from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest
 from littlehorse._connection.admin.definition_owners_pb2 import ClaimDefinitionsRequest, Ownership
 from littlehorse._connection.admin.owners import Owners, companions, taken_text
 from littlehorse._connection.reads import Call, all_results, find, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import subjects_of
 from littlehorse.durable.deploying.limits import exists, remove_subjects, stored_limits
 from littlehorse.model import (
@@ -57,13 +58,13 @@ class Claims:
     def take_over(self) -> None:
         """Takes the names from their present owners. Only for a server that belongs to one developer or test."""
         for definition, _ in self._taken():
-            self._call("TransferDefinition", definition)
+            self._call(RPC.TransferDefinition, definition)
             self._owners.by_definition[definition.kind, definition.name] = definition.application
         # A claim may refuse to adopt a definition that this SDK has not registered, but a transfer does not.
         for definition in self._definitions:
             is_function = definition.kind in ("task", "workflow")
             if is_function and definition.application and not self._owners.of(definition.kind, definition.name):
-                find(self._call, "TransferDefinition", definition)
+                find(self._call, RPC.TransferDefinition, definition)
 
     def store(self, *, is_dry: bool = False) -> list[Ownership]:
         """Claims the names, which also checks the rights. Returns the definitions that had no owner (02/E-4200)."""
@@ -79,9 +80,9 @@ class Claims:
     def _claim(self, request: ClaimDefinitionsRequest) -> list[Ownership]:
         if request.key_proofs:
             with ignoring(grpc.StatusCode.INVALID_ARGUMENT):  # a server before 0.4 refuses the field
-                return list(self._call("ClaimDefinitions", request).adopted)
+                return list(self._call(RPC.ClaimDefinitions, request).adopted)
             request.ClearField("key_proofs")
-        return list(self._call("ClaimDefinitions", request).adopted)
+        return list(self._call(RPC.ClaimDefinitions, request).adopted)
 
     def left_over(self) -> list[Ownership]:
         """Returns the definitions that the applications own but no longer deploy, in the order of their deletion.
@@ -103,7 +104,7 @@ def _has_runs(call: Call, kind: str, name: str) -> bool:
     """Returns whether any runs of a workflow, or any jobs of a task, are stored."""
     for own_kind, own_name in ((kind, name), *companions(kind, name)[:1]):
         if own_kind == "workflow":
-            counts = call("CountWfRuns", CountWfRunsRequest(wf_spec=own_name, all_days=True)).counts
+            counts = call(RPC.CountWfRuns, CountWfRunsRequest(wf_spec=own_name, all_days=True)).counts
             return any(any(count.runs.values()) for count in counts)
     return False
 
@@ -119,7 +120,7 @@ def _is_defined(call: Call, kind: str, name: str) -> bool:
 def release(call: Call, owners: Owners, kind: str, name: str) -> None:
     """Frees the name of a deleted definition."""
     if owners.by_definition.pop((kind, name), ""):
-        call("TransferDefinition", Ownership(kind=kind, name=name))
+        call(RPC.TransferDefinition, Ownership(kind=kind, name=name))
 
 
 def delete_definitions(call: Call, owners: Owners, definitions: Iterable[Ownership]) -> None:
@@ -144,9 +145,9 @@ def delete_definitions(call: Call, owners: Owners, definitions: Iterable[Ownersh
 
 def _delete(call: Call, kind: str, name: str) -> None:
     if kind == "schedule":
-        call("DeleteScheduledWfRun", DeleteScheduledWfRunRequest(id={"id": name}))
+        call(RPC.DeleteScheduledWfRun, DeleteScheduledWfRunRequest(id={"id": name}))
     elif kind == "task":
-        find(call, "DeleteTaskDef", DeleteTaskDefRequest(id={"name": name}))
+        find(call, RPC.DeleteTaskDef, DeleteTaskDefRequest(id={"name": name}))
     elif kind == "workflow":
-        for id in all_results(call, "SearchWfSpec", SearchWfSpecRequest(name=name)):
-            find(call, "DeleteWfSpec", DeleteWfSpecRequest(id=id))
+        for id in all_results(call, RPC.SearchWfSpec, SearchWfSpecRequest(name=name)):
+            find(call, RPC.DeleteWfSpec, DeleteWfSpecRequest(id=id))

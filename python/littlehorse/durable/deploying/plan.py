@@ -20,6 +20,7 @@ from littlehorse._connection.admin.definition_owners_pb2 import Ownership
 from littlehorse._connection.admin.key_proofs import key_proofs
 from littlehorse._connection.admin.owners import Owners, origin_of
 from littlehorse._connection.reads import find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import subjects_of
 from littlehorse.config import LHConfig
 from littlehorse.durable.deploying import CALL_SECONDS
@@ -121,7 +122,7 @@ class Plan:
     @cached_property
     def _external_task_defs(self) -> dict[str, TaskDef | None]:
         external = (name for name, task in self._deployment.tasks.items() if task.is_external)
-        return {name: find(self._call, "GetTaskDef", TaskDefId(name=name)) for name in external}
+        return {name: find(self._call, RPC.GetTaskDef, TaskDefId(name=name)) for name in external}
 
     def _conflicts(self) -> list[str]:
         found = self._deadlocks()

@@ -13,6 +13,7 @@ from functools import cached_property, partial
 import grpc
 
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.event_types import EVENT_TYPES, EventTypes
 from littlehorse._definitions.retention import set_failed_retention
 from littlehorse._definitions.spec_extensions import activation_header, is_resumable, needs_worker
@@ -218,7 +219,7 @@ class Registration(Workflow):
         an earlier release stays in force with a warning. Without such a version, the error is raised.
         """
         code = self.compiled.code
-        latest = stored_before.known("GetLatestWfSpec", self.name)
+        latest = stored_before.known(RPC.GetLatestWfSpec, self.name)
         has_same_code = code is not None and latest is not None and has_code(latest, code.bundle)
         try:
             for name, function in self.compiled.steps.items():
@@ -299,7 +300,7 @@ class Registration(Workflow):
         return False
 
     def _stored(self, call: Call) -> WfSpec | None:
-        stored: WfSpec | None = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=self.name))
+        stored: WfSpec | None = find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=self.name))
         return stored
 
     def _keeps_earlier_release(self, call: Call, reason: str) -> bool:

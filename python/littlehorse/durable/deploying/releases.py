@@ -18,6 +18,7 @@ from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.admin.definition_owners_pb2 import ClaimReleasesRequest, Release
 from littlehorse._connection.admin.key_proofs import key_proofs
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.workflow_release import (
     RELEASE_SETTING,
     is_transferred,
@@ -74,7 +75,7 @@ class Releases:
         if release.kind == "task":
             return release_of_task(stored_schemas(release.name, self._config, CALL_SECONDS), release.application) or 0
         if release.kind == "workflow":
-            latest = find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=release.name), PERMISSION_DENIED)
+            latest = find(self._call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=release.name), PERMISSION_DENIED)
             if latest and not is_transferred(latest, release.application):
                 return release_of(latest) or 0
         return 0
@@ -105,7 +106,7 @@ class Releases:
             digest=self._digest,
             records_digest=records_digest,
         )
-        for release in self._call("ClaimReleases", request).higher:
+        for release in self._call(RPC.ClaimReleases, request).higher:
             self.higher[release.kind, release.name] = int(release.number)
 
     @property

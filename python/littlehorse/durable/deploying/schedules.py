@@ -12,6 +12,7 @@ from littlehorse._connection.admin.definition_owners_pb2 import Ownership
 from littlehorse._connection.admin.owners import Owners
 from littlehorse._connection.admin.schedules import find_schedule_id
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.calls import keywords_as_inputs
 from littlehorse._runs.declared.schemas import fetch_input_schema
 from littlehorse._text.keys import id_of_key
@@ -75,7 +76,7 @@ class DeclaredSchedules:
         """
         for schedule, definition in self._by_id.values():
             try:
-                call("ChangeSchedule", _request(call, schedule, definition))
+                call(RPC.ChangeSchedule, _request(call, schedule, definition))
             except grpc.RpcError as error:
                 if error.code() not in (grpc.StatusCode.INVALID_ARGUMENT, PERMISSION_DENIED):
                     raise
@@ -139,7 +140,7 @@ class DeclaredSchedules:
 def stored_schedules(call: Call) -> list[admin.Schedule]:
     """Returns the schedules of the tenant; none if the caller may not list them."""
     with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
-        return list(call("ListSchedules", admin.ListSchedulesRequest(exact=True)).schedules)
+        return list(call(RPC.ListSchedules, admin.ListSchedulesRequest(exact=True)).schedules)
     return []
 
 
@@ -155,7 +156,7 @@ def _request(call: Call, schedule: Schedule, definition: AnyDefinition) -> admin
     request.declared_by = declarer(definition)
     request.application = definition.application
     request.target.wf_spec_name = workflow
-    wf_spec = call("GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow))
+    wf_spec = call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=workflow))
     schema = fetch_input_schema(call, wf_spec)
     for name, value in _inputs(schedule, definition, wf_spec).items():
         request.target.variables[name].CopyFrom(unambiguous_input(value, name, schema))

@@ -29,6 +29,7 @@ from littlehorse._connection.admin.workflow_code_pb2 import (
 from littlehorse._connection.client_settings import CODE_KEY
 from littlehorse._connection.loopback import is_loopback
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import activation_header, is_resumable
 from littlehorse.config import LHConfig
 from littlehorse.durable.format.bundle import Bundle, digests_in
@@ -60,7 +61,7 @@ def put_with_code(
     )
     if (signature := Trust.of(config, request.name).sign_code(bundle.header)) is not None:
         put.code.signatures.append(signature)
-    stored: WfSpec = rpc_on(config.channel(), "PutWfSpecWithCode")(put, timeout=timeout)
+    stored: WfSpec = rpc_on(config.channel(), RPC.PutWfSpecWithCode)(put, timeout=timeout)
     return stored
 
 
@@ -71,7 +72,7 @@ def put_without_code(request: PutWfSpecRequest, config: LHConfig, timeout: float
     put = PutWfSpecWithCodeRequest(
         name=request.name, wf_spec=request, application=application, key_proofs=key_proofs(config.code_keys)
     )
-    stored: WfSpec = rpc_on(config.channel(), "PutWfSpecWithCode")(put, timeout=timeout)
+    stored: WfSpec = rpc_on(config.channel(), RPC.PutWfSpecWithCode)(put, timeout=timeout)
     return stored
 
 
@@ -104,7 +105,7 @@ class ExpectedWorkers:
     ) -> None:
         call = call or calls_on(config.channel(), timeout)
         self._trust = Trust.of(config, workflow)
-        listed = call("ListWfSpecCode", ListWfSpecCodeRequest(name=workflow))
+        listed = call(RPC.ListWfSpecCode, ListWfSpecCodeRequest(name=workflow))
         self.versions: list[ListedVersion] = list(listed.versions)
         """The resumable versions, the oldest first."""
         reports = self._reports(self.versions)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, cast
 
 import grpc
 from google.protobuf.message import Message
@@ -12,6 +12,8 @@ from google.protobuf.message_factory import GetMessageClass
 from littlehorse._connection.admin.client import SERVICE, is_admin_rpc, request_class
 from littlehorse._connection.admin.definition_owners_pb2 import ReadDefinitionsRequest, ReadDefinitionsResponse
 from littlehorse._connection.reads import NOT_FOUND, PERMISSION_DENIED, UNIMPLEMENTED, Call, find
+from littlehorse._connection.rpc import Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.model import service_pb2
 
 _CONTRACT = service_pb2.DESCRIPTOR.services_by_name["LittleHorse"]
@@ -43,7 +45,7 @@ class StoredDefinitions:
         unread = list(names)
         while unread and not self._is_refused:
             request = ReadDefinitionsRequest(rpc=rpc, names=unread)
-            response = find(self._call, "ReadDefinitions", request, PERMISSION_DENIED, UNIMPLEMENTED)
+            response = find(self._call, RPC.ReadDefinitions, request, PERMISSION_DENIED, UNIMPLEMENTED)
             self._is_refused = response is None
             if response is None or not response.answers:
                 return
@@ -51,17 +53,17 @@ class StoredDefinitions:
                 self._answers[_key(rpc, name)] = answer
             del unread[: len(response.answers)]
 
-    def __call__(self, rpc: str, request: Message) -> Any:
+    def __call__[Request, Response](self, rpc: Rpc[Request, Response], request: Request) -> Response:
         """See `Call`."""
-        answer = self._answers.get((rpc, request.SerializeToString()))
+        answer = self._answers.get((rpc, cast(Message, request).SerializeToString()))
         if answer is None:
             return self._call(rpc, request)
         if answer.HasField("not_found"):
             raise _NotFound(answer.not_found)
         method = (SERVICE if is_admin_rpc(rpc) else _CONTRACT).methods_by_name[rpc]
-        return GetMessageClass(method.output_type).FromString(answer.response)
+        return cast(Response, GetMessageClass(method.output_type).FromString(answer.response))
 
-    def known(self, rpc: str, name: str) -> Any:
+    def known[Response](self, rpc: Rpc[Any, Response], name: str) -> Response | None:
         """Returns a definition that was read ahead; None if it does not exist or was not read."""
         return find(self, rpc, request_class(rpc)(name=name)) if _key(rpc, name) in self._answers else None
 

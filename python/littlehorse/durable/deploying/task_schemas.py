@@ -10,6 +10,8 @@ from littlehorse._connection.admin.client import calls_on, rpc_on
 from littlehorse._connection.admin.key_proofs import key_proofs
 from littlehorse._connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
 from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, ignoring
+from littlehorse._connection.rpc import AnyRpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_schemas import REFUSES_LOSSES
 from littlehorse._text.class_names import stable_module_name
 from littlehorse._values.converter.json_schema import Schema
@@ -56,7 +58,7 @@ def put_with_schemas(
 
 def is_unchanged(task: AnyTask, release: int | None, stored: StoredDefinitions) -> bool:
     """Returns whether the server is known to have exactly what `put_with_schemas` would send."""
-    schema = stored.known("GetTaskDefSchema", task.name)
+    schema = stored.known(RPC.GetTaskDefSchema, task.name)
     if schema is None or not has_task_def(task.implementation, task.name, stored):
         return False
     schemas = _next_schemas(task, json.loads(schema.json or "{}"))
@@ -65,7 +67,7 @@ def is_unchanged(task: AnyTask, release: int | None, stored: StoredDefinitions) 
 
 def has_task_def(function: Callable[..., Any], name: str, stored: StoredDefinitions) -> bool:
     """Returns whether the server is known to have exactly the TaskDef of a function, with its defaults."""
-    task_def = stored.known("GetTaskDef", name)
+    task_def = stored.known(RPC.GetTaskDef, name)
     if task_def is None or task_def.HasField("description"):
         return False
     request = put_task_def_request(function, name)
@@ -90,7 +92,7 @@ def _deployment_facts(task: AnyTask, release: int | None) -> dict[str, object]:
 def _put(task: AnyTask, schemas: Mapping[str, Any], config: LHConfig, timeout: float, replaces: bool) -> None:
     schema = TaskDefSchema(json=json.dumps(schemas))
 
-    def call(rpc: str, request: Any) -> Any:
+    def call(rpc: AnyRpc, request: Any) -> Any:
         if rpc == "PutTaskDef":
             put = PutTaskDefWithSchemaRequest(
                 name=request.name,
@@ -101,7 +103,7 @@ def _put(task: AnyTask, schemas: Mapping[str, Any], config: LHConfig, timeout: f
                 key_proofs=key_proofs(config.code_keys),
             )
             with ignoring(UNIMPLEMENTED):
-                return rpc_on(config.channel(), "PutTaskDefWithSchema")(put, timeout=timeout)
+                return rpc_on(config.channel(), RPC.PutTaskDefWithSchema)(put, timeout=timeout)
         return getattr(config.stub(), rpc)(request, timeout=timeout)
 
     put_task_def(call, task.implementation, task.name)
@@ -163,5 +165,5 @@ def stored_schemas(name: str, config: LHConfig, timeout: float) -> dict[str, Any
 def read_schemas(call: Call, name: str) -> dict[str, Any]:
     """Does the same with a `Call`."""
     with ignoring(*ABSENT_CODES):
-        return dict(json.loads(call("GetTaskDefSchema", TaskDefId(name=name)).json or "{}"))
+        return dict(json.loads(call(RPC.GetTaskDefSchema, TaskDefId(name=name)).json or "{}"))
     return {}

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 
 import grpc
 
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._text.class_names import class_name
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.analysis.objects import is_mock
@@ -103,7 +104,7 @@ async def require_same_shortcuts(own: OwnCode, task: ScheduledTask, call_admin: 
     """Raises CannotExecute if a shortcut may have computed a task's inputs from a global that this worker overrides."""
     id = task.source.wf_spec_id
     try:
-        stored = Bundle.from_bytes((await call_admin(task, "GetWfSpecCode", id)).bundle)
+        stored = Bundle.from_bytes((await call_admin(task, RPC.GetWfSpecCode, id)).bundle)
     except CallFailed as error:
         code = error.__cause__.code() if isinstance(error.__cause__, grpc.RpcError) else None
         if code not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED):

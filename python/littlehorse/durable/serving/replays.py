@@ -19,6 +19,7 @@ from littlehorse._connection.admin.workflow_activation_pb2 import (
     StateChange,
     StateCursor,
 )
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.durable.migration.parent_result import parent_refusal
 from littlehorse.durable.replay.answer import refusal, replay
 from littlehorse.durable.replay.play import Script
@@ -63,7 +64,7 @@ def _read_steps(call: ActivationCall) -> Iterator[RecordedStep]:
     request = ReadRowsRequest(task_run_id=task.task_run_id, attempt_number=task.attempt_number, reads_steps=True)
     size = 0
     while True:
-        page: ReadRowsResponse = call.rpc("ReadRows", request)
+        page: ReadRowsResponse = call.rpc(RPC.ReadRows, request)
         size += page.ByteSize()
         if size > _RECORD_BYTES_MAX:
             raise CannotExecute(f"Its recorded steps take more than {_RECORD_BYTES_MAX >> 20} MiB")

@@ -17,6 +17,7 @@ from littlehorse._connection.admin.workflow_activation_pb2 import (
     StageRowsRequest,
     StateChange,
 )
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.durable.serving.packed_results import PACKED_SIZES, pack_result
 from littlehorse.model import VariableValue
 from littlehorse.worker.calling.activations import ActivationCall
@@ -42,7 +43,7 @@ def read_changes(call: ActivationCall, request: ActivationRequest, known: bytes)
         page = ReadRowsRequest(
             task_run_id=call.task.task_run_id, attempt_number=call.task.attempt_number, cursor=cursor, known=known
         )
-        response: ReadRowsResponse = call.rpc("ReadRows", page)
+        response: ReadRowsResponse = call.rpc(RPC.ReadRows, page)
         parts += response.changes
         is_complete = not response.HasField("older") or (parts[-1].base == known and response.older.part == 0)
         cursor = None if is_complete else response.older
@@ -70,7 +71,7 @@ def report_of(call: ActivationCall, result: ActivationResult, may_pack: bool = F
         part = StageRowsRequest(
             task_run_id=task.task_run_id, attempt_number=task.attempt_number, part=number, rows=rows
         )
-        call.rpc("StageRows", part)
+        call.rpc(RPC.StageRows, part)
     return result.SerializeToString()
 
 

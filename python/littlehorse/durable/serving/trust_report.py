@@ -14,6 +14,7 @@ import grpc
 import littlehorse.worker.settings as settings
 from littlehorse._connection.admin.client import rpc_on
 from littlehorse._connection.admin.workflow_code_pb2 import ListWfSpecCodeResponse, PutWorkerTrustRequest
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.config import LHConfig
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.own_code import OwnCode
@@ -32,7 +33,7 @@ async def report_trust(config: LHConfig, own: OwnCode) -> None:
     """
     workflow = own.bundle.code["workflow"]
     trust = Trust.of(config, workflow)
-    put = rpc_on(config.channel(name=HEARTBEAT_CHANNEL, async_channel=True), "PutWorkerTrust")
+    put = rpc_on(config.channel(name=HEARTBEAT_CHANNEL, async_channel=True), RPC.PutWorkerTrust)
     request = PutWorkerTrustRequest(name=workflow, trust=trust.report())
     try:
         latest: ListWfSpecCodeResponse = await put(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
@@ -62,7 +63,7 @@ async def _prepare_earlier_variants(config: LHConfig, own: OwnCode) -> None:
     Compiling them on demand could be too late, because the source files may have changed by then.
     """
     first = WfSpecId(name=own.bundle.code["workflow"])
-    get = rpc_on(config.channel(name=HEARTBEAT_CHANNEL, async_channel=True), "GetWfSpecCode")
+    get = rpc_on(config.channel(name=HEARTBEAT_CHANNEL, async_channel=True), RPC.GetWfSpecCode)
     try:
         code = await get(first, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
         stored = Bundle.from_bytes(code.bundle)
@@ -83,12 +84,12 @@ async def _report_difference(
     channel = config.channel(name=HEARTBEAT_CHANNEL, async_channel=True)
     timeout = settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
     try:
-        code = await rpc_on(channel, "GetWfSpecCode")(id, timeout=timeout)
+        code = await rpc_on(channel, RPC.GetWfSpecCode)(id, timeout=timeout)
         stored = Bundle.from_bytes(code.bundle)
         if names := irreplaceable_globals(stored, own):
             _log.error("Workflow %s: this worker begins no run, because %s", id.name, describe_difference(names, own))
             request.trust.difference = ", ".join(sorted(names))
-            await rpc_on(channel, "PutWorkerTrust")(request, timeout=timeout)
+            await rpc_on(channel, RPC.PutWorkerTrust)(request, timeout=timeout)
         elif await asyncio.to_thread(_has_other_code, own, stored):
             _log.warning(
                 "Workflow %s: this worker's code differs from the latest version %s.%s. %s If you have edited the "

@@ -13,6 +13,7 @@ import time
 from dataclasses import dataclass, field, replace
 
 from littlehorse._connection.admin.workflow_code_pb2 import WfSpecCode
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.durable.activation.execution import RulesUnknown
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.worker_supplied import missing_parameters
@@ -66,7 +67,7 @@ class Version:
         number = id.major_version, id.revision
         if number not in self._earlier_rules:
             try:
-                stored = _readable(call.rpc("GetWfSpecCode", id))
+                stored = _readable(call.rpc(RPC.GetWfSpecCode, id))
             except CannotExecute as error:
                 raise RulesUnknown(error) from error
             self._earlier_rules[number] = stored is not None and stored.has_earlier_rules
@@ -75,7 +76,7 @@ class Version:
     def accepts_unsigned_rows(self, call: ActivationCall) -> bool:
         """Returns whether a worker with a key may load rows that no key of its own has signed (03/E-1126, E-2453)."""
         if not (self.has_own_code or self.has_adopted_runs):  # an operator may have signed the version by now
-            code = call.rpc("GetWfSpecCode", call.task.source.wf_spec_id)
+            code = call.rpc(RPC.GetWfSpecCode, call.task.source.wf_spec_id)
             self.has_adopted_runs = self.trust.has_signed(self.header, code, runs=True)
         return self.has_own_code or self.has_adopted_runs
 
@@ -113,7 +114,7 @@ class Versions:
         trust = Trust(tenant, workflow, keys)
         number = f"version {id.major_version}.{id.revision} of {workflow}"
         digests = digests_in(header)
-        code = None if digests == digests_in(self.own_header) else call.rpc("GetWfSpecCode", id)
+        code = None if digests == digests_in(self.own_header) else call.rpc(RPC.GetWfSpecCode, id)
         variant = self._own.variant_of(_readable(code), digests[0])
         own = variant.bundle
         if digests == digests_in(own.header):

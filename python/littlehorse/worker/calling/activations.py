@@ -18,10 +18,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 import grpc
-from google.protobuf.message import Message
 
 import littlehorse.worker.settings as settings
 from littlehorse._connection.admin.worker_views_pb2 import DeliveredTask, TaskPreview
+from littlehorse._connection.rpc import Rpc
 from littlehorse._connection.trace_context import continue_trace, task_headers
 from littlehorse.config import LHConfig
 from littlehorse.logs import Log, current_task
@@ -67,15 +67,19 @@ def run_to_end[T](stages: Stages[T]) -> T:
         return result
 
 
-async def call_admin(
-    config: LHConfig, servers: Callable[[], Sequence[str]], task: ScheduledTask, name: str, request: Message
-) -> Any:
+async def call_admin[Request, Response](
+    config: LHConfig,
+    servers: Callable[[], Sequence[str]],
+    task: ScheduledTask,
+    name: Rpc[Request, Response],
+    request: Request,
+) -> Response:
     """Calls an administrative RPC for a task, on any of the servers. It must be safe to repeat. Raises CallFailed."""
     from littlehorse._connection.admin.client import rpc_on  # most workers need no administrative messages
 
-    def call(server: str) -> Awaitable[Any]:
+    def call(server: str) -> Awaitable[Response]:
         method = rpc_on(config.channel(server, name=task.task_def_id.name, async_channel=True), name)
-        return method(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)  # type: ignore[no-any-return]
+        return method(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
 
     try:
         return await first_response([partial(call, server) for server in servers()], settings.FAILOVER_SECONDS)
@@ -209,7 +213,7 @@ class ActivationCall:
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)
 
-    def rpc(self, name: str, request: Message) -> Any:
+    def rpc[Request, Response](self, name: Rpc[Request, Response], request: Request) -> Response:
         """Calls an administrative RPC that is safe to repeat, and blocks the activation's thread. Raises CallFailed."""
         call = call_admin(self.host.config, self.host.servers, self.task, name, request)
         try:

@@ -7,6 +7,7 @@ import json
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.worker.calling.activations import CallFailed, CannotExecute
 
@@ -40,7 +41,7 @@ async def require_deployed_function(
 ) -> None:
     """Raises CannotExecute if a function with other schemas has been deployed, which may know the member."""
     try:
-        stored = await call_admin(task, "GetTaskDefSchema", task.task_def_id)
+        stored = await call_admin(task, RPC.GetTaskDefSchema, task.task_def_id)
     except CallFailed:  # the input then fails its task, which can be rescued
         return
     deployed_id = json.loads(stored.json or "{}").get("id", own_id)

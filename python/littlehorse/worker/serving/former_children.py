@@ -17,6 +17,7 @@ from google.protobuf.message import Message
 import littlehorse.worker.settings as settings
 from littlehorse._connection.admin.admin_pb2 import ListChildWorkflowsRequest, ListChildWorkflowsResponse
 from littlehorse._connection.admin.client import rpc_on
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import step_queue
 from littlehorse.config import LHConfig
 from littlehorse.logs import Log
@@ -69,7 +70,7 @@ class FormerChildren:
         """
         channel = self._config.channel(name=HEARTBEAT_CHANNEL, async_channel=True)
         request = ListChildWorkflowsRequest(workflows=self._workflows)
-        listed = await self._find(rpc_on(channel, "ListChildWorkflows"), request) or ListChildWorkflowsResponse()
+        listed = await self._find(rpc_on(channel, RPC.ListChildWorkflows), request) or ListChildWorkflowsResponse()
         self._resumable = set(listed.resumable)
 
         def children_of(workflow: str) -> set[str]:

@@ -40,6 +40,7 @@ from littlehorse._connection.admin.task_claims_pb2 import (
     SettleClaimsResponse,
     TaskClaim,
 )
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.config import LHConfig
 from littlehorse.logs import Log
 from littlehorse.worker.attempt import RunningAttempt
@@ -267,7 +268,7 @@ class Claims:
 
     async def _call(self, request: SettleClaimsRequest) -> SettleClaimsResponse:
         def call(server: str) -> Awaitable[SettleClaimsResponse]:
-            rpc = rpc_on(self._config.channel(server, HEARTBEAT_CHANNEL, async_channel=True), "SettleClaims")
+            rpc = rpc_on(self._config.channel(server, HEARTBEAT_CHANNEL, async_channel=True), RPC.SettleClaims)
             response: Awaitable[SettleClaimsResponse] = rpc(request, timeout=CALL_SECONDS)
             return response
 

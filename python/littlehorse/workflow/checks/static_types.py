@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import LHPath, VariableAssignment, VariableMutationType
 from littlehorse.model.service_pb2 import GetLatestWfSpecRequest, PutWfSpecRequest
@@ -66,12 +67,15 @@ class StaticTypes:
     def inputs(self, node: Node) -> list[tuple[VariableAssignment, TypeDefinition]]:
         """Returns the values that a node passes to a task, a thread or a child run, with the types that these take."""
         if node.task.HasField("task_def_id") and node.task.variables:
-            task_def = self.get("GetTaskDef", node.task.task_def_id)
+            task_def = self.get(RPC.GetTaskDef, node.task.task_def_id)
             declared = [] if task_def is None else [it.type_def for it in task_def.input_vars]
             return list(zip(node.task.variables, declared, strict=False))
         if node.run_child_wf.wf_spec_name:
-            child = self.get("GetLatestWfSpec", GetLatestWfSpecRequest(name=node.run_child_wf.wf_spec_name))
-            given, thread = node.run_child_wf.inputs, child and child.thread_specs[child.entrypoint_thread_name]
+            child = self.get(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=node.run_child_wf.wf_spec_name))
+            given, thread = (
+                node.run_child_wf.inputs,
+                child.thread_specs[child.entrypoint_thread_name] if child else None,
+            )
         else:
             start = node.start_thread if node.HasField("start_thread") else node.start_multiple_threads
             given, thread = start.variables, self.spec.thread_specs.get(start.thread_spec_name)
@@ -98,11 +102,11 @@ class StaticTypes:
 
     def _of_output(self, node: Node) -> TypeDefinition | None:
         if node.task.HasField("task_def_id"):
-            task_def = self.get("GetTaskDef", node.task.task_def_id)
-            returned = task_def and task_def.return_type
+            task_def = self.get(RPC.GetTaskDef, node.task.task_def_id)
+            returned = task_def.return_type if task_def else None
         elif node.HasField("external_event"):
-            event_def = self.get("GetExternalEventDef", node.external_event.external_event_def_id)
-            returned = event_def and event_def.type_information
+            event_def = self.get(RPC.GetExternalEventDef, node.external_event.external_event_def_id)
+            returned = event_def.type_information if event_def else None
         elif node.HasField("wait_for_child_wf"):
             start = self.thread.nodes.get(node.wait_for_child_wf.child_wf_run_source_node, Node()).run_child_wf
             return self._of_result(start.wf_spec_name) if start.wf_spec_name else None
@@ -112,7 +116,7 @@ class StaticTypes:
 
     def _of_result(self, name: str) -> TypeDefinition | None:
         """Returns the type of a child workflow's result, unless that comes from a further child."""
-        child = self.get("GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
+        child = self.get(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name))
         if child is None:
             return None
         thread = child.thread_specs[child.entrypoint_thread_name]
@@ -126,9 +130,9 @@ class StaticTypes:
             if whole is None:
                 break
             if whole.HasField("struct_def_id"):
-                struct_def = self.get("GetStructDef", whole.struct_def_id)
-                field = struct_def and struct_def.struct_def.fields.get(selector.key)
-                whole = field and field.field_type
+                struct_def = self.get(RPC.GetStructDef, whole.struct_def_id)
+                field = struct_def.struct_def.fields.get(selector.key) if struct_def else None
+                whole = field.field_type if field else None
             elif whole.HasField("inline_array_def"):
                 whole = whole.inline_array_def.array_type
             else:

@@ -6,20 +6,30 @@ notes of a user task. The search goes backwards from these places, so a workflow
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from google.protobuf.message import Message
 
+from littlehorse._connection.rpc import Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.model.common_wfspec_pb2 import VariableAssignment
 from littlehorse.model.service_pb2 import GetLatestWfSpecRequest
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.model.wf_spec_pb2 import Node, WfSpec
 from littlehorse.workflow.references import reads_copied_by
 
+
 # Calls an RPC that gets a definition; None if it is not available.
-GetDefinition = Callable[[str, Message], Any]
+class GetDefinition(Protocol):
+    """A function that reads a definition. It returns None if that fails."""
+
+    def __call__[Request: Message, Response](
+        self, rpc: Rpc[Request, Response], request: Request, /
+    ) -> Response | None: ...
+
+
 # Depth up to which child workflows are examined: they may start each other.
 _CHILDREN_DEPTH_MAX = 4
 
@@ -74,7 +84,7 @@ class _Flow:
         if not start.wf_spec_name or self.depth == _CHILDREN_DEPTH_MAX:
             return None
         major = start.major_version if start.major_version >= 0 else None
-        wf_spec = self.get("GetLatestWfSpec", GetLatestWfSpecRequest(name=start.wf_spec_name, major_version=major))
+        wf_spec = self.get(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=start.wf_spec_name, major_version=major))
         return None if wf_spec is None else _Flow(wf_spec, self.get, _Parent(self, thread, node), self.depth + 1)
 
     def _origins(self, thread: str, source: Message, seen: set[object]) -> Iterator[str]:
@@ -118,7 +128,7 @@ class _Flow:
         nodes = self.wf_spec.thread_specs[thread].nodes
         node = nodes.get(read.node_output.node_name, Node())
         if node.task.HasField("task_def_id"):
-            task_def = self.get("GetTaskDef", node.task.task_def_id)
+            task_def = self.get(RPC.GetTaskDef, node.task.task_def_id)
             if task_def is not None and self._is_masked(task_def.return_type.return_type, _fields_of(read)):
                 yield f"result of task {node.task.task_def_id.name}"
         elif node.HasField("external_event"):
@@ -133,7 +143,7 @@ class _Flow:
                         yield from child._origins(entrypoint, step.exit.return_content, seen)
 
     def _of_event(self, id: Any, read: VariableAssignment) -> Iterator[str]:
-        event_def = self.get("GetExternalEventDef", id)
+        event_def = self.get(RPC.GetExternalEventDef, id)
         if event_def is not None and self._is_masked(event_def.type_information.return_type, _fields_of(read)):
             yield f"event {id.name}"
 
@@ -147,7 +157,7 @@ class _Flow:
             return self._is_masked(type_def.inline_map_def.value_type, ())
         schema = type_def.inline_struct_def
         if type_def.HasField("struct_def_id"):
-            struct_def = self.get("GetStructDef", type_def.struct_def_id)
+            struct_def = self.get(RPC.GetStructDef, type_def.struct_def_id)
             schema = schema if struct_def is None else struct_def.struct_def
         selected = (field for name, field in schema.fields.items() if not fields or name == fields[0])
         return any(self._is_masked(field.field_type, fields[1:]) for field in selected)

@@ -19,6 +19,7 @@ from littlehorse._cli.owners import callers_by_definition, owners_with
 from littlehorse._connection.admin.definition_owners_pb2 import CloseApplicationRequest, Ownership
 from littlehorse._connection.admin.owners import APPLICATION_PREFIX, OwnedKind, stray_advice
 from littlehorse._connection.reads import PERMISSION_DENIED, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.durable.applications import require_valid_name
 from littlehorse.model import Principal, PrincipalId, PutPrincipalRequest, ServerACL, TaskDefId
 
@@ -94,7 +95,7 @@ def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
 def _stray_workers(connection: Connection, application: str) -> list[str]:
     """Returns the workers that have recently served an application without its key, if the caller may see workers."""
     with ignoring(PERMISSION_DENIED):
-        group = find(connection, "GetTaskWorkerGroup", TaskDefId(name=APPLICATION_PREFIX + application))
+        group = find(connection, RPC.GetTaskWorkerGroup, TaskDefId(name=APPLICATION_PREFIX + application))
         return sorted(group.task_workers) if group else []
     return []
 
@@ -102,7 +103,7 @@ def _stray_workers(connection: Connection, application: str) -> list[str]:
 def close(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls CloseApplication, and names the workers that this excludes (08/E-5410)."""
     name = arguments.application
-    closed = connection.call_admin("CloseApplication", CloseApplicationRequest(name=name))
+    closed = connection.call_admin(RPC.CloseApplication, CloseApplicationRequest(name=name))
     lines = [f"{name} is closed: deployments and workers need its key or a grant."]
     if strays := _stray_workers(connection, name):
         lines.append(f"These workers get no more tasks: {', '.join(strays)}")
@@ -111,7 +112,9 @@ def close(connection: Connection, arguments: argparse.Namespace) -> CommandResul
 
 def reopen(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls CloseApplication to open an application."""
-    opened = connection.call_admin("CloseApplication", CloseApplicationRequest(name=arguments.application, opens=True))
+    opened = connection.call_admin(
+        RPC.CloseApplication, CloseApplicationRequest(name=arguments.application, opens=True)
+    )
     return CommandResult(opened, [Sentences([f"{opened.name} is open to programs without its key."])])
 
 
@@ -120,7 +123,7 @@ def transfer(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     if not arguments.to_none:
         _require_name(arguments.to)
     request = Ownership(kind=arguments.kind, name=arguments.name, application=arguments.to)
-    former: Ownership = connection.call_admin("TransferDefinition", request)
+    former: Ownership = connection.call_admin(RPC.TransferDefinition, request)
     new, old = (owned.application or "no application" for owned in (request, former))
     return CommandResult(request, [], f"The {request.kind} {request.name} now belongs to {new}, instead of {old}.")
 
@@ -150,7 +153,7 @@ def _add_acl(connection: Connection, id: str, acl: ServerACL, tenant: str, *, is
 
     A new principal of a person would replace the rights that the person has from groups, so it is made additive.
     """
-    existing: Principal | None = find(connection, "GetPrincipal", PrincipalId(id=id))
+    existing: Principal | None = find(connection, RPC.GetPrincipal, PrincipalId(id=id))
     before = existing or Principal()
     if before.global_acls.acls and tenant not in before.per_tenant_acls:
         raise CliError(
@@ -164,5 +167,5 @@ def _add_acl(connection: Connection, id: str, acl: ServerACL, tenant: str, *, is
         request.per_tenant_acls[tenant].acls.append(acl)
     if is_person and existing is None:
         request.per_tenant_acls[tenant].acls.append(additive_acl())
-    stored: Principal = connection.call("PutPrincipal", request)
+    stored: Principal = connection.call(RPC.PutPrincipal, request)
     return stored

@@ -15,6 +15,7 @@ from littlehorse._cli.input.values import id_number, id_parts
 from littlehorse._cli.waiting_work import work_that_needs
 from littlehorse._connection.admin.client import request_class
 from littlehorse._connection.reads import if_permitted
+from littlehorse._connection.rpc import AnyRpc, Rpc
 from littlehorse._runs.display.spelling import word
 from littlehorse.model import (
     ExternalEventDefId,
@@ -80,7 +81,7 @@ def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     kind = KINDS[arguments.kind]
     parts = id_parts(arguments.id, kind.id_format)
     remark = _check_task_def(connection, parts[0]) if arguments.kind == "task-def" and not arguments.force else ""
-    rpc = f"Delete{kind.name}"
+    rpc: AnyRpc = Rpc(f"Delete{kind.name}")
     reply = connection.call(rpc, request_class(rpc)(id=kind.to_id(*parts)))
     return CommandResult(reply, [], f"Deleted {word(kind.noun, kind.name)} {'/'.join(parts)}{remark}")
 

@@ -40,6 +40,7 @@ from littlehorse._cli.lookup import find
 from littlehorse._cli.parser import add_override
 from littlehorse._cli.user_code import output_to_stderr, with_user_location
 from littlehorse._connection.reads import Call
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.display.spelling import is_current, spelled, word
 from littlehorse.model import (
     GetLatestWfSpecRequest,
@@ -185,7 +186,7 @@ def _deploy_json(connection: Connection, path: str) -> CommandResult:
             request = json_format.ParseDict(content, PutWfSpecRequest())
     except json_format.ParseError as error:
         raise CliError(f"{json_file.title(path)} is not a WfSpec: {str(error).splitlines()[0]}") from error
-    spec = connection.call("PutWfSpec", request)
+    spec = connection.call(RPC.PutWfSpec, request)
     return CommandResult(
         WfSpecIdList(results=[spec.id]), [Table(_HEADINGS, [_row(spec)])], _next_step(connection, spec)
     )
@@ -268,7 +269,7 @@ def _register(
 
     def report(name: str, call: Call = connection.call) -> WfSpec:
         """Adds a registered workflow to the output, and returns it."""
-        spec: WfSpec = call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
+        spec: WfSpec = call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name))
         registered.results.append(spec.id)
         table.rows.append(_row(spec))
         return spec
@@ -286,7 +287,7 @@ def _register(
     ]
     limits = decorated.limits.by_name.items() if plan.is_current else ()
     stored = StoredDefinitions(connection.call)
-    stored.read_ahead("GetLatestWfSpec", (workflow.name for workflow in decorated.workflows))
+    stored.read_ahead(RPC.GetLatestWfSpec, (workflow.name for workflow in decorated.workflows))
     specs = [report(workflow.name, stored) for workflow in decorated.workflows][::-1]  # parents first
     table.rows += [["limit", name, ""] for name, limit in limits if not limit.is_variable]
     table.rows += [["schedule", key, ""] for key in decorated.schedules.keys if plan.is_current]
@@ -297,7 +298,7 @@ def _register(
                 with with_user_location(f"The function of task {name}", module.__file__):
                     redefinition.register_task(name, partial(create_task_def, function, name, config))
                 table.rows.append([word("task", "task-def"), name, ""])
-            elif find(connection, "GetTaskDef", TaskDefId(name=name)) is None:
+            elif find(connection, RPC.GetTaskDef, TaskDefId(name=name)) is None:
                 raise CliError(
                     f"Workflow {request.name} uses task {name!r}, which is neither registered nor defined in "
                     f"{source}: add a function {name.replace('-', '_')}."

@@ -13,6 +13,7 @@ import grpc
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.lookup import find
 from littlehorse._connection.reads import all_results
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse.model import (
     DeleteTaskDefRequest,
@@ -42,7 +43,7 @@ class Redefinition:
         except TaskDefDiffers:
             if not self._is_allowed:
                 raise
-            self._connection.call("DeleteTaskDef", DeleteTaskDefRequest(id=TaskDefId(name=name)))
+            self._connection.call(RPC.DeleteTaskDef, DeleteTaskDefRequest(id=TaskDefId(name=name)))
             register()
 
     def register_workflow(self, name: str, register: Callable[[], None]) -> None:
@@ -53,14 +54,14 @@ class Redefinition:
             if not self._is_allowed or refusal_reason(error).code != "FROZEN_VARIABLE":
                 raise
             _log.warning("Workflow %s: its earlier versions were deleted, because a variable has a new type", name)
-            for id in all_results(self._connection.call, "SearchWfSpec", SearchWfSpecRequest(name=name)):
-                self._connection.call("DeleteWfSpec", DeleteWfSpecRequest(id=id))
+            for id in all_results(self._connection.call, RPC.SearchWfSpec, SearchWfSpecRequest(name=name)):
+                self._connection.call(RPC.DeleteWfSpec, DeleteWfSpecRequest(id=id))
             register()
 
     def drop_retyped_events(self, emitted: Iterable[PutWorkflowEventDefRequest]) -> None:
         """Deletes the definitions of the emitted events that now have another type."""
         for request in emitted if self._is_allowed else ():
             id = WorkflowEventDefId(name=request.name)
-            stored = find(self._connection, "GetWorkflowEventDef", id)
+            stored = find(self._connection, RPC.GetWorkflowEventDef, id)
             if stored is not None and stored.content_type != request.content_type:
-                self._connection.call("DeleteWorkflowEventDef", DeleteWorkflowEventDefRequest(id=id))
+                self._connection.call(RPC.DeleteWorkflowEventDef, DeleteWorkflowEventDefRequest(id=id))

@@ -23,6 +23,7 @@ from littlehorse._connection.admin.owners import Owners, latest_calls
 from littlehorse._connection.admin.workflow_code_pb2 import SignWfSpecCodeRequest, WfSpecCode
 from littlehorse._connection.client_settings import CODE_KEY
 from littlehorse._connection.reads import PERMISSION_DENIED, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import activation_header, is_resumable
 from littlehorse._runs.display.terminal import visible
 from littlehorse._runs.versions import Version, VersionsInUse
@@ -110,7 +111,7 @@ def _versions_in_use(connection: Connection, workflow: str) -> list[Version]:
     """Returns the versions with runs or schedules, and the latest ones of their workflows."""
     versions = VersionsInUse(connection.call, [workflow]).versions
     for name in sorted({workflow, *(version.workflow for version in versions)} - {""}):
-        latest = find(connection, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
+        latest = find(connection, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name))
         if latest is None and not versions:
             raise CliError(f"There is no workflow {name}. To see what exists: lh workflows list")
         if latest is not None and all(version.spec.id != latest.id for version in versions):
@@ -126,7 +127,7 @@ def _called_versions(connection: Connection, owners: Owners) -> list[Version]:
         if any(owners.of("workflow", child) for child in caller.children)
     ]
     with ignoring(PERMISSION_DENIED):  # rights for single workflows do not show their callers
-        callers = filter(None, (find(connection, "GetWfSpec", id) for id in ids))
+        callers = filter(None, (find(connection, RPC.GetWfSpec, id) for id in ids))
         versions = VersionsInUse(connection.call, [], callers=callers).versions
         return [version for version in versions if version.parents and owners.of("workflow", version.workflow)]
     return []
@@ -157,7 +158,7 @@ def _without_other_teams(connection: Connection, owners: Owners, versions: list[
     for version in versions:
         if (owner := owners.of("workflow", version.workflow)) not in readable:
             with ignoring(PERMISSION_DENIED):
-                find(connection, "GetWfSpecCode", version.spec.id)
+                find(connection, RPC.GetWfSpecCode, version.spec.id)
                 readable.add(owner)
     if not readable:
         return versions  # a caller without any right must get the server's refusal
@@ -173,7 +174,7 @@ def _unsigned_versions(connection: Connection, config: LHConfig, versions: list[
     from littlehorse.durable.serving.trust import Trust
 
     for version in versions:
-        code = find(connection, "GetWfSpecCode", version.spec.id) if is_resumable(version.spec) else None
+        code = find(connection, RPC.GetWfSpecCode, version.spec.id) if is_resumable(version.spec) else None
         if code is None:
             continue
         trust = Trust.of(config, version.workflow)
@@ -209,4 +210,4 @@ def _sign(connection: Connection, unsigned: _Unsigned) -> None:
     header = activation_header(unsigned.version.spec)
     for signature in (unsigned.trust.adopt_runs(header), unsigned.trust.sign_code(header)):
         request = SignWfSpecCodeRequest(wf_spec_id=unsigned.version.spec.id, signature=signature)
-        connection.call_admin("SignWfSpecCode", request)
+        connection.call_admin(RPC.SignWfSpecCode, request)

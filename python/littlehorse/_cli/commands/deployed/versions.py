@@ -16,6 +16,7 @@ from littlehorse._cli.errors import CliError
 from littlehorse._connection.admin.admin_pb2 import ChangeRepairRequest, CreateRepairRequest, GetRepairRequest, Repair
 from littlehorse._connection.admin.repair_outcome import count_left_behind, is_signed_refusal
 from littlehorse._connection.reads import all_results, if_permitted
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._operations import repairs
 from littlehorse._runs.fallback.names import queue_title
@@ -42,7 +43,7 @@ def versions(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     in_use = if_permitted(partial(VersionsInUse, connection.call), None) or VersionsInUse(connection.call, [name])
     found = {it.spec.id.SerializeToString(): it for it in in_use.versions if name in ("", it.workflow)}
     search = SearchWfSpecRequest(name=name)
-    ids = all_results(connection.call, "SearchWfSpec", search) if name else [each.spec.id for each in found.values()]
+    ids = all_results(connection.call, RPC.SearchWfSpec, search) if name else [each.spec.id for each in found.values()]
     if name and not ids:
         raise CliError(f"There is no workflow {name}. To see what exists: lh workflows list")
     workers, rows = cache(partial(workers_of, connection.call)), list[dict[str, Any]]()
@@ -87,7 +88,7 @@ def migrate_all(
     table, rows = Table(["WORKFLOW", "FROM", "TO", "MOVED", "STAYED"], complete=["STAYED"]), []
     started: list[_Migration] = []
     for old in VersionsInUse(connection.call, workflows).versions:
-        new = Version(connection.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=old.workflow)))
+        new = Version(connection.call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=old.workflow)))
         if (old.open_runs or old.failed_runs) and old.spec.id != new.spec.id:
             started.append(_Migration(old, new, _start(connection, old.spec, new.spec, override_signatures)))
     for old, new, outcome in started:
@@ -154,5 +155,5 @@ def _finished(connection: Connection, repair: Repair) -> Repair:
         if repair.state == "tried":
             repairs.change(connection.call_admin, ChangeRepairRequest(id=repair.id, state="works"))
         time.sleep(_POLL_SECONDS)
-        repair = connection.call_admin("GetRepair", GetRepairRequest(id=repair.id))
+        repair = connection.call_admin(RPC.GetRepair, GetRepairRequest(id=repair.id))
     return repair

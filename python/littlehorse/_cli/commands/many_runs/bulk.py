@@ -12,6 +12,7 @@ from littlehorse._cli.commands.many_runs.repair import ENDED
 from littlehorse._cli.display.output import CommandResult, FieldList, Table
 from littlehorse._cli.lookup import find
 from littlehorse._connection.reads import all_results
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.display.spelling import is_current, newest_first, status_word, word
 from littlehorse._runs.display.statuses import run_status, status_words
 from littlehorse._values.readers.durations import second_text
@@ -68,29 +69,31 @@ def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         earliest_start=arguments.earliest or Timestamp(),
         latest_start=arguments.latest,
     )
-    job: BulkJob = connection.call("CreateBulkJob", CreateBulkJobRequest(id=arguments.id, bulk_delete_wf_run=deletion))
+    job: BulkJob = connection.call(
+        RPC.CreateBulkJob, CreateBulkJobRequest(id=arguments.id, bulk_delete_wf_run=deletion)
+    )
     while arguments.wait and job.status == BULK_JOB_RUNNING:
         time.sleep(POLL_SECONDS)
-        job = connection.call("GetBulkJob", GetBulkJobRequest(id=job.id))
+        job = connection.call(RPC.GetBulkJob, GetBulkJobRequest(id=job.id))
     result = _result(job)
     # The WfRuns of a deleted WfSpec remain, so this is no error. But the name may be misspelt.
     latest_version = GetLatestWfSpecRequest(name=arguments.wf_spec)
-    if arguments.output != "json" and find(connection, "GetLatestWfSpec", latest_version) is None:
+    if arguments.output != "json" and find(connection, RPC.GetLatestWfSpec, latest_version) is None:
         result.note = f"There is no workflow {arguments.wf_spec} now. {result.note}".strip()
     return result
 
 
 def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetBulkJob."""
-    return _result(connection.call("GetBulkJob", GetBulkJobRequest(id=BulkJobId(id=arguments.id))))
+    return _result(connection.call(RPC.GetBulkJob, GetBulkJobRequest(id=BulkJobId(id=arguments.id))))
 
 
 def list_all(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls SearchBulkJob, and GetBulkJob for each job."""
-    found = BulkJobIdList(results=all_results(connection.call, "SearchBulkJob", SearchBulkJobRequest()))
+    found = BulkJobIdList(results=all_results(connection.call, RPC.SearchBulkJob, SearchBulkJobRequest()))
     table = Table(["JOB", "STATUS", "WF SPEC", word("DELETES", "OF"), "CREATED"])
     ids = found.results if is_current() or arguments.output != "json" else []
-    fetched: list[BulkJob] = [connection.call("GetBulkJob", GetBulkJobRequest(id=id)) for id in ids]
+    fetched: list[BulkJob] = [connection.call(RPC.GetBulkJob, GetBulkJobRequest(id=id)) for id in ids]
     jobs = newest_first(fetched, lambda job: job.created_at.ToNanoseconds())
     for job in jobs:
         deletion = job.bulk_delete_wf_run
@@ -101,7 +104,7 @@ def list_all(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 
 def forget(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls DeleteBulkJob."""
-    reply = connection.call("DeleteBulkJob", DeleteBulkJobRequest(id=BulkJobId(id=arguments.id)))
+    reply = connection.call(RPC.DeleteBulkJob, DeleteBulkJobRequest(id=BulkJobId(id=arguments.id)))
     return CommandResult(reply, [], f"Removed job {arguments.id} from the list. The runs that it deleted stay deleted.")
 
 

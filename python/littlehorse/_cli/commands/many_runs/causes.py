@@ -11,6 +11,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     Repair,
 )
 from littlehorse._connection.reads import ABSENT_CODES, if_permitted, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._operations.rescue.execution import preview_rescue
 from littlehorse._operations.rescue.requests import replayed_runs, rescue_plan
@@ -30,7 +31,7 @@ def present_causes(connection: Connection, repair: CreateRepairRequest) -> list[
         return []
     request = CountWfRunsRequest(wf_spec=repair.wf_spec, all_days=True, by_cause=True)
     status = repair.search.status if repair.search.HasField("status") else ERROR
-    reply = if_permitted(lambda: connection.call_admin("CountWfRuns", request), otherwise=CountWfRunsResponse())
+    reply = if_permitted(lambda: connection.call_admin(RPC.CountWfRuns, request), otherwise=CountWfRunsResponse())
     causes = sorted((it for it in reply.failures if it.status == status and it.cause), key=lambda it: -it.runs)
     lines = [
         f"{it.runs:>7} {'run ' if it.runs == 1 else 'runs'}  {it.cause_id}  {it.step}: {it.last_message}"
@@ -45,7 +46,7 @@ def present_causes(connection: Connection, repair: CreateRepairRequest) -> list[
 def other_rescues(connection: Connection, repair: CreateRepairRequest) -> list[str]:
     """Returns lines about what `--migrate` and `--force` would add to a rescue that lacks them."""
     newest = GetLatestWfSpecRequest(name=repair.wf_spec)
-    spec = if_permitted(lambda: find(connection, "GetLatestWfSpec", newest), otherwise=WfSpec())
+    spec = if_permitted(lambda: find(connection, RPC.GetLatestWfSpec, newest), otherwise=WfSpec())
     if spec is None:  # the search would be refused
         return []
     request = CountWfRunsRequest(wf_spec=repair.wf_spec, all_days=True, by_cause=not repair.force)
@@ -88,7 +89,7 @@ def replay_of_trial(connection: Connection, repair: Repair) -> list[str]:
 def versions_of_reruns(connection: Connection, repair: CreateRepairRequest) -> list[str]:
     """Returns a line about the earlier versions that the reruns of a repair may execute, if there are any."""
     newest = GetLatestWfSpecRequest(name=repair.wf_spec)
-    spec = if_permitted(lambda: find(connection, "GetLatestWfSpec", newest), otherwise=None)
+    spec = if_permitted(lambda: find(connection, RPC.GetLatestWfSpec, newest), otherwise=None)
     if spec is None:
         return []
     status = LHStatus.Name(repair.search.status)
@@ -106,5 +107,5 @@ def versions_of_reruns(connection: Connection, repair: CreateRepairRequest) -> l
 
 def _present_counts(connection: Connection, request: CountWfRunsRequest) -> CountWfRunsResponse:
     search = SearchWfRunRequest(wf_spec_name=request.wf_spec, limit=1)
-    if_permitted(lambda: connection.call("SearchWfRun", search), otherwise=None)  # flushes, so counts are current
-    return if_permitted(lambda: connection.call_admin("CountWfRuns", request), otherwise=CountWfRunsResponse())
+    if_permitted(lambda: connection.call(RPC.SearchWfRun, search), otherwise=None)  # flushes, so counts are current
+    return if_permitted(lambda: connection.call_admin(RPC.CountWfRuns, request), otherwise=CountWfRunsResponse())

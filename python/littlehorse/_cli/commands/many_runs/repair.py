@@ -43,6 +43,7 @@ from littlehorse._connection.admin.admin_pb2 import (
 )
 from littlehorse._connection.admin.repair_outcome import count_left_behind, is_incomplete
 from littlehorse._connection.reads import if_permitted
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import repairs
 from littlehorse._operations.migrate.stored_plans import put_plans_of_failed_runs
 from littlehorse._runs.display.spelling import status_word, word
@@ -219,7 +220,7 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
 def _has_waiting_runs(connection: Connection, wf_spec: str) -> bool:
     search = SearchWfRunRequest(wf_spec_name=wf_spec, status=STARTING, limit=1)
-    return bool(if_permitted(lambda: connection.call("SearchWfRun", search).results, otherwise=[]))
+    return if_permitted(lambda: bool(connection.call(RPC.SearchWfRun, search).results), otherwise=False)
 
 
 def create_and_try(connection: Connection, request: CreateRepairRequest) -> CommandResult:
@@ -238,7 +239,7 @@ def _is_known(connection: Connection, wf_spec: str) -> bool:
     Runs remain after their WfSpec is deleted, so a correct name may match none.
     """
     search = SearchWfSpecRequest(name=wf_spec, limit=1)
-    return bool(if_permitted(lambda: connection.call("SearchWfSpec", search).results, otherwise=[wf_spec]))
+    return if_permitted(lambda: bool(connection.call(RPC.SearchWfSpec, search).results), otherwise=True)
 
 
 def change_repair(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -248,7 +249,7 @@ def change_repair(connection: Connection, arguments: argparse.Namespace) -> Comm
     if arguments.wait:
         while reply.state == "works":
             time.sleep(POLL_SECONDS)
-            reply = connection.call_admin("GetRepair", GetRepairRequest(id=reply.id))
+            reply = connection.call_admin(RPC.GetRepair, GetRepairRequest(id=reply.id))
         result = show(connection, arguments)
         return replace(result, exit_code=1) if reply.state == "stopped" else result
     return _after_trial(connection, reply) if arguments.state == "tries" else _result(reply)
@@ -256,12 +257,12 @@ def change_repair(connection: Connection, arguments: argparse.Namespace) -> Comm
 
 def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetRepair."""
-    return _result(connection.call_admin("GetRepair", GetRepairRequest(id=arguments.id, all_results=True)))
+    return _result(connection.call_admin(RPC.GetRepair, GetRepairRequest(id=arguments.id, all_results=True)))
 
 
 def list_all(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
     """Calls ListRepairs."""
-    reply: ListRepairsResponse = connection.call_admin("ListRepairs", ListRepairsRequest(brief=True))
+    reply: ListRepairsResponse = connection.call_admin(RPC.ListRepairs, ListRepairsRequest(brief=True))
     counts = word("SUCCEEDED", "GOOD"), word("OTHERS", "NOT")
     table = Table(["REPAIR", "STATE", word("ACTION", "DOES"), "WF SPEC", "CREATED", *counts])
     for repair in reply.repairs:
@@ -275,7 +276,7 @@ def _after_trial(connection: Connection, repair: Repair) -> CommandResult:
     deadline = time.monotonic() + TRIAL_SECONDS
     while repair.state == "tries" and time.monotonic() < deadline:
         time.sleep(POLL_SECONDS)
-        repair = connection.call_admin("GetRepair", GetRepairRequest(id=repair.id))
+        repair = connection.call_admin(RPC.GetRepair, GetRepairRequest(id=repair.id))
     result = _result(repair)
     return replace(result, note="\n".join([*replay_of_trial(connection, repair), result.note]))
 

@@ -9,6 +9,7 @@ from littlehorse._cli.errors import CliError
 from littlehorse._cli.lookup import find
 from littlehorse._connection.admin.admin_pb2 import TaskFilter
 from littlehorse._connection.reads import if_permitted
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._values.readers.durations import second_text
 from littlehorse._values.readers.timestamps import earliest, from_milliseconds, latest
 from littlehorse.model import TaskDef, TaskDefId
@@ -35,7 +36,9 @@ def of(connection: Connection, arguments: argparse.Namespace) -> TaskFilter | No
         if arguments.task_since or arguments.task_until or arguments.where:
             raise CliError("--task-since, --task-until and --where need --task NAME.", exit_code=2)
         return None
-    task_def = if_permitted(lambda: find(connection, "GetTaskDef", TaskDefId(name=arguments.task)), otherwise=TaskDef())
+    task_def = if_permitted(
+        lambda: find(connection, RPC.GetTaskDef, TaskDefId(name=arguments.task)), otherwise=TaskDef()
+    )
     if task_def is None:
         raise CliError(f"There is no task {arguments.task}. To see what exists: lh task-defs list")
     return TaskFilter(

@@ -15,6 +15,7 @@ from littlehorse._cli.input.values import find_variable, parse_annotated, parse_
 from littlehorse._cli.parser import Assignments, add_override, whole_number
 from littlehorse._connection.admin.admin_pb2 import SetVariableRequest
 from littlehorse._connection.reads import if_permitted
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import correct
 from littlehorse._operations import rerun as reruns
 from littlehorse._operations.correct.effects import describe_tasks, latest_correction, unreached
@@ -92,7 +93,7 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     except ValueError as error:
         raise CliError(str(error)) from error
     nodes = list_node_runs(connection.call, wf_run_id)
-    original = if_permitted(lambda: connection.call("GetWfRun", wf_run_id), otherwise=None)
+    original = if_permitted(lambda: connection.call(RPC.GetWfRun, wf_run_id), otherwise=None)
     status = None if original is None else original.status
     version = "" if original is None or arguments.migrate else version_of_rerun(connection.call, original.wf_spec_id)
     repeats = describe_repeats(nodes, step.thread_run_number, step.position, has_failed=status in (ERROR, EXCEPTION))
@@ -146,7 +147,7 @@ def _rerun_values(connection: Connection, id: WfRunId, thread: int, texts: list[
 
 def set_variable(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Corrects a variable, and says which tasks get the value, and how the run continues."""
-    wf_run: WfRun = connection.call("GetWfRun", parse_wf_run_id(arguments.wf_run))
+    wf_run: WfRun = connection.call(RPC.GetWfRun, parse_wf_run_id(arguments.wf_run))
     request = SetVariableRequest(wf_run_id=wf_run.id, thread_run_number=arguments.thread, name=arguments.name)
     request.is_forced = arguments.force or arguments.override_signatures
     request.value.CopyFrom(VariableValue() if arguments.null else _value(connection, wf_run, arguments))

@@ -17,6 +17,7 @@ from littlehorse._cli.input.values import parse_wf_run_id, time_text, value_text
 from littlehorse._connection.admin.admin_pb2 import InboxTask, WfRunHistory
 from littlehorse._connection.admin.scheduled_time import origin_text
 from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse._operations.correct.effects import describe_tasks
 from littlehorse._runs.calls.build import call_tree
@@ -81,12 +82,12 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         return CommandResult(_messages(data), [], data.omissions)
     fetch_checkpoints(connection.call, data)
     story = describe_run(data)
-    history = find(connection.call, "GetWfRunHistory", data.run.id, UNIMPLEMENTED) or WfRunHistory()
+    history = find(connection.call, RPC.GetWfRunHistory, data.run.id, UNIMPLEMENTED) or WfRunHistory()
     traceback = failure_traceback(connection.call, story)
     source = [*listings(story, arguments.all), *([Listing.of_error(traceback)] if traceback else [])]
     head = _head(story, data)
     if is_current() and story.program is not None:
-        wf_spec = find(connection.call, "GetWfSpec", story.wf_spec, *ABSENT_CODES) or WfSpec()
+        wf_spec = find(connection.call, RPC.GetWfSpec, story.wf_spec, *ABSENT_CODES) or WfSpec()
         head.pairs += _input_and_result(story, fetch_inputs(connection.call, story.id, wf_spec))
         steps = _calls(data, history, story, wf_spec, has_all_rows=arguments.all)
         notes: list[str] = []

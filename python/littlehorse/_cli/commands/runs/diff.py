@@ -15,6 +15,7 @@ from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.values import parse_wf_run_id
 from littlehorse._cli.lookup import find
 from littlehorse._connection.channel_clients import ChannelClients
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.display.spelling import is_current, status_word, word
 from littlehorse._runs.story.python_values import readable
 from littlehorse._text.run_ids import run_name
@@ -109,7 +110,7 @@ def _whole_value(connection: Connection, run: str, variable: dict[str, Any], sid
     """Returns the value of a variable in one run. The dashboard's data may end before the difference."""
     if variable[side] is None:
         return variable[side]
-    found = find(connection, "GetVariable", VariableId(wf_run_id=parse_wf_run_id(run), name=variable["name"]))
+    found = find(connection, RPC.GetVariable, VariableId(wf_run_id=parse_wf_run_id(run), name=variable["name"]))
     return variable[side] if found is None else to_json_value(readable(found.value), FORM_TEXT_MAX)
 
 

@@ -14,6 +14,7 @@ from littlehorse._cli.display.output import CommandResult, struct_of
 from littlehorse._cli.display.source_listing import Listing
 from littlehorse._cli.input.values import parse_wf_run_id
 from littlehorse._cli.parser import whole_number
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.calls.log import LogEntry, run_log
 from littlehorse._runs.calls.reader import RunReader
 from littlehorse._runs.display.call_tree import log_line
@@ -35,7 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def logs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Prints the log. The entries of an attempt appear when the attempt ends."""
-    run: WfRun = connection.call("GetWfRun", parse_wf_run_id(arguments.wf_run))
+    run: WfRun = connection.call(RPC.GetWfRun, parse_wf_run_id(arguments.wf_run))
     reader = RunReader(run)
     reader.advance(connection.call, run)
     entries = run_log(reader.records)
@@ -57,7 +58,7 @@ def _follow(connection: Connection, reader: RunReader, known: list[LogEntry], fo
     delay = _POLL_SECONDS_MIN
     while not reader.records.run.HasField("end_time"):
         time.sleep(delay)
-        run: WfRun = connection.call("GetWfRun", reader.records.run.id)
+        run: WfRun = connection.call(RPC.GetWfRun, reader.records.run.id)
         reader.advance(connection.call, run)
         present = Counter(run_log(reader.records))
         new = list((present - seen).elements())

@@ -18,6 +18,7 @@ from littlehorse._cli.parser import whole_number
 from littlehorse._connection.admin.admin_pb2 import ListFailedHandlersRequest, ListFailedHandlersResponse
 from littlehorse._connection.admin.owners import APPLICATION_PREFIX
 from littlehorse._connection.admin.run_query_pb2 import RunQuery
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.search.query import EARLIER_SERVER, extension_of, is_misunderstood, with_query
 from littlehorse._runs.titles import with_title
 from littlehorse._text.run_ids import run_name
@@ -63,7 +64,7 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     # is made first and its result is ignored.
     flush = SearchWfRunRequest(wf_spec_name="" if arguments.application else search.wf_spec_name, limit=1)
     try:
-        connection.call("SearchWfRun", flush)
+        connection.call(RPC.SearchWfRun, flush)
     except grpc.RpcError as refusal:
         needs_list = not arguments.application or arguments.title or arguments.oldest_first
         if refusal.code() is not grpc.StatusCode.PERMISSION_DENIED or needs_list:
@@ -118,7 +119,7 @@ def _search(connection: Connection, arguments: argparse.Namespace) -> SearchWfRu
 
 
 def _search_page(connection: Connection, search: SearchWfRunRequest) -> WfRunIdList:
-    page: WfRunIdList = connection.call("SearchWfRun", search)
+    page: WfRunIdList = connection.call(RPC.SearchWfRun, search)
     if is_misunderstood(search, page):
         raise CliError(EARLIER_SERVER)
     return page
@@ -161,7 +162,7 @@ def _failed_handlers(
     """Calls ListFailedHandlers, and lists the open runs whose handlers wait."""
     if arguments.title or arguments.before or search != SearchWfRunRequest(wf_spec_name=search.wf_spec_name):
         raise CliError("--failed-handlers takes no other filter than WORKFLOW.", exit_code=2)
-    found: ListFailedHandlersResponse = connection.call_admin("ListFailedHandlers", ListFailedHandlersRequest())
+    found: ListFailedHandlersResponse = connection.call_admin(RPC.ListFailedHandlers, ListFailedHandlersRequest())
     waiting = [
         handler for handler in found.handlers if handler.is_held and search.wf_spec_name in ("", handler.wf_spec)
     ]

@@ -28,6 +28,7 @@ from littlehorse._cli.input.start_options import add_key_arguments, read_options
 from littlehorse._cli.input.values import find_variable, json_value, note_ignored, parse_value, parse_wf_run_id
 from littlehorse._cli.parser import Assignments, whole_number
 from littlehorse._connection.reads import if_permitted
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.start_fields import unknown_inputs_of, with_key
 from littlehorse._definitions.calls import BINDING_INPUT, omitted_inputs
 from littlehorse._definitions.spec_extensions import INPUT_SCHEMAS
@@ -173,7 +174,7 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     wf_spec = _workflow_to_start(connection, arguments)
     for name in arguments.awaited:
         connection.call(
-            "GetWorkflowEventDef", WorkflowEventDefId(name=event_name(name))
+            RPC.GetWorkflowEventDef, WorkflowEventDefId(name=event_name(name))
         )  # fails before the run is started
     request = RunWfRequest(
         wf_spec_name=arguments.wf_spec,
@@ -188,7 +189,7 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         if options or arguments.event is not None:
             wf_run, is_new = _start_with_options(connection, arguments, request, options, wf_spec)
         else:
-            wf_run, is_new = connection.call("RunWf", request), True
+            wf_run, is_new = connection.call(RPC.RunWf, request), True
     except grpc.RpcError as error:
         raise_if_inputs_are_missing(connection, wf_spec, request.variables, error)
         lacks_inputs = refusal_reason(error).code == "MISSING_INPUT"
@@ -223,7 +224,7 @@ def _start_with_options(
         typed = argparse.Namespace(event=name, value=value if mark else None, type=None)
         request.event.external_event_def_id.name, request.event.guid = name, request.request_id
         request.event.content.CopyFrom(typed_by_person(event_content(connection, typed, wf_spec)))
-    response = connection.call("StartWfRun", request)
+    response = connection.call(RPC.StartWfRun, request)
     id = response.wf_run_id
     if response.is_event_lost:
         raise CliError(f"Run {run_name(id)} has ended, so it will never take the event.")
@@ -232,7 +233,7 @@ def _start_with_options(
     if response.HasField("wf_run"):
         return response.wf_run, True
     unread = WfRun(id=id, wf_spec_id=WfSpecId(name=run.wf_spec_name))
-    return if_permitted(lambda: connection.call("GetWfRun", id), otherwise=unread), False
+    return if_permitted(lambda: connection.call(RPC.GetWfRun, id), otherwise=unread), False
 
 
 def ended_result(connection: Connection, wf_run: WfRun, form: str) -> CommandResult:
@@ -256,11 +257,11 @@ def _workflow_to_start(connection: Connection, arguments: argparse.Namespace) ->
 def get_wf_spec(connection: Connection, name: str, major: int | None, revision: int | None) -> WfSpec:
     """Returns the WfSpec of this version, or the latest one if `revision` is None."""
     if revision is None:
-        latest: WfSpec = connection.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name, major_version=major))
+        latest: WfSpec = connection.call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name, major_version=major))
         return latest
     if major is None:
         raise CliError("--revision needs --major.", exit_code=2)
-    exact: WfSpec = connection.call("GetWfSpec", WfSpecId(name=name, major_version=major, revision=revision))
+    exact: WfSpec = connection.call(RPC.GetWfSpec, WfSpecId(name=name, major_version=major, revision=revision))
     return exact
 
 
@@ -331,7 +332,7 @@ def _await_event(connection: Connection, wf_run: WfRun, names: list[str], progre
     connection.bear_outages()
     while True:
         try:
-            event: WorkflowEvent = connection.call("AwaitWorkflowEvent", request, seconds=AWAIT_SECONDS)
+            event: WorkflowEvent = connection.call(RPC.AwaitWorkflowEvent, request, seconds=AWAIT_SECONDS)
             return CommandResult(event, show.workflow_event(event), f"Next: lh runs describe {run_name(wf_run.id)}")
         except grpc.RpcError as error:
             if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
@@ -340,7 +341,7 @@ def _await_event(connection: Connection, wf_run: WfRun, names: list[str], progre
         if has_ended:
             status = status_word(LHStatus.Name(wf_run.status))
             raise CliError(f"Run {run_name(wf_run.id)} has ended ({status}) without the event {' or '.join(names)}.")
-        wf_run = connection.call("GetWfRun", wf_run.id)
+        wf_run = connection.call(RPC.GetWfRun, wf_run.id)
         has_ended = wf_run.status in FINISHED
         if not has_ended:
             progress.print_wait_reasons(connection, wf_run)
@@ -358,7 +359,7 @@ def wait_for_end(
         while wf_run.status not in FINISHED and (remaining := deadline - time.monotonic()) > 0:
             time.sleep(min(delay, remaining))
             delay = min(delay * 1.5, POLL_SECONDS_MAX)
-            wf_run = connection.call("GetWfRun", wf_run.id)
+            wf_run = connection.call(RPC.GetWfRun, wf_run.id)
             # Most runs have ended by now. If this run has not, the user wants to know why it waits.
             if delay >= WAIT_REASON_SECONDS and wf_run.status not in FINISHED:
                 progress.print_wait_reasons(connection, wf_run)

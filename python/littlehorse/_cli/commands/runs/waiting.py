@@ -16,6 +16,7 @@ from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.values import parse_wf_run_id
 from littlehorse._cli.lookup import find
 from littlehorse._connection.reads import if_permitted
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._runs.display.spelling import status_word
 from littlehorse._runs.display.terminal import ANYWHERE, Screen
@@ -63,7 +64,7 @@ def result(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         raise CliError(f"Run {name} has no result ({status}): {current_reasons(connection, wf_run)}")
     output = next((thread.output for thread in wf_run.thread_runs if thread.number == 0), VariableValue())
     # A real result may equal the mask, so only the history can tell whether it is masked.
-    if output.str == "*****" and connection.call("GetWfRunHistory", wf_run.id).has_masked_output:
+    if output.str == "*****" and connection.call(RPC.GetWfRunHistory, wf_run.id).has_masked_output:
         raise CliError(f"Run {name} has completed, but its result is masked.")
     data = _data_of(output)
     case = output.WhichOneof("value")
@@ -71,7 +72,7 @@ def result(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         setattr(output, case, dump_with_digits(data, ensure_ascii=False, separators=(",", ":")))
     # The result of a union type is stored as {"value": ...}. Only its schema tells that from a real dict.
     if isinstance(data, dict) and data.keys() == {"value"}:
-        wf_spec = if_permitted(lambda: find(connection, "GetWfSpec", wf_run.wf_spec_id), otherwise=None)
+        wf_spec = if_permitted(lambda: find(connection, RPC.GetWfSpec, wf_run.wf_spec_id), otherwise=None)
         data = data["value"] if wf_spec and schemas_of(wf_spec).get("result", {}).get("x-wrapped") else data
     return CommandResult(output, [_Json(data)])
 
@@ -86,7 +87,7 @@ def _data_of(output: VariableValue) -> Any:
 
 
 def _ended(connection: Connection, arguments: argparse.Namespace, *, follows: bool = False) -> WfRun:
-    wf_run: WfRun = connection.call("GetWfRun", parse_wf_run_id(arguments.wf_run))
+    wf_run: WfRun = connection.call(RPC.GetWfRun, parse_wf_run_id(arguments.wf_run))
     progress = RunProgress(wf_run, arguments.output, is_new=False)
     wf_run = wait_for_end(connection, wf_run, progress, follows=follows, seconds=vars(arguments).get("timeout"))
     if wf_run.status not in FINISHED:

@@ -10,6 +10,7 @@ from littlehorse._cli.display.output import CommandResult
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.start_options import add_key_arguments
 from littlehorse._cli.parser import Assignments, whole_number
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.story.function_steps import is_computing
 from littlehorse._values.readers.durations import parse_duration
 from littlehorse.model import TaskDef, TaskDefId
@@ -58,7 +59,7 @@ def run_task(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         job = Job({}, arguments.retries, arguments.timeout, arguments.delay, expiry_seconds=arguments.expires)
     except ValueError as error:
         raise CliError(f"{error}.", exit_code=2) from error
-    task_def: TaskDef = connection.call("GetTaskDef", TaskDefId(name=arguments.task_def))
+    task_def: TaskDef = connection.call(RPC.GetTaskDef, TaskDefId(name=arguments.task_def))
     if is_computing(task_def.id.name, [input.name for input in task_def.input_vars]):
         raise CliError(
             f"{task_def.id.name} is a built-in step, which only its own Python workflow can schedule. "

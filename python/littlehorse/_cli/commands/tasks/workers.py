@@ -10,6 +10,7 @@ from littlehorse._cli.display.output import CommandResult, Table
 from littlehorse._cli.input.values import time_text
 from littlehorse._cli.owners import add_application_filter, keep_owned
 from littlehorse._connection.reads import PERMISSION_DENIED, all_results, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.model import SearchTaskDefRequest, TaskWorkerGroup, TaskWorkerMetadata
 
@@ -25,10 +26,10 @@ def workers(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     """Calls GetTaskWorkerGroup for each TaskDef. The JSON has these groups by the names of their TaskDefs."""
     groups: dict[str, TaskWorkerGroup] = {}
     served: defaultdict[str, dict[str, TaskWorkerMetadata]] = defaultdict(dict)
-    ids = all_results(connection.call, "SearchTaskDef", SearchTaskDefRequest())
+    ids = all_results(connection.call, RPC.SearchTaskDef, SearchTaskDefRequest())
     keep_owned(connection, arguments.application, ids, lambda id: ("task", id.name))
     for id in ids:
-        if (group := find(connection.call, "GetTaskWorkerGroup", id, PERMISSION_DENIED)) is not None:
+        if (group := find(connection.call, RPC.GetTaskWorkerGroup, id, PERMISSION_DENIED)) is not None:
             groups[id.name] = group
             for worker, metadata in group.task_workers.items():
                 served[worker][id.name] = metadata

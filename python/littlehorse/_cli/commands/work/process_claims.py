@@ -13,6 +13,7 @@ import grpc
 
 from littlehorse._connection.admin.client import rpc_on
 from littlehorse._connection.admin.task_claims_pb2 import ClaimSettlement, SettleClaimsRequest, SettleClaimsResponse
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.config import LHConfig
 
 
@@ -45,7 +46,7 @@ def _call(config: LHConfig, request: SettleClaimsRequest) -> SettleClaimsRespons
     from littlehorse.worker.session.claims import CALL_SECONDS
 
     def call() -> SettleClaimsResponse:
-        response: SettleClaimsResponse = rpc_on(config.channel(), "SettleClaims")(request, timeout=CALL_SECONDS)
+        response: SettleClaimsResponse = rpc_on(config.channel(), RPC.SettleClaims)(request, timeout=CALL_SECONDS)
         return response
 
-    return config._watch("SettleClaims").run(call)
+    return config._watch(RPC.SettleClaims).run(call)

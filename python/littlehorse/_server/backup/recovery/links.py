@@ -117,7 +117,8 @@ class Links:
         ends = {name: [End(**end) for end in fields[name]] for name in ("holders", "permits", "waits", "waiters")}
         messages = [UnconfirmedMessage(*message) for message in fields["messages"]]
         schedules = [ArmedSchedule(*schedule) for schedule in fields["schedules"]]
-        return cls(**(fields | ends | {"messages": messages, "schedules": schedules}))
+        converted: dict[str, Any] = {**fields, **ends, "messages": messages, "schedules": schedules}
+        return cls(**converted)
 
 
 def hex_of(message: Message) -> str:

@@ -13,6 +13,7 @@ import grpc
 
 from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
 from littlehorse._connection.admin.client import AdminClient
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.config import GRPC_RESOURCE_EXHAUSTED_RETRY, LHConfig
 
 ANSWER_TIMEOUT = 3.0
@@ -64,7 +65,7 @@ def ask(address: str, request: ClusterStatusRequest | None = None, timeout: floa
     with config.establish_channel(server=address) as channel:
         try:
             status: ClusterStatusResponse = AdminClient(channel).call(
-                "ClusterStatus", request or ClusterStatusRequest(), timeout
+                RPC.ClusterStatus, request or ClusterStatusRequest(), timeout
             )
         except grpc.RpcError as error:
             return _answer_of(error)

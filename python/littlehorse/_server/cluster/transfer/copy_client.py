@@ -6,14 +6,14 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 from types import TracebackType
-from typing import Any
 
 import grpc
 import zstandard
-from google.protobuf.message import Message
 
 from littlehorse._connection.admin.admin_pb2 import CopyForMemberRequest, CopyForMemberResponse, PieceOfCopyRequest
 from littlehorse._connection.admin.client import AdminClient
+from littlehorse._connection.rpc import Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._server.errors import StartError
 from littlehorse._server.storage.data_copy import FREE_SPACE_MIN_BYTES
 from littlehorse.config import GRPC_RESOURCE_EXHAUSTED_RETRY, LHConfig
@@ -50,7 +50,7 @@ class CopySource:
     ) -> None:
         self._channel.close()
 
-    def call(self, rpc: str, request: Message) -> Any:
+    def call[Request, Response](self, rpc: Rpc[Request, Response], request: Request) -> Response:
         """Calls an administrative RPC; returns its response."""
         try:
             return self._admin.call(rpc, request, self._timeout)
@@ -92,7 +92,7 @@ def fetch(source: CopySource, server: int, copy: Path, check_cancelled: Callable
     `check_cancelled` is called between chunks and may raise. Raises StartError, OSError.
     """
     response: CopyForMemberResponse = source.call(
-        "CopyForMember", CopyForMemberRequest(server=server, with_log=with_log)
+        RPC.CopyForMember, CopyForMemberRequest(server=server, with_log=with_log)
     )
     files = dict(response.files)
     for old in [path for path in copy.rglob("*") if path.is_file()]:
@@ -124,7 +124,7 @@ def _fetch_file(
         while (offset := file.tell()) < size:
             check_cancelled()
             try:
-                piece = source.call("PieceOfCopy", PieceOfCopyRequest(server=server, name=name, offset=offset))
+                piece = source.call(RPC.PieceOfCopy, PieceOfCopyRequest(server=server, name=name, offset=offset))
             except StartError as error:
                 # The source has announced the file but may have lost it in a restart, so a new attempt can succeed.
                 raise CopyInterrupted(str(error)) from error

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from littlehorse._connection.admin.admin_pb2 import CopyForMemberRequest, JoinRequest, JoinResponse, RemoveServerRequest
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._process.loggers import logger_of
 from littlehorse._server import engine
 from littlehorse._server.cluster.transfer.copy_client import CopySource, fetch
@@ -64,7 +65,7 @@ def join(data_dir: Path, request: JoinRequest, numbers: list[int] | None = None)
         # The following calls wait until the cluster has a leader.
         logger.info("asking %s for a place in its cluster", address)
         _remove(member, numbers)
-        response: JoinResponse = member.call("Join", request)
+        response: JoinResponse = member.call(RPC.Join, request)
         server = response.server
         numbers.append(server)
         logger.info("joining the cluster of %s as server %d", address, server)
@@ -82,7 +83,7 @@ def join(data_dir: Path, request: JoinRequest, numbers: list[int] | None = None)
         except BaseException:
             _remove(member, numbers)
             raise
-        member.call("CopyForMember", CopyForMemberRequest(server=server, is_done=True))
+        member.call(RPC.CopyForMember, CopyForMemberRequest(server=server, is_done=True))
     logger.info(
         "copied the data of %s: %.1f MiB in %.1f s", address, fetched / (1 << 20), time.monotonic() - started_at
     )
@@ -92,7 +93,7 @@ def _remove(member: CopySource, numbers: list[int]) -> None:
     """Removes these servers from the cluster and from the list, as far as possible."""
     for server in list(numbers):
         with contextlib.suppress(StartError):  # the next attempt tries again, or `lh cluster status` shows the server
-            member.call("RemoveServer", RemoveServerRequest(server=server))
+            member.call(RPC.RemoveServer, RemoveServerRequest(server=server))
             numbers.remove(server)
 
 

@@ -9,6 +9,7 @@ import json
 from collections.abc import Sequence
 from typing import TypedDict
 
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._web.dashboard.conversation.messages import JsonMessage, Part, messages_in, parts_of
 from littlehorse._web.dashboard.json_view import value_text
 from littlehorse._web.dashboard.query import Query
@@ -39,7 +40,7 @@ def view(client: ServerClient, query: Query) -> dict[str, object]:
     """Returns the messages before the index `end` in the variable `name` of a `thread`."""
     thread = min(query.number("thread") or 0, 2**31 - 1)
     id = VariableId(wf_run_id=query.run_id(), thread_run_number=thread, name=query.required_text("name"))
-    messages = _messages_of(client.call("GetVariable", id).value)
+    messages = _messages_of(client.call(RPC.GetVariable, id).value)
     if not messages:
         raise RequestError(404, "no conversation", "This variable has no messages at the moment.")
     end = min(query.number("end") or len(messages), len(messages))

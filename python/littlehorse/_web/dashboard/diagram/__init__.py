@@ -24,6 +24,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._web.dashboard.diagram.drawing import draw_workflow
 from littlehorse._web.dashboard.diagram.scene import Place, Scene
 from littlehorse._web.dashboard.query import Query
@@ -46,7 +47,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     if not query.text("id"):
         id = version_named(query.required_text("name"), query.required_text("version"))
         return shapes_of(Place(scene, client.wf_spec(id)))
-    run: WfRun = client.call("GetWfRun", query.run_id())
+    run: WfRun = client.call(RPC.GetWfRun, query.run_id())
     progress = scene.progress(run)
     selected = frozenset(progress.lineage(query.number("thread") or 0))
     return shapes_of(Place(scene, client.wf_spec(run.wf_spec_id), progress, selected))

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from littlehorse._connection.reads import PERMISSION_DENIED
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.story.outcome import FAILED
 from littlehorse._text.run_ids import run_name
 from littlehorse._web.dashboard.diagram import blocks
@@ -122,7 +123,7 @@ def draw_child(place: Place, step: Shape, node: RunChildWfNode, visits: Sequence
     run, wf_spec = _child_of(place, node, visits)
     if wf_spec is None or not wf_spec.thread_specs or len(place.around) >= _DEPTH_MAX:
         return blocks.card(step)
-    shape = step | {"child": {"workflow": wf_spec.id.name, "run": None if run is None else run_name(run.id)}}
+    shape: Shape = step | {"child": {"workflow": wf_spec.id.name, "run": None if run is None else run_name(run.id)}}
     if run is not None:
         took = run.end_time.ToMilliseconds() - run.start_time.ToMilliseconds() if run.HasField("end_time") else None
         shape |= {"title": wf_spec.id.name, "took": took}
@@ -147,7 +148,7 @@ def _child_of(place: Place, node: RunChildWfNode, visits: Sequence[NodeRun]) -> 
     client = place.scene.client
     if place.progress is None:
         request = GetLatestWfSpecRequest(name=node.wf_spec_name, major_version=node.major_version)
-        return None, client.find("GetLatestWfSpec", request, PERMISSION_DENIED) if node.wf_spec_name else None
+        return None, client.find(RPC.GetLatestWfSpec, request, PERMISSION_DENIED) if node.wf_spec_name else None
     ids = [it.run_child_wf.child_wf_run_id for it in visits if it.run_child_wf.HasField("child_wf_run_id")]
-    run: WfRun | None = client.find("GetWfRun", ids[-1], PERMISSION_DENIED) if ids else None
+    run: WfRun | None = client.find(RPC.GetWfRun, ids[-1], PERMISSION_DENIED) if ids else None
     return run, None if run is None else client.wf_spec(run.wf_spec_id)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from littlehorse._connection.reads import PERMISSION_DENIED
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._web.dashboard.diagram.scene import Plan, Scene, card_name
 from littlehorse._web.dashboard.diagram.trail import Trail
 from littlehorse._web.dashboard.gaps import ignoring_gaps
@@ -98,7 +99,7 @@ def _add_steps(passage: Passage, scene: Scene, plan: Plan, trail: Trail) -> None
 def _assignee(scene: Scene, step: NodeRun) -> str:
     if not step.user_task.HasField("user_task_run_id"):
         return ""
-    form = scene.client.find("GetUserTaskRun", step.user_task.user_task_run_id, PERMISSION_DENIED)
+    form = scene.client.find(RPC.GetUserTaskRun, step.user_task.user_task_run_id, PERMISSION_DENIED)
     return "" if form is None else str(form.user_group or form.user_id)
 
 

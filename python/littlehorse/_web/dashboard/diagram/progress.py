@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from functools import cached_property
 
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.names import is_branch, is_generated
 from littlehorse._runs.story.python_values import raised_in
 from littlehorse._runs.story.run_data import count_steps
@@ -54,7 +55,7 @@ class Progress:
             return self._active.get(number)
         if number not in self._inactive:
             id = InactiveThreadRunId(wf_run_id=self.run.id, thread_run_number=number)
-            found = self._client.find("GetInactiveThreadRun", id)
+            found = self._client.find(RPC.GetInactiveThreadRun, id)
             self._inactive[number] = None if found is None else found.thread_run
         return self._inactive[number]
 
@@ -119,11 +120,11 @@ class Progress:
             return self._all_steps[thread.number]
         if thread.number not in self._steps:
             request = ListNodeRunsRequest(wf_run_id=self.run.id, thread_run_number=thread.number)
-            found = sorted(self._client.results("ListNodeRuns", request, _THREAD_STEPS_MAX), key=_position)
+            found = sorted(self._client.results(RPC.ListNodeRuns, request, _THREAD_STEPS_MAX), key=_position)
             end = thread.current_node_position + 1
             for position in range(max(len(found), end - _NEWEST_STEPS), end):
                 id = NodeRunId(wf_run_id=self.run.id, thread_run_number=thread.number, position=position)
-                found.append(self._client.call("GetNodeRun", id))
+                found.append(self._client.call(RPC.GetNodeRun, id))
             if len(found) < end:
                 note_gap(
                     f"The diagram has only the first {_THREAD_STEPS_MAX:,} and the last {_NEWEST_STEPS} steps of a "
@@ -140,7 +141,7 @@ class Progress:
         """Returns all steps by their thread; None if the run has more than `most`."""
         if count_steps(self.run) > most:
             return None
-        listed = list(self._client.results("ListNodeRuns", ListNodeRunsRequest(wf_run_id=self.run.id), most + 1))
+        listed = list(self._client.results(RPC.ListNodeRuns, ListNodeRunsRequest(wf_run_id=self.run.id), most + 1))
         found: dict[int, list[NodeRun]] = defaultdict(list)
         for node in sorted(listed, key=_position):
             found[node.id.thread_run_number].append(node)

@@ -7,6 +7,7 @@ from urllib.parse import quote
 
 from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._connection.admin.signed_forms_pb2 import InboxTaskOptions
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._web.dashboard.forms.files import FormFile, file_kind, files_in
 from littlehorse._web.dashboard.forms.signatures import shown_rows
 from littlehorse._web.dashboard.forms.sources import answer_form
@@ -49,7 +50,7 @@ def file_response(file: FormFile, run: str) -> Response:
 
 
 def _answered_file(client: ServerClient, id: UserTaskRunId, path: str) -> FormFile:
-    found: InboxTask = client.call_admin("GetInboxTask", id)
+    found: InboxTask = client.call_admin(RPC.GetInboxTask, id)
     form, field = answer_form(found), path.partition("/")[0]
     is_saved = field in form.fields and field in found.task.results
     files = files_in(form.fields[field], field, form.content_of(field, found.task.results[field])) if is_saved else ()
@@ -61,7 +62,7 @@ def _answered_file(client: ServerClient, id: UserTaskRunId, path: str) -> FormFi
 
 def _shown_file(client: ServerClient, id: UserTaskRunId, sha256: str) -> FormFile:
     request = UserTaskRunId.FromString(id.SerializeToString() + InboxTaskOptions(shown_file=sha256).SerializeToString())
-    found: InboxTask = client.call_admin("GetInboxTask", request)
+    found: InboxTask = client.call_admin(RPC.GetInboxTask, request)
     for row in shown_rows(found) if found.HasField("shown_file") else ():
         if row.file is not None and row.file["sha256"] == sha256:
             return FormFile(row.path, found.shown_file, row.file["name"])

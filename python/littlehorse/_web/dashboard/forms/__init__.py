@@ -18,7 +18,7 @@ that the page shortened or formatted is never written back.
 from __future__ import annotations
 
 import uuid
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any
 
@@ -26,6 +26,8 @@ import grpc
 
 from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
 from littlehorse._connection.admin.schedules import find_schedule_id, is_problem, start_now
+from littlehorse._connection.rpc import AnyRpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import correct, rerun, schedules
 from littlehorse._operations.forms import change_in_inbox
 from littlehorse._operations.refusal import OperationRefused
@@ -74,7 +76,6 @@ __all__ = [
     "FormInput",
     "bulk_corrections",
     "changed_values",
-    "require_all",
     "switch_view",
     "view_event_form",
     "view_start_form",
@@ -105,14 +106,8 @@ def switch_view(client: ServerClient, query: Query, given: FormInput) -> dict[st
 
 
 def _start_form(client: ServerClient, query: Query) -> Form:
-    wf_spec = client.call("GetWfSpec", version_named(query.required_text("name"), query.required_text("version")))
+    wf_spec = client.call(RPC.GetWfSpec, version_named(query.required_text("name"), query.required_text("version")))
     return start_form(fetch_workflow(client, wf_spec))
-
-
-def require_all(fields: Mapping[str, FormField], given: Iterable[str]) -> None:
-    """Raises RequestError that names the required fields without a value. Released programs may import this."""
-    missing = {name: field for name, field in fields.items() if name not in given}
-    Reading(Form(missing, lambda *_: VariableValue()), FormInput({}), {})
 
 
 def _run_id(text: str) -> WfRunId | None:
@@ -126,13 +121,13 @@ def _earlier_inputs(client: ServerClient, like: str) -> RunInputs:
     return RunInputs({}, []) if id is None else inputs_of_run(client, id)
 
 
-def _start(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+def _start(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
     """Starts a run. The inputs of the run `like` apply to all unchanged fields."""
     with _add_inputs(client, request, given).refusals():
         return client.call(rpc, request)
 
 
-def _schedule(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+def _schedule(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
     """Creates a schedule, with inputs like `_start`."""
     if request.id:
         request.id = find_schedule_id(client.call, request.id, request.id)
@@ -140,7 +135,7 @@ def _schedule(client: ServerClient, rpc: str, request: Any, given: FormInput) ->
         return schedules.create(client.call, request)
 
 
-def _change_schedule(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+def _change_schedule(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
     """Changes a schedule. `cron` may be an interval, and an empty id or `run_id` stands for a new one."""
     request.id = find_schedule_id(client.call, request.id, request.id) or uuid.uuid4().hex
     if request.HasField("run_id"):
@@ -162,9 +157,9 @@ def _change_schedule(client: ServerClient, rpc: str, request: Any, given: FormIn
 def _add_inputs(client: ServerClient, request: Any, given: FormInput) -> Reading:
     if request.HasField("major_version"):
         id = WfSpecId(name=request.wf_spec_name, major_version=request.major_version, revision=request.revision)
-        spec: WfSpec = client.call("GetWfSpec", id)
+        spec: WfSpec = client.call(RPC.GetWfSpec, id)
     else:
-        spec = client.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=request.wf_spec_name))
+        spec = client.call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=request.wf_spec_name))
     workflow = fetch_workflow(client, spec)
     earlier = _earlier_inputs(client, given.like)
     uncopied = [name for name in earlier.unknown if name not in given.texts]
@@ -180,7 +175,7 @@ def _without_null(form: Form, names: Iterable[str]) -> Form:
     return replace(form, fields={**form.fields, **changed})
 
 
-def _post_event(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+def _post_event(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
     """Posts an event. One with a key has the type that the run `like` expects."""
     run = request.wf_run_id if rpc == "PutExternalEvent" else _run_id(given.like)
     reading = Reading(event_form(client, request.external_event_def_id.name, run), given, {})
@@ -190,7 +185,7 @@ def _post_event(client: ServerClient, rpc: str, request: Any, given: FormInput) 
         return client.call(rpc, request)
 
 
-def _set_variable(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+def _set_variable(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
     """Corrects a variable of a run, with a value of its declared type."""
     declared = declared_variables(client.call, request.wf_run_id, request.thread_run_number)
     if request.name not in given.texts:
@@ -202,7 +197,7 @@ def _set_variable(client: ServerClient, rpc: str, request: Any, given: FormInput
         return correct.execute(client.call, request)
 
 
-def _rerun(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+def _rerun(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
     """Starts a new run from a step, with other values for the variables of its thread and of the first one."""
     threads = dict.fromkeys((0, request.thread_run_number)) if given.texts else ()
     declared = [it for each in threads for it in declared_variables(client.call, request.wf_run_id, each).values()]
@@ -231,9 +226,9 @@ def bulk_corrections(
     return {name: values.get(name, VariableValue()) for name in given.texts}
 
 
-def _answer(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:
+def _answer(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
     """Saves or completes a user task with its saved results and the changes of the user. Both claim the task."""
-    found: InboxTask = client.call_admin("GetInboxTask", request.user_task_run_id)
+    found: InboxTask = client.call_admin(RPC.GetInboxTask, request.user_task_run_id)
     if given.since not in (0, found.task.scheduled_time.ToMilliseconds()):  # 06/E-1801
         raise RequestError(
             404, "NOT_FOUND", "This task was deleted, and its run started again. Your input was not accepted."
@@ -257,10 +252,10 @@ def _answer(client: ServerClient, rpc: str, request: Any, given: FormInput) -> A
             reply = change_in_inbox(client.call_admin, change)
     except grpc.RpcError as error:
         if error.code() is grpc.StatusCode.FAILED_PRECONDITION:
-            _require_available(client.call_admin("GetInboxTask", change.id).task, request.user_id)
+            _require_available(client.call_admin(RPC.GetInboxTask, change.id).task, request.user_id)
         raise
     # The response is that of the RPC in the contract.
-    return reply if is_complete else client.call_admin("GetInboxTask", change.id).task
+    return reply if is_complete else client.call_admin(RPC.GetInboxTask, change.id).task
 
 
 def _require_available(task: UserTaskRun, user: str) -> None:
@@ -276,7 +271,7 @@ def _require_available(task: UserTaskRun, user: str) -> None:
     raise RequestError(409, "FAILED_PRECONDITION", f"This task {state}. Your input was not accepted.")
 
 
-FORMS: dict[str, Callable[[ServerClient, str, Any, FormInput], Any]] = {
+FORMS: dict[str, Callable[[ServerClient, AnyRpc, Any, FormInput], Any]] = {
     "RunWf": _start,
     "ScheduleWf": _schedule,
     "ChangeSchedule": _change_schedule,

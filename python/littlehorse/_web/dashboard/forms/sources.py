@@ -9,6 +9,7 @@ from typing import Any
 
 from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._connection.reads import PERMISSION_DENIED
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.event_types import own_event_types, with_own_type
 from littlehorse._definitions.spec_schemas import has_present_rules, schemas_of
 from littlehorse._runs.declared.schemas import event_schema_in, fetch_task_schemas, fetch_version, variable_schema
@@ -85,7 +86,7 @@ def event_form(client: ServerClient, name: str, run: WfRunId | None) -> Form:
     schema = event_schema_in(version, name)
     if schema:
         return _content_form(schema, has_present_rules(schemas_of(version)))
-    definition: ExternalEventDef = client.call("GetExternalEventDef", ExternalEventDefId(name=name))
+    definition: ExternalEventDef = client.call(RPC.GetExternalEventDef, ExternalEventDefId(name=name))
     declared = with_own_type(definition, own_event_types(version)).type_information.return_type
     has_type = declared.WhichOneof("defined_type") is not None
     if schema is not None and not has_type:
@@ -137,7 +138,7 @@ def _struct_defs(client: ServerClient, types: Iterable[TypeDefinition]) -> dict[
     pending = [id for declared in types for id in struct_ids(declared)]
     while pending:
         id = pending.pop()
-        if (id.name, id.version) not in used and (found := client.find("GetStructDef", id, PERMISSION_DENIED)):
+        if (id.name, id.version) not in used and (found := client.find(RPC.GetStructDef, id, PERMISSION_DENIED)):
             used[id.name, id.version] = found
             pending += [it for field in found.struct_def.fields.values() for it in struct_ids(field.field_type)]
     return used

@@ -12,6 +12,7 @@ import grpc
 
 from littlehorse._connection.admin.admin_pb2 import ListSchedulesRequest
 from littlehorse._connection.reads import PERMISSION_DENIED, if_permitted, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.story.run_data import run_name_of_key
 from littlehorse._text.run_ids import is_run_name, run_id_of, run_name
 from littlehorse._web.dashboard.gaps import first_of, first_results, note_gap, omitting
@@ -56,7 +57,9 @@ class Results:
     def as_json(self, client: ServerClient) -> dict[str, Any]:
         """Returns the data of the view. `rows` has the runs among the hits, as the list of runs shows them."""
         ids = [run_id_of(hit.fields["id"]) for hit in self.hits if hit.kind == "run"]
-        rows = [found | {"values": {}} for id in ids if (found := fetch_row(client, id)) is not None]
+        rows: list[dict[str, Any]] = [
+            found | {"values": {}} for id in ids if (found := fetch_row(client, id)) is not None
+        ]
         return {"hits": [asdict(hit) for hit in self.hits], "rows": rows, "left": self.left}
 
 
@@ -106,7 +109,7 @@ def add_exact(client: ServerClient, text: str, known: Known, found: Results) -> 
     """Adds the run, schedule, worker or definition with exactly this id, key or name."""
     run = run_name_of_key(client.call, text)
     absent = grpc.StatusCode.INVALID_ARGUMENT, PERMISSION_DENIED
-    if is_run_name(run) and client.find("GetWfRun", run_id_of(run), *absent) is not None:
+    if is_run_name(run) and client.find(RPC.GetWfRun, run_id_of(run), *absent) is not None:
         found.add(Hit("run", text, "run", {"id": run}))
         return
     for id, workflow in known.schedules:
@@ -121,7 +124,7 @@ def _schedules(client: ServerClient) -> Iterator[tuple[str, str]]:
     """Yields id and workflow of the schedules."""
     request = ListSchedulesRequest(limit=_DEFINITIONS_MAX)
     with ignoring(PERMISSION_DENIED):
-        for row in client.call_admin("ListSchedules", request).schedules:
+        for row in client.call_admin(RPC.ListSchedules, request).schedules:
             yield row.schedule.id.id, row.schedule.wf_spec_id.name
 
 
@@ -169,7 +172,7 @@ def _add_tasks(client: ServerClient, text: str, known: Known, found: Results) ->
             continue
         for status in (ASSIGNED, UNASSIGNED):
             request = SearchUserTaskRunRequest(user_task_def_name=name, status=status)
-            for id in first_results(client, "SearchUserTaskRun", request, MOST, f"user tasks {name}"):
+            for id in first_results(client, RPC.SearchUserTaskRun, request, MOST, f"user tasks {name}"):
                 run = run_name(id.wf_run_id)
                 found.add(Hit("user task", f"{name}, {run}", "inbox", {"run": run, "task": id.user_task_guid}))
     for kind, name, _ in known.definitions:
@@ -180,9 +183,9 @@ def _add_tasks(client: ServerClient, text: str, known: Known, found: Results) ->
 
 def _add_keys(client: ServerClient, text: str, found: Results) -> None:
     """Adds events with this key, and runs that wait for one."""
-    for id in client.results("SearchExternalEventDef", SearchExternalEventDefRequest(), _DEFINITIONS_MAX):
+    for id in client.results(RPC.SearchExternalEventDef, SearchExternalEventDefRequest(), _DEFINITIONS_MAX):
         key = CorrelatedEventId(key=text, external_event_def_id=ExternalEventDefId(name=id.name))
-        if client.find("GetCorrelatedEvent", key, grpc.StatusCode.INVALID_ARGUMENT) is not None:
+        if client.find(RPC.GetCorrelatedEvent, key, grpc.StatusCode.INVALID_ARGUMENT) is not None:
             found.add(Hit("event", f"{id.name}, key {text}", "events", {"name": id.name}))
     waiting = events.view(client, Query({}))["waiting"]
     if max(Counter(row["event"] for row in waiting if row["key"]).values(), default=0) >= events.MOST:
@@ -194,9 +197,9 @@ def _add_keys(client: ServerClient, text: str, found: Results) -> None:
 
 def _add_access(client: ServerClient, text: str, found: Results) -> None:
     """Adds principals and tenants."""
-    for id in first_results(client, "SearchPrincipal", SearchPrincipalRequest(), access.MOST, "principals"):
+    for id in first_results(client, RPC.SearchPrincipal, SearchPrincipalRequest(), access.MOST, "principals"):
         if _matches(text, id.id):
             found.add(Hit("principal", id.id, "access", {}))
-    for id in first_results(client, "SearchTenant", SearchTenantRequest(), access.MOST, "tenants"):
-        if _matches(text, id.id):
-            found.add(Hit("tenant", id.id, "now", {"tenant": id.id}))
+    for tenant in first_results(client, RPC.SearchTenant, SearchTenantRequest(), access.MOST, "tenants"):
+        if _matches(text, tenant.id):
+            found.add(Hit("tenant", tenant.id, "now", {"tenant": tenant.id}))

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from littlehorse._connection.admin.admin_pb2 import ListWfRunsResponse
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.titles import SEPARATOR, title_variables
 from littlehorse._runs.titles import title_of
 from littlehorse._text.run_ids import run_id_of, run_name
@@ -107,7 +108,7 @@ def _lists_like(client: ServerClient, wanted: str, runs: list[RecentRun], most: 
 
 
 def _latest_runs(client: ServerClient, search: SearchWfRunRequest) -> list[RecentRun]:
-    found: ListWfRunsResponse = client.call_admin("ListWfRuns", search)
+    found: ListWfRunsResponse = client.call_admin(RPC.ListWfRuns, search)
     return [RecentRun(run_name(row.wf_run.id), tuple(_titles(client, row.wf_run, row.variables))) for row in found.rows]
 
 
@@ -158,7 +159,7 @@ def _older_runs(client: ServerClient, text: str, examples: list[RecentRun]) -> I
 
 
 def _run_with_id(client: ServerClient, id: str) -> RecentRun | None:
-    run: WfRun | None = client.find("GetWfRun", run_id_of(id))
+    run: WfRun | None = client.find(RPC.GetWfRun, run_id_of(id))
     if run is None:
         return None
     return RecentRun(id, tuple(_titles(client, run, client.variables(run.id))))

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 import grpc
 
 from littlehorse._connection.reads import ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.titles import title_variables
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.readers.variables import read_value
@@ -67,7 +68,7 @@ class ValueSearch:
             yield from self._all_hits()
 
     def _all_hits(self) -> Iterator[Hit]:
-        latest = {id.name: id for id in self._client.results("SearchWfSpec", SearchWfSpecRequest(), _DEFINITIONS_MAX)}
+        latest = {id.name: id for id in self._client.results(RPC.SearchWfSpec, SearchWfSpecRequest(), _DEFINITIONS_MAX)}
         versions: dict[str, list[WfSpecId]] = {name: [id] for name, id in latest.items()}
         for part in run_counts(self._client, 0):
             id = WfSpecId(name=part.workflow, major_version=part.version[0], revision=part.version[1])
@@ -119,7 +120,7 @@ class ValueSearch:
             with ignoring(*_SKIPPED):
                 request = SearchVariableRequest(wf_spec_name=id.name, var_name=name, value=value)
                 found = first_results(
-                    self._client, "SearchVariable", request, _RUNS_MAX, f"runs of {id.name} with this value"
+                    self._client, RPC.SearchVariable, request, _RUNS_MAX, f"runs of {id.name} with this value"
                 )
             for run in dict.fromkeys(run_name(one.wf_run_id) for one in found):
                 title = f"{id.name}: {name.replace('_$', '')} = {self._text}, {run}"

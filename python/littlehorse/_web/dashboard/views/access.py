@@ -8,6 +8,7 @@ from google.protobuf.empty_pb2 import Empty
 
 from littlehorse._connection.admin.owners import ON_CALL_PREFIX
 from littlehorse._connection.reads import if_permitted
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import SIGNATURES_RIGHT
 from littlehorse._web.dashboard.gaps import first_results
 from littlehorse._web.dashboard.json_view import to_milliseconds
@@ -41,25 +42,25 @@ _RESOURCES = {
 
 def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     """Returns the principals with their rights, tenants, quotas, and the principal that the dashboard uses."""
-    principals = first_results(client, "SearchPrincipal", SearchPrincipalRequest(), MOST, "principals")
-    tenants = first_results(client, "SearchTenant", SearchTenantRequest(), MOST, "tenants")
-    quotas = if_permitted(lambda: first_results(client, "SearchQuota", SearchQuotaRequest(), MOST, "quotas"), None)
+    principals = first_results(client, RPC.SearchPrincipal, SearchPrincipalRequest(), MOST, "principals")
+    tenants = first_results(client, RPC.SearchTenant, SearchTenantRequest(), MOST, "tenants")
+    quotas = if_permitted(lambda: first_results(client, RPC.SearchQuota, SearchQuotaRequest(), MOST, "quotas"), None)
     return {
-        "me": client.call("Whoami", Empty()).id.id,
-        "principals": [_principal(found) for found in client.find_each("GetPrincipal", principals)],
+        "me": client.call(RPC.Whoami, Empty()).id.id,
+        "principals": [_principal(found) for found in client.find_each(RPC.GetPrincipal, principals)],
         "tenants": [
             {"name": found.id.id, "created": to_milliseconds(found.created_at)}
-            for found in client.find_each("GetTenant", tenants)
+            for found in client.find_each(RPC.GetTenant, tenants)
         ],
-        "quotas": [_quota(found) for found in client.find_each("GetQuota", quotas or ())],
+        "quotas": [_quota(found) for found in client.find_each(RPC.GetQuota, quotas or ())],
     }
 
 
 def view_tenants(client: ServerClient, _query: Query) -> dict[str, Any]:
     """Returns the present tenant, and all tenants if the user may list them; otherwise those with rights of the
     user."""
-    found = if_permitted(lambda: list(client.results("SearchTenant", SearchTenantRequest(), MOST)), otherwise=None)
-    tenants = {id.id for id in found or ()} or _tenants_of(client.call("Whoami", Empty()))
+    found = if_permitted(lambda: list(client.results(RPC.SearchTenant, SearchTenantRequest(), MOST)), otherwise=None)
+    tenants = {id.id for id in found or ()} or _tenants_of(client.call(RPC.Whoami, Empty()))
     return {"tenant": client.tenant, "tenants": sorted(tenants)}
 
 

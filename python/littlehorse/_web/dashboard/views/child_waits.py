@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from littlehorse._connection.reads import NOT_FOUND, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.story import WaitReason, describe_run, fetch_current_steps, wait_reasons
 from littlehorse._runs.story.run_data import with_programs
 from littlehorse._text.run_ids import run_id_of
@@ -33,7 +34,7 @@ def child_wait(client: ServerClient, child: str) -> dict[str, object] | None:
 def _first_wait(client: ServerClient, name: str) -> tuple[str, WaitReason] | None:
     """Returns the workflow of an open run and its main reason for waiting."""
     with ignoring(NOT_FOUND):  # the run may have ended, and been deleted at once
-        run = client.call("GetWfRun", run_id_of(name))
+        run = client.call(RPC.GetWfRun, run_id_of(name))
         waits = wait_reasons(describe_run(with_programs(client.call, fetch_current_steps(client.call, run))))
         if waits and waits[0].kind != "failure":
             return run.wf_spec_id.name, waits[0]

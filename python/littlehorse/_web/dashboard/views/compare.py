@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from littlehorse._connection.reads import PERMISSION_DENIED
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.names import is_python
 from littlehorse._runs.story.program import variable_title
 from littlehorse._text.run_ids import run_name
@@ -88,7 +89,7 @@ def _latest_good(client: ServerClient, run: WfRun) -> WfRunId | None:
     id = run.wf_spec_id
     for search in (search_of_version(id, COMPLETED), SearchWfRunRequest(wf_spec_name=id.name, status=COMPLETED)):
         search.limit = 2
-        for row in client.call_admin("ListWfRuns", search).rows:
+        for row in client.call_admin(RPC.ListWfRuns, search).rows:
             if row.wf_run.id != run.id:
                 id_of_good: WfRunId = row.wf_run.id
                 return id_of_good
@@ -161,7 +162,7 @@ def _child_runs(pair: _Pair) -> Iterator[tuple[WfRunId, WfRunId]]:
 
 def _short_recording(client: ServerClient, id: WfRunId) -> Recording | None:
     """Returns the recording of a run; None if the run is deleted, or one portion does not have all its steps."""
-    if client.find("GetWfRun", id) is None:
+    if client.find(RPC.GetWfRun, id) is None:
         return None
     recording = fetch_recording(client, id)
     return recording if recording.is_complete else None
@@ -250,10 +251,10 @@ def _first_result(client: ServerClient, pairs: Iterable[_Pair]) -> dict[str, Any
 
 def _result(client: ServerClient, run: WfRun, visit: Visit) -> VariableValue | None:
     id = NodeRunId(wf_run_id=run.id, thread_run_number=visit.thread, position=visit.position)
-    node = client.find("GetNodeRun", id)
+    node = client.find(RPC.GetNodeRun, id)
     if node is None or not node.task.HasField("task_run_id"):
         return None
-    task: TaskRun | None = client.find("GetTaskRun", node.task.task_run_id, PERMISSION_DENIED)
+    task: TaskRun | None = client.find(RPC.GetTaskRun, node.task.task_run_id, PERMISSION_DENIED)
     if task and task.attempts and task.attempts[-1].HasField("output"):
         return without_placeholder(task.attempts[-1].output)
     return None

@@ -7,6 +7,7 @@ from collections import Counter
 from typing import Any
 
 from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, WfRunCount
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._web.dashboard.comparison.recording import NodeKey
 from littlehorse._web.dashboard.comparison.step_totals import StepName, StepTotals, compare_totals, step_names
 from littlehorse._web.dashboard.gaps import first_of, note_unexamined
@@ -32,7 +33,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     if not all(spec.thread_specs for spec in specs):
         raise RequestError(404, "NOT_FOUND", f"Workflow {name[:100]} has no such version.")
     created = [to_milliseconds(spec.created_at) for spec in specs]
-    found: CountWfRunsResponse = client.call_admin("CountWfRuns", CountWfRunsRequest(wf_spec=name, by_cause=True))
+    found: CountWfRunsResponse = client.call_admin(RPC.CountWfRuns, CountWfRunsRequest(wf_spec=name, by_cause=True))
     # A run of an older version that fails again after a rescue also has a recent failure.
     newer, versions = version(ids[created.index(max(created))]), failing_versions(found)
     recent = (it for it in found.failures if it.first_ms >= max(created))

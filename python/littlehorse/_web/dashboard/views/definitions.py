@@ -8,6 +8,7 @@ from typing import Any
 from google.protobuf import json_format
 
 from littlehorse._connection.admin.client import request_class
+from littlehorse._connection.rpc import AnyRpc, Rpc
 from littlehorse._web.dashboard.gaps import first_results, omitting
 from littlehorse._web.dashboard.json_view import DETAIL_TEXT_MAX, to_json_value
 from littlehorse._web.dashboard.permitted import workflow_versions
@@ -52,7 +53,8 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
 
 def _search(client: ServerClient, kind: str, prefix: str) -> list[Any]:
     """Returns the ids of the definitions of a kind, as far as the user may read them."""
-    noun, rpc = f"{kind} definitions", f"Search{KINDS[kind].name}"
+    noun = f"{kind} definitions"
+    rpc: AnyRpc = Rpc(f"Search{KINDS[kind].name}")
     with omitting(noun):
         if kind == "workflow":
             return workflow_versions(client, MOST, noun, prefix)
@@ -68,7 +70,8 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     numbers = query.text("version").split(".") if kind.versions else []
     if len(numbers) != len(kind.versions) or not all(number.isdecimal() and len(number) < 10 for number in numbers):
         raise RequestError(400, "no version", "This kind of definition has other versions.")
-    rpc, version = f"Get{kind.name}", dict(zip(kind.versions, map(int, numbers), strict=True))
+    rpc: AnyRpc = Rpc(f"Get{kind.name}")
+    version = dict(zip(kind.versions, map(int, numbers), strict=True))
     reply = client.call(rpc, request_class(rpc)(name=query.required_text("name"), **version))
     return {"text": to_json_value(json_format.MessageToJson(reply, indent=2, ensure_ascii=False), DETAIL_TEXT_MAX)}
 

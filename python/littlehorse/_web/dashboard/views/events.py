@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._text.run_ids import run_name
 from littlehorse._web.dashboard.gaps import first_results, omitting
 from littlehorse._web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds
@@ -37,8 +38,8 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         chosen = [ExternalEventDefId(name=name)]
     else:
         search = SearchExternalEventDefRequest()
-        chosen = first_results(client, "SearchExternalEventDef", search, _DEFINITIONS_MAX, "kinds of events")
-    definitions: list[ExternalEventDef] = [client.call("GetExternalEventDef", id) for id in chosen]
+        chosen = first_results(client, RPC.SearchExternalEventDef, search, _DEFINITIONS_MAX, "kinds of events")
+    definitions: list[ExternalEventDef] = [client.call(RPC.GetExternalEventDef, id) for id in chosen]
     waiting: list[dict[str, Any]] = []
     with omitting("the runs that wait for events"):
         waiting = [found for id in chosen for found in _waiting(client, id)]
@@ -60,9 +61,9 @@ def _event(definition: ExternalEventDef) -> dict[str, Any]:
 def _waiting(client: ServerClient, id: ExternalEventDefId) -> list[dict[str, Any]]:
     """Returns the runs at a step that waits for this event."""
     found = []
-    for step in client.results("SearchNodeRun", SearchNodeRunRequest(status=RUNNING, external_event_def=id), MOST):
-        node: NodeRun | None = client.find("GetNodeRun", step)
-        run = client.find("GetWfRun", step.wf_run_id)
+    for step in client.results(RPC.SearchNodeRun, SearchNodeRunRequest(status=RUNNING, external_event_def=id), MOST):
+        node: NodeRun | None = client.find(RPC.GetNodeRun, step)
+        run = client.find(RPC.GetWfRun, step.wf_run_id)
         if node is None or run is None:
             continue
         waits = node.external_event
@@ -82,11 +83,11 @@ def _waiting(client: ServerClient, id: ExternalEventDefId) -> list[dict[str, Any
 def _unconsumed(client: ServerClient, id: ExternalEventDefId) -> Iterator[dict[str, Any]]:
     """Yields the events with a key for which no run has waited yet, then those of runs that no step has consumed."""
     by_key = SearchCorrelatedEventRequest(external_event_def_id=id, has_external_events=False)
-    for event in client.find_each("GetCorrelatedEvent", client.results("SearchCorrelatedEvent", by_key, MOST)):
+    for event in client.find_each(RPC.GetCorrelatedEvent, client.results(RPC.SearchCorrelatedEvent, by_key, MOST)):
         yield _unclaimed_event(id.name, event, key=event.id.key)
     by_run = SearchExternalEventRequest(external_event_def_id=id, is_claimed=False)
-    for event in client.find_each("GetExternalEvent", client.results("SearchExternalEvent", by_run, MOST)):
-        yield _unclaimed_event(id.name, event, run=run_name(event.id.wf_run_id))
+    for sent in client.find_each(RPC.GetExternalEvent, client.results(RPC.SearchExternalEvent, by_run, MOST)):
+        yield _unclaimed_event(id.name, sent, run=run_name(sent.id.wf_run_id))
 
 
 def _unclaimed_event(name: str, event: CorrelatedEvent | ExternalEvent, key: str = "", run: str = "") -> dict[str, Any]:

@@ -11,6 +11,7 @@ from typing import Any
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse._connection.reads import UNIMPLEMENTED, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._web.dashboard.json_view import to_milliseconds, version
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.run_pages import DAY_MS, run_counts
@@ -45,7 +46,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         request = ListWfMetricsRequest(wf_spec=id)
         request.window_start.FromMilliseconds(first * BAR_MS)
         request.window_end.FromMilliseconds(now)
-        for window in client.call("ListWfMetrics", request).windows:
+        for window in client.call(RPC.ListWfMetrics, request).windows:
             bar = to_milliseconds(window.id.window_start) // BAR_MS
             counts["completed"][bar] += window.workflow.running_to_completed.count
             counts["failed"][bar] += window.workflow.running_to_error.count
@@ -67,7 +68,7 @@ def _metric_subjects(client: ServerClient, name: str) -> Sequence[WfSpecId | Non
     if name:
         return _counted_versions(client, name)
     with ignoring(UNIMPLEMENTED):
-        profile = client.call_admin("GetCallerProfile", Empty())
+        profile = client.call_admin(RPC.GetCallerProfile, Empty())
         if profile.on_call_applications and not profile.may_read_runs:
             own = {part.workflow for part in run_counts(client, DEPLOYMENT_DAYS)}
             return [id for workflow in own for id in _counted_versions(client, workflow)]
@@ -85,7 +86,7 @@ def _counted_versions(client: ServerClient, name: str) -> list[WfSpecId]:
 
 def _deployments(client: ServerClient, name: str, earliest: int) -> list[dict[str, Any]]:
     """Returns the versions that were registered since then, of one workflow or of all, the latest first."""
-    ids = list(client.results("SearchWfSpec", SearchWfSpecRequest(name=name or None), VERSIONS_MAX))
+    ids = list(client.results(RPC.SearchWfSpec, SearchWfSpecRequest(name=name or None), VERSIONS_MAX))
     found: list[dict[str, Any]] = [
         {"workflow": id.name, "version": version(id), "at": created}
         for _, versions in itertools.groupby(ids, key=lambda id: id.name)

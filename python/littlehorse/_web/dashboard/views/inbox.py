@@ -15,6 +15,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     SearchInboxRequest,
     SearchInboxResponse,
 )
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.forms import handed_over_fields
 from littlehorse._text.run_ids import run_name
 from littlehorse._web.dashboard.forms.agent_forms import has_literal_notes, shown_task
@@ -51,8 +52,8 @@ _REFUSAL_START = "The previous answer"
 
 def view_profile(client: ServerClient, _query: Query) -> dict[str, Any]:
     """Returns the user of the page and their rights. A clerk has none beyond user tasks, and sees only the inbox."""
-    profile: CallerProfile = client.call_admin("GetCallerProfile", Empty())
-    principal: Principal = client.call("Whoami", Empty())
+    profile: CallerProfile = client.call_admin(RPC.GetCallerProfile, Empty())
+    principal: Principal = client.call(RPC.Whoami, Empty())
     # The rights in a tenant replace the global ones (08/A-1).
     acls = principal.per_tenant_acls.get(client.tenant, principal.global_acls).acls
     resources = {resource for acl in acls for resource in acl.resources}
@@ -90,7 +91,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
 def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns one task with its form, the saved answers, comments and history."""
     id = UserTaskRunId(wf_run_id=query.run_id("run"), user_task_guid=query.required_text("task"))
-    found: InboxTask = client.call_admin("GetInboxTask", id)
+    found: InboxTask = client.call_admin(RPC.GetInboxTask, id)
     task = found.task
     shown = shown_task(found)
     notes, reason = _notes_and_reason(found, shown.notes)
@@ -135,7 +136,7 @@ def _search(client: ServerClient, query: Query, name: str, after: str) -> Search
         limit=TASKS_MAX,
         bookmark=bookmark,
     )
-    found: SearchInboxResponse = client.call_admin("SearchInbox", request)
+    found: SearchInboxResponse = client.call_admin(RPC.SearchInbox, request)
     return found
 
 

@@ -14,6 +14,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     ListLimitUseResponse,
 )
 from littlehorse._connection.reads import PERMISSION_DENIED, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import has_numbers, is_pause, rate_text
 from littlehorse._web.dashboard.gaps import note_gap
 from littlehorse._web.dashboard.server_client import ServerClient
@@ -25,8 +26,8 @@ VALUES_MAX = 100
 def limits(client: ServerClient) -> list[dict[str, Any]]:
     """Lists the limits that have numbers, with what runs and waits; nothing if the user may not read them."""
     with ignoring(PERMISSION_DENIED):
-        if defined := client.call_admin("ListLimits", ListLimitsRequest()).limits:
-            uses = {use.limit: use for use in client.call_admin("ListLimitUse", ListLimitUseRequest(count=1000)).uses}
+        if defined := client.call_admin(RPC.ListLimits, ListLimitsRequest()).limits:
+            uses = {use.limit: use for use in client.call_admin(RPC.ListLimitUse, ListLimitUseRequest(count=1000)).uses}
             found = [_limit(limit, uses.get(limit.name, LimitUse())) for limit in defined if has_numbers(limit)]
             return sorted(found, key=lambda limit: -int(limit["waiting"]))
     return []
@@ -35,7 +36,7 @@ def limits(client: ServerClient) -> list[dict[str, Any]]:
 def paused_tasks(client: ServerClient) -> set[str]:
     """Returns the names of the paused tasks; none if the user may not read limits."""
     with ignoring(PERMISSION_DENIED):
-        defined = client.call_admin("ListLimits", ListLimitsRequest()).limits
+        defined = client.call_admin(RPC.ListLimits, ListLimitsRequest()).limits
         return {limit.task for limit in defined if is_pause(limit.name)}
     return set()
 
@@ -43,7 +44,7 @@ def paused_tasks(client: ServerClient) -> set[str]:
 def values(client: ServerClient, name: str) -> list[dict[str, Any]]:
     """Lists what runs and waits for each value of a limit, the longest queue first."""
     request = ListLimitUseRequest(limit=name, count=VALUES_MAX + 1)
-    found: ListLimitUseResponse = client.call_admin("ListLimitUse", request)
+    found: ListLimitUseResponse = client.call_admin(RPC.ListLimitUse, request)
     if len(found.uses) > VALUES_MAX:
         note_gap(f"Only the {VALUES_MAX} values with the longest queues are included.")
     return [{"value": use.value, **_numbers(use)} for use in found.uses[:VALUES_MAX]]

@@ -9,6 +9,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     ListNotificationChannelsResponse,
     NotificationChannel,
 )
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.server_client import ServerClient
 
@@ -16,7 +17,7 @@ from littlehorse._web.dashboard.server_client import ServerClient
 def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     """Returns all notification channels of the tenant."""
     found: ListNotificationChannelsResponse = client.call_admin(
-        "ListNotificationChannels", ListNotificationChannelsRequest()
+        RPC.ListNotificationChannels, ListNotificationChannelsRequest()
     )
     return {"channels": [_channel(channel) for channel in found.channels]}
 

@@ -16,6 +16,7 @@ from littlehorse._connection.admin.admin_pb2 import (
 )
 from littlehorse._connection.admin.run_outcome_pb2 import OriginalFailure
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, if_permitted, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs import failed_handlers
 from littlehorse._runs.calls.statements import Statements
 from littlehorse._runs.fallback.names import is_job_workflow, node_title
@@ -73,7 +74,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     """
     first_day = first_day_ms(DAYS)
     counted: CountWfRunsResponse = client.call_admin(
-        "CountWfRuns", CountWfRunsRequest(earliest_ms=first_day, by_cause=True)
+        RPC.CountWfRuns, CountWfRunsRequest(earliest_ms=first_day, by_cause=True)
     )
     note_unexamined(counted.failures_left_out)
     now = time.time_ns() // 1_000_000
@@ -129,7 +130,7 @@ def _bug(client: ServerClient, cause: FailureCount) -> dict[str, str] | None:
     is_job = is_job_workflow(cause.wf_spec, cause.step)
     if cause.step != cause.wf_spec and not is_job:
         return None
-    run = client.find("GetWfRun", run_id_of(cause.last_run), PERMISSION_DENIED)
+    run = client.find(RPC.GetWfRun, run_id_of(cause.last_run), PERMISSION_DENIED)
     if run is None:
         return None
     original = outcome_of(run).original
@@ -140,7 +141,7 @@ def _bug(client: ServerClient, cause: FailureCount) -> dict[str, str] | None:
 def _place_in_job(client: ServerClient, run_id: WfRunId) -> str:
     """Returns where the last attempt of a job has raised an exception; nothing if that is unknown."""
     request = ListTaskRunsRequest(wf_run_id=run_id)
-    tasks = if_permitted(lambda: list(client.results("ListTaskRuns", request, _JOB_TASKS_MAX)), otherwise=None)
+    tasks = if_permitted(lambda: list(client.results(RPC.ListTaskRuns, request, _JOB_TASKS_MAX)), otherwise=None)
     if not tasks:
         return ""
     last = max(tasks, key=lambda task: task.scheduled_at.ToNanoseconds())
@@ -163,7 +164,7 @@ def _failed_handlers(client: ServerClient, first_day: int) -> list[dict[str, Any
     """Returns the events whose handlers have failed. Their runs go on, so no other list has them."""
     found = ListFailedHandlersResponse()
     with ignoring(UNIMPLEMENTED):  # an older server
-        found = client.call_admin("ListFailedHandlers", ListFailedHandlersRequest(earliest_ms=first_day))
+        found = client.call_admin(RPC.ListFailedHandlers, ListFailedHandlersRequest(earliest_ms=first_day))
     if found.has_more:
         note_gap("Only the latest failed handlers of events are included.")
     return [

@@ -6,6 +6,7 @@ from typing import Any
 
 from littlehorse._connection.admin.admin_pb2 import FollowWfRunRequest, FollowWfRunResponse, TaskProgress
 from littlehorse._connection.progress_numbers import followed_attempt
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._web.dashboard.json_view import value_text
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.response import RequestError
@@ -23,7 +24,7 @@ def fetch_progress(client: ServerClient, query: Query) -> dict[str, Any]:
     except ValueError as error:
         raise RequestError(400, "no position", "after is not a position.") from error
     request = FollowWfRunRequest(wf_run_id=query.run_id(), position=position, wait_ms=WAIT_MS)
-    found: FollowWfRunResponse = client.call_admin("FollowWfRun", request)
+    found: FollowWfRunResponse = client.call_admin(RPC.FollowWfRun, request)
     start = found.removed_steps[-1].progress_before if found.removed_steps else 0
     # The text of a child agent is on the page of that agent.
     own = [each for each in found.progress[start:] if each.task_run_id.wf_run_id == request.wf_run_id]

@@ -12,6 +12,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     RepairPreview,
 )
 from littlehorse._connection.admin.repair_outcome import is_incomplete
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.names import node_title
 from littlehorse._runs.story.outcome import outcome_of
 from littlehorse._web.dashboard.gaps import first_of
@@ -33,20 +34,20 @@ LOOKED_AT_MAX = 1000
 
 def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     """Lists the latest repairs, without the results for each run."""
-    found: ListRepairsResponse = client.call_admin("ListRepairs", ListRepairsRequest(brief=True))
+    found: ListRepairsResponse = client.call_admin(RPC.ListRepairs, ListRepairsRequest(brief=True))
     return {"repairs": [_repair(repair) for repair in first_of(found.repairs, MOST, "repairs")]}
 
 
 def unfinished(client: ServerClient) -> list[dict[str, Any]]:
     """Lists the repairs that are not done, even if many finished repairs are newer."""
-    found: ListRepairsResponse = client.call_admin("ListRepairs", ListRepairsRequest(brief=True))
+    found: ListRepairsResponse = client.call_admin(RPC.ListRepairs, ListRepairsRequest(brief=True))
     return first_of([it for it in map(_repair, found.repairs) if it["state"] != "done"], MOST, "repairs in progress")
 
 
 def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the repair `id` with its progress and the results for the latest runs, or `all`, the last one first."""
     request = GetRepairRequest(id=query.required_text("id"), all_results=bool(query.text("all")))
-    found: Repair = client.call_admin("GetRepair", request)
+    found: Repair = client.call_admin(RPC.GetRepair, request)
     results = [
         {name: to_json_value(getattr(run, name), LIST_TEXT_MAX) for name in ("run", "result", "text")}
         | ({"isPending": True} if run.is_pending else {})

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.cancel import pending_cleanup
 from littlehorse._operations.rescue import planning
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
@@ -118,7 +119,7 @@ def _rescue(client: ServerClient, run: WfRun) -> dict[str, Any] | None:
 
 def _fetch(client: ServerClient, query: Query) -> tuple[RunData, int]:
     """Returns the data of the run `id`, and the number of its older steps that are left out."""
-    run: WfRun = client.call("GetWfRun", query.run_id())
+    run: WfRun = client.call(RPC.GetWfRun, query.run_id())
     steps = count_steps(run)
     if steps <= STEPS_MAX:
         data = fetch_run_data(client.call, run.id)
@@ -132,7 +133,7 @@ def _fetch(client: ServerClient, query: Query) -> tuple[RunData, int]:
 
 def view_text(client: ServerClient, query: Query) -> dict[str, str]:
     """Returns the history as `lh runs describe` formats it, to read, search or share it."""
-    run: WfRun = client.call("GetWfRun", query.run_id())
+    run: WfRun = client.call(RPC.GetWfRun, query.run_id())
     with spelled(is_current=True):
         if client.program(run.wf_spec_id) is not None:
             with run_calls(client, run.id) as calls:
@@ -154,27 +155,27 @@ def view_inputs(client: ServerClient, query: Query) -> dict[str, Any]:
 def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns all details of the step `position` of `thread` in the run `id`."""
     id = query.run_id()
-    run: WfRun = client.call("GetWfRun", id)
+    run: WfRun = client.call(RPC.GetWfRun, id)
     node_run_id = NodeRunId(
         wf_run_id=id, thread_run_number=query.number("thread", 0), position=query.number("position", 0)
     )
-    node: NodeRun = client.call("GetNodeRun", node_run_id)
+    node: NodeRun = client.call(RPC.GetNodeRun, node_run_id)
     data = RunData(run, nodes=[node])
     if node_run_id.thread_run_number not in {thread.number for thread in run.thread_runs}:
         data.archived.append(archived_thread(client.call, run, node_run_id.thread_run_number))
     if node.task.HasField("task_run_id"):
-        data.tasks.append(client.call("GetTaskRun", node.task.task_run_id))
+        data.tasks.append(client.call(RPC.GetTaskRun, node.task.task_run_id))
     if node.user_task.HasField("user_task_run_id"):
         # A step that failed on arrival refers to a task that was never created (06/U-20).
         with omitting("user tasks"):
-            task = client.find("GetUserTaskRun", node.user_task.user_task_run_id)
+            task = client.find(RPC.GetUserTaskRun, node.user_task.user_task_run_id)
             data.user_tasks += [] if task is None else [task]
     if node.external_event.HasField("external_event_id"):
         with omitting("the contents of events"):
-            data.events.append(client.call("GetExternalEvent", node.external_event.external_event_id))
+            data.events.append(client.call(RPC.GetExternalEvent, node.external_event.external_event_id))
     if node.throw_event.HasField("workflow_event_id"):
         with omitting("the contents of emitted events"):
-            data.thrown.append(client.call("GetWorkflowEvent", node.throw_event.workflow_event_id))
+            data.thrown.append(client.call(RPC.GetWorkflowEvent, node.throw_event.workflow_event_id))
     fetch_checkpoints(client.call, data)
     [step] = [step for thread in describe_run(with_programs(client.call, data)).threads for step in thread.steps]
     failures = tuple(
@@ -252,5 +253,7 @@ def _step(step: Step) -> dict[str, Any]:
 
 def _children(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:
     """Returns the child runs, the oldest first."""
-    ids = first_results(client, "SearchWfRun", SearchWfRunRequest(parent_wf_run_id=run.id), _CHILDREN_MAX, "child runs")
-    return [summary_of(child) for child in client.find_each("GetWfRun", ids)]
+    ids = first_results(
+        client, RPC.SearchWfRun, SearchWfRunRequest(parent_wf_run_id=run.id), _CHILDREN_MAX, "child runs"
+    )
+    return [summary_of(child) for child in client.find_each(RPC.GetWfRun, ids)]

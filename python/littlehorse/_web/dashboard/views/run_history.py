@@ -7,6 +7,7 @@ from typing import Any
 from littlehorse._connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
 from littlehorse._connection.admin.scheduled_time import origin_text
 from littlehorse._connection.reads import NOT_FOUND, PERMISSION_DENIED, UNIMPLEMENTED, all_results, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.correct.effects import describe_tasks, unreached
 from littlehorse._runs.declared.schemas import variable_schema
 from littlehorse._runs.failed_handlers import state_of
@@ -32,7 +33,7 @@ from littlehorse.model import ListUserTaskRunRequest, NodeRunId, UserTaskRun, Va
 
 def run_history(client: ServerClient, wf_run_id: WfRunId, status: str) -> dict[str, Any]:
     """Returns the corrections of a run, the oldest first, its origin, reruns, failed handlers and trace."""
-    history: WfRunHistory = client.call_admin("GetWfRunHistory", wf_run_id)
+    history: WfRunHistory = client.call_admin(RPC.GetWfRunHistory, wf_run_id)
     has_blocked_handlers = any(handler.is_held for handler in history.failed_handlers)
     origin, latest = history.origin, history.corrections[-1:]
     kept = [sentence for it in latest for sentence in unreached(wf_run_id, it, client.call)]
@@ -86,8 +87,8 @@ def view_moment(client: ServerClient, query: Query) -> dict[str, Any]:
         thread_run_number=query.number("thread", 0),
         position=query.number("position", 0),
     )
-    moment: WfRunMoment = client.call_admin("GetWfRunMoment", step)
-    version = client.call("GetNodeRun", step).wf_spec_id
+    moment: WfRunMoment = client.call_admin(RPC.GetWfRunMoment, step)
+    version = client.call(RPC.GetNodeRun, step).wf_spec_id
     program = client.program(version)
     return {
         "variables": [
@@ -104,7 +105,7 @@ def view_moment(client: ServerClient, query: Query) -> dict[str, Any]:
             for place in moment.places
             if not is_internal(place.node_name)
         ],
-        "rerunVersion": version_of_rerun(client.call, client.call("GetWfRun", step.wf_run_id).wf_spec_id),
+        "rerunVersion": version_of_rerun(client.call, client.call(RPC.GetWfRun, step.wf_run_id).wf_spec_id),
         "unknown": [name for name in moment.unknown_variables if not is_generated(name)],
     }
 
@@ -115,7 +116,7 @@ def view_signatures(client: ServerClient, query: Query) -> dict[str, object]:
     request = ListUserTaskRunRequest(wf_run_id=id)
     tasks: list[UserTaskRun] = []
     with omitting("user tasks and their signatures"):
-        tasks = all_results(client.call, "ListUserTaskRuns", request)
+        tasks = all_results(client.call, RPC.ListUserTaskRuns, request)
     found = read_run_signatures(client.call, tasks, fetch_history(client.call, id))
     forced = [{"text": change_text(change), "time": change.time_ms} for change in found.changes]
     exported = _count_exported(client, id, len(found.signatures) + 1)

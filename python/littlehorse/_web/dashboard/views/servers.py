@@ -15,6 +15,7 @@ from littlehorse._connection.admin.cluster_advice import (
 )
 from littlehorse._connection.admin.cluster_view import LAG_ENTRIES, ClusterView, ReplicaMove
 from littlehorse._connection.reads import if_permitted
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._process.own_version import own_version
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.server_client import ServerClient
@@ -34,7 +35,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
 
 def fetch(client: ServerClient) -> ClusterView:
     """Returns the status of all servers, as one of them has collected it."""
-    status = client.call_admin("ClusterStatus", ClusterStatusRequest(with_others=True))
+    status = client.call_admin(RPC.ClusterStatus, ClusterStatusRequest(with_others=True))
     return ClusterView(status, status.others)
 
 

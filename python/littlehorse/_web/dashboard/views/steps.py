@@ -9,6 +9,7 @@ from typing import Any
 import grpc
 
 from littlehorse._connection.reads import ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.names import is_python, node_title
 from littlehorse._runs.story.program import step_info
 from littlehorse._web.dashboard.diagram.passage import CardId, Passage, passage_of
@@ -194,7 +195,7 @@ def step_durations(client: ServerClient, id: WfSpecId) -> tuple[int, dict[StepKe
     runs = fetch_page(client, search_of_version(id, COMPLETED), TIMED).runs
     for run in runs:
         listed = ListNodeRunsRequest(wf_run_id=run.found.wf_run.id)
-        for node in client.results("ListNodeRuns", listed, _STEPS_MAX):
+        for node in client.results(RPC.ListNodeRuns, listed, _STEPS_MAX):
             if node.HasField("end_time"):
                 duration = to_milliseconds(node.end_time) - to_milliseconds(node.arrival_time)
                 durations.setdefault((node.thread_spec_name, node.node_name), []).append(duration)

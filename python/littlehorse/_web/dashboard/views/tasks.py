@@ -11,6 +11,7 @@ from littlehorse._connection.admin.admin_pb2 import ListOldestTasksResponse, Sum
 from littlehorse._connection.admin.owners import Owners
 from littlehorse._connection.admin.task_queue_pb2 import ListFailingTasksRequest, ListFailingTasksResponse
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK
 from littlehorse._runs.fallback.names import queue_title
 from littlehorse._text.run_ids import run_id_of
@@ -49,7 +50,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     """
     name, limit = query.text("name"), query.text("limit")
     found = queues(client)
-    metrics: SumTaskMetricsResponse = client.call_admin("SumTaskMetrics", ListTaskMetricsRequest())
+    metrics: SumTaskMetricsResponse = client.call_admin(RPC.SumTaskMetrics, ListTaskMetricsRequest())
     all_limits = limits.limits(client)
     owners = Owners(client.call)
     for queue in found:
@@ -87,7 +88,7 @@ def failing(client: ServerClient) -> list[dict[str, object]]:
     """Returns the tasks that keep failing. Their runs still retry them, so no list of failures has them."""
     found = ListFailingTasksResponse()
     with ignoring(UNIMPLEMENTED):  # an older server
-        found = client.call_admin("ListFailingTasks", ListFailingTasksRequest())
+        found = client.call_admin(RPC.ListFailingTasks, ListFailingTasksRequest())
     if found.is_partial:
         note_gap("Not all tasks have been examined for failing attempts yet.")
     return [
@@ -108,7 +109,7 @@ def failing(client: ServerClient) -> list[dict[str, object]]:
 
 
 def _named_run(client: ServerClient, name: str) -> dict[str, object]:
-    run = client.find("GetWfRun", run_id_of(name))
+    run = client.find(RPC.GetWfRun, run_id_of(name))
     return {"id": name, "about": [] if run is None else key_values(client, run)}
 
 
@@ -135,9 +136,9 @@ def _add_pause(client: ServerClient, queue: dict[str, Any], all_limits: list[dic
 
 def _lengths(client: ServerClient) -> Iterator[tuple[str, int]]:
     """Yields the number of waiting tasks by TaskDef."""
-    for id in first_results(client, "SearchTaskDef", SearchTaskDefRequest(), TASK_DEFS_MAX, "task queues"):
+    for id in first_results(client, RPC.SearchTaskDef, SearchTaskDefRequest(), TASK_DEFS_MAX, "task queues"):
         request = CountTaskRunRequest(task_def_name=id.name, status=TASK_SCHEDULED)
-        yield id.name, client.call("CountTaskRun", request).value
+        yield id.name, client.call(RPC.CountTaskRun, request).value
 
 
 def _queue(client: ServerClient, name: str, waiting: int) -> dict[str, Any]:
@@ -154,7 +155,7 @@ def _queue(client: ServerClient, name: str, waiting: int) -> dict[str, Any]:
 def _oldest(client: ServerClient, name: str) -> int | None:
     """Returns when the oldest waiting task was scheduled."""
     request = SearchTaskRunRequest(task_def_name=name, status=TASK_SCHEDULED, limit=1)
-    found: ListOldestTasksResponse = client.call_admin("ListOldestTasks", request)
+    found: ListOldestTasksResponse = client.call_admin(RPC.ListOldestTasks, request)
     return found.rows[0].scheduled_ms if found.rows else None
 
 
@@ -188,7 +189,7 @@ def _recent_results(metrics: TaskMetrics) -> dict[str, int | None]:
 
 def _inputs(client: ServerClient, definition: TaskDef) -> list[dict[str, str]]:
     """Returns the parameters of a task in Python with their annotations, and else with the types of the contract."""
-    stored = client.find("GetTaskDefSchema", definition.id, UNIMPLEMENTED, PERMISSION_DENIED)
+    stored = client.find(RPC.GetTaskDefSchema, definition.id, UNIMPLEMENTED, PERMISSION_DENIED)
     inputs = json.loads((stored and stored.json) or "{}").get("inputs", {})
     if "properties" in inputs:
         return [{"name": name, "type": annotation_text(it, inputs)} for name, it in inputs["properties"].items()]
@@ -196,9 +197,9 @@ def _inputs(client: ServerClient, definition: TaskDef) -> list[dict[str, str]]:
 
 
 def _task(client: ServerClient, name: str) -> dict[str, Any]:
-    definition: TaskDef = client.call("GetTaskDef", TaskDefId(name=name))
+    definition: TaskDef = client.call(RPC.GetTaskDef, TaskDefId(name=name))
     search = SearchWfSpecRequest(task_def_name=name)
-    workflows = first_results(client, "SearchWfSpec", search, _USED_BY_MAX, "workflow versions that use this task")
+    workflows = first_results(client, RPC.SearchWfSpec, search, _USED_BY_MAX, "workflow versions that use this task")
     pending = SearchTaskRunRequest(task_def_name=name, status=TASK_PENDING, limit=1)
     return {
         "name": name,
@@ -206,5 +207,5 @@ def _task(client: ServerClient, name: str) -> dict[str, Any]:
         "created": to_milliseconds(definition.created_at),
         "inputs": _inputs(client, definition),
         "workflows": sorted({id.name for id in workflows}),
-        "hasRetries": bool(client.call_admin("ListOldestTasks", pending).rows),
+        "hasRetries": bool(client.call_admin(RPC.ListOldestTasks, pending).rows),
     }

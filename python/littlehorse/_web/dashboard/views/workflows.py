@@ -11,6 +11,8 @@ from littlehorse._connection.admin.owners import Owners
 from littlehorse._connection.admin.scheduled_time import local_text
 from littlehorse._connection.admin.schedules import CATCH_UPS, OUTCOMES, OVERLAPS, timing_text
 from littlehorse._connection.reads import if_permitted
+from littlehorse._connection.rpc import AnyRpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.names import named_variables, queue_title
 from littlehorse._runs.search.declared import DeclaredValue, choices_at, primitive_type_of
 from littlehorse._runs.search.kinds import Kind
@@ -74,7 +76,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
 def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the workflow `name` in `version`, by default the latest one."""
     name, selected = query.required_text("name"), query.text("version")
-    ids = first_results(client, "SearchWfSpec", SearchWfSpecRequest(name=name), VERSIONS_MAX, "versions")
+    ids = first_results(client, RPC.SearchWfSpec, SearchWfSpecRequest(name=name), VERSIONS_MAX, "versions")
     chosen = [id for id in ids if version(id) == selected] if selected else ids[-1:]
     if not chosen:
         raise RequestError(404, "NOT_FOUND", f"There is no workflow {name[:100]} {selected[:20]}".rstrip() + ".")
@@ -119,7 +121,7 @@ def _kind(declared: DeclaredValue) -> Kind:
 def _in_use(client: ServerClient, name: str) -> list[dict[str, Any]]:
     """Returns the versions with open runs or schedules, the newest first, each with the tasks that it needs."""
 
-    def call(rpc: str, request: Any) -> Any:
+    def call(rpc: AnyRpc, request: Any) -> Any:
         return client.wf_spec(request) if rpc == "GetWfSpec" else client.call(rpc, request)
 
     workers = cache(partial(workers_of, client.call))
@@ -140,7 +142,7 @@ def _schedules(client: ServerClient, most: int, workflow: str = "") -> list[dict
     """Returns the schedules of one workflow, or of all, ordered by their next start."""
     request = ListSchedulesRequest(wf_spec=workflow, limit=most)
     with omitting("the schedules"):
-        found: ListSchedulesResponse = client.call_admin("ListSchedules", request)
+        found: ListSchedulesResponse = client.call_admin(RPC.ListSchedules, request)
         return [_schedule(row) for row in found.schedules]
     return []
 

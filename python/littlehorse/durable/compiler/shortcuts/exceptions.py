@@ -14,7 +14,7 @@ from __future__ import annotations
 import ast
 import inspect
 from asyncio import CancelledError
-from typing import cast
+from typing import Any, cast
 
 from littlehorse._definitions.spec_extensions import EXCEPTION_DATA
 from littlehorse._text.class_names import class_name
@@ -89,7 +89,7 @@ def attribute(path: Conversions, failure: Term, name: str) -> Value:
 
 def described(error: BaseException) -> Failure:
     """Returns the failure with which a worker would raise a new exception."""
-    failure = own_failure(error) | {"origin": None}
+    failure: dict[str, Any] = own_failure(error) | {"origin": None}
     failure["fields"] = fields_of(error, failure["fields"], has_causes=True)
     return failure
 

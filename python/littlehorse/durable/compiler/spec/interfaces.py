@@ -163,7 +163,7 @@ class Interfaces:
         `variables` has the stated types of local variables. `decimals` names the variables that are guessed to be
         Decimals. They only get a format for searches, so that a wrong guess refuses no value (03/E-1551).
         """
-        schemas = (
+        schemas: Schema = (
             function_schemas(workflow.signature, input_name) | {"tasks": {}, "children": {}} | workflow.masked_fields
         )
         if in_events := self._masked_event_fields():

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from littlehorse._connection.admin.definition_owners_pb2 import WorkflowCalls
 from littlehorse._connection.admin.owners import Owners, latest_calls
 from littlehorse._connection.reads import Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_schemas import external_children, schemas_of, task_of_jobs
 from littlehorse.durable.deploying.check import boundaries
 from littlehorse.durable.deploying.check.shared_events import new_receivers
@@ -41,7 +42,7 @@ def latest_callers(call: Call, deployment: Deployment, owners: Owners, pruned: C
         started = workflows.intersection(caller.children)
         if name in requests or name in pruned or not (called or started or events.intersection(caller.events)):
             continue
-        spec = find(call, "GetWfSpec", caller.id)
+        spec = find(call, RPC.GetWfSpec, caller.id)
         if spec is None or task_of_jobs(spec):
             continue
         expected = schemas_of(spec).get("tasks", {})

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.compatibility import breaks_callers, unadapted
 from littlehorse._definitions.spec_schemas import external_children, schemas_of
 from littlehorse._runs.versions import Version
@@ -50,13 +51,13 @@ class ChildResults:
         """
         id = latest.id
         earlier = (WfSpecId(name=id.name, major_version=id.major_version, revision=at) for at in range(id.revision))
-        specs = filter(None, (find(self._call, "GetWfSpec", revision) for revision in earlier))
+        specs = filter(None, (find(self._call, RPC.GetWfSpec, revision) for revision in earlier))
         return any(breaks_callers(schemas_of(spec), self._workflows[id.name]) for spec in specs)
 
     def started_by(self, version: Version) -> dict[str, Schemas]:
         """Returns the schemas of the stored versions that a version starts as its children."""
         found = {
-            child.name: find(self._call, "GetLatestWfSpec", child, PERMISSION_DENIED) for child in version.children()
+            child.name: find(self._call, RPC.GetLatestWfSpec, child, PERMISSION_DENIED) for child in version.children()
         }
         return {name: schemas for name, spec in found.items() if spec and (schemas := schemas_of(spec))}
 

@@ -22,6 +22,7 @@ import grpc
 
 from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.reads import find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.calls import BINDING_INPUT
 from littlehorse._definitions.compatibility import breaks_callers
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES, is_resumable, needs_worker
@@ -160,9 +161,9 @@ class DeploymentCheck:
 
         Raises grpc.RpcError if the versions in use cannot be read.
         """
-        self._call.read_ahead("GetLatestWfSpec", self._requests)
-        self._call.read_ahead("GetTaskDef", self._tasks)
-        self._call.read_ahead("GetTaskDefSchema", self._tasks)
+        self._call.read_ahead(RPC.GetLatestWfSpec, self._requests)
+        self._call.read_ahead(RPC.GetTaskDef, self._tasks)
+        self._call.read_ahead(RPC.GetTaskDefSchema, self._tasks)
         in_use, sees_all_runs = self._versions_in_use()
         if sees_all_runs and self._plan.owners.renames_results and self._choose_versions(in_use.versions):
             in_use, sees_all_runs = self._versions_in_use()  # that choice decides which children stay in use
@@ -247,7 +248,7 @@ class DeploymentCheck:
     def _check_shared_events(self, in_use: list[Version]) -> None:
         new = [receiver for receiver in new_receivers(self._deployment) if receiver.workflow not in self._outdated]
         names = sorted({receiver.workflow for receiver in new})
-        replaced = (find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name)) for name in names)
+        replaced = (find(self._call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name)) for name in names)
         specs = [*filter(None, replaced), *(version.spec for version in in_use)]
         check_receivers(new, specs, self._plan.owners, self._findings)
 
@@ -309,7 +310,7 @@ class DeploymentCheck:
         Returns None if the workflow is new, or if a newer release keeps that version in force.
         """
         if name not in self._latest:
-            latest = find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
+            latest = find(self._call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name))
             self._latest[name] = None if name in self._outdated else latest
         return self._latest[name]
 
@@ -334,7 +335,7 @@ class DeploymentCheck:
         new = self._workflows.get(id.name)
         if not new:
             return
-        old_inputs = schemas_of(find(self._call, "GetWfSpec", id) or WfSpec()).get("inputs") or {}
+        old_inputs = schemas_of(find(self._call, RPC.GetWfSpec, id) or WfSpec()).get("inputs") or {}
         name = schedule.id.id
         given = [input for input in schedule.variables if input != BINDING_INPUT or id.name not in self._with_binding]
         for problem in (
@@ -359,7 +360,7 @@ class DeploymentCheck:
         id = ExternalEventDefId(name=name)
         request = SearchCorrelatedEventRequest(external_event_def_id=id, has_external_events=False, limit=1)
         try:
-            return bool(self._call("SearchCorrelatedEvent", request).results)
+            return bool(self._call(RPC.SearchCorrelatedEvent, request).results)
         except grpc.RpcError as error:
             self._findings.notes.append(f"The stored events {name} were not checked: {error.details()}")
             return False
@@ -517,7 +518,7 @@ class DeploymentCheck:
 
     def _read_schemas(self, task: str) -> Schemas:
         try:
-            stored = find(self._call, "GetTaskDefSchema", TaskDefId(name=task))
+            stored = find(self._call, RPC.GetTaskDefSchema, TaskDefId(name=task))
         except grpc.RpcError as error:
             self._findings.notes.append(f"The task {task} was not compared: {error.details()}")
             return {}

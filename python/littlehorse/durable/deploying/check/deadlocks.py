@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from littlehorse._connection.admin.admin_pb2 import Limit
 from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import subjects_of
 from littlehorse.durable.deploying.check.boundaries import awaited_children
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
@@ -63,6 +64,6 @@ class WaitGraph:
     def _awaited_by(self, workflow: str) -> list[str]:
         if workflow not in self._children:
             latest = GetLatestWfSpecRequest(name=workflow)
-            spec = self._requests.get(workflow) or find(self._call, "GetLatestWfSpec", latest, PERMISSION_DENIED)
+            spec = self._requests.get(workflow) or find(self._call, RPC.GetLatestWfSpec, latest, PERMISSION_DENIED)
             self._children[workflow] = sorted(awaited_children(spec or WfSpec()))
         return self._children[workflow]

@@ -14,6 +14,7 @@ import grpc
 from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.client_settings import CODE_KEY
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import activation_header, is_resumable, needs_worker
 from littlehorse._runs.versions import Version
 from littlehorse.config import LHConfig
@@ -50,8 +51,8 @@ class CodeCheck:
     def _bundle(self, version: Version) -> Bundle | None:
         """Returns the stored code of a version, if it has any. Raises grpc.RpcError and ValueError."""
         if version not in self._last_read:
-            code = find(self._call, "GetWfSpecCode", version.spec.id)
-            self._last_read = {version: code and Bundle.from_bytes(code.bundle)}
+            code = find(self._call, RPC.GetWfSpecCode, version.spec.id)
+            self._last_read = {version: None if code is None else Bundle.from_bytes(code.bundle)}
         return self._last_read[version]
 
     def readable_bundle(self, version: Version) -> Bundle | None:

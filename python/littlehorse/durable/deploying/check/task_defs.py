@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 import grpc
 
 from littlehorse._connection.reads import Call, all_results, find
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.names import is_job_workflow
 from littlehorse._runs.versions import Version
 from littlehorse.durable.definitions import AnyTask
@@ -36,7 +37,7 @@ class TaskDefCheck:
     def check(self, task: AnyTask, in_use: Sequence[Version], sees_all_runs: bool) -> None:
         """Reads and compares the TaskDef of a task, if it has one. Raises grpc.RpcError."""
         try:
-            task_def = find(self._call, "GetTaskDef", TaskDefId(name=task.name))
+            task_def = find(self._call, RPC.GetTaskDef, TaskDefId(name=task.name))
             if task_def is None:
                 return
             self.task_defs[task.name] = task_def
@@ -57,7 +58,7 @@ class TaskDefCheck:
         # If an application owns the task, the check of owners already reports a second use of its name.
         if stored_path == path or "application" in self.schemas[task.name]:
             return
-        callers = self._call("SearchWfSpec", SearchWfSpecRequest(task_def_name=task.name)).results
+        callers = self._call(RPC.SearchWfSpec, SearchWfSpecRequest(task_def_name=task.name)).results
         others = [
             name for name in {id.name for id in callers} - self._workflows if not is_job_workflow(name, task.name)
         ]
@@ -89,8 +90,8 @@ class TaskDefCheck:
             yield f"no deployment has registered it, so other programs may use it (see `lh task-defs delete {name}`)"
         if not sees_all_runs:
             yield "this principal may not count the runs of other workflows, which may call it"
-        callers = all_results(self._call, "SearchWfSpec", SearchWfSpecRequest(task_def_name=name))
+        callers = all_results(self._call, RPC.SearchWfSpec, SearchWfSpecRequest(task_def_name=name))
         for caller in sorted({id.name for id in callers} - self._workflows):
-            latest = find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=caller))
+            latest = find(self._call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=caller))
             if latest and latest.id in callers and not is_job_workflow(caller, name):
                 yield f"the workflow {caller} calls it, and is not part of this deployment"

@@ -1,1 +1,0 @@
-"""The client for programs without an event loop, made of `littlehorse.client.asynchronous`."""
