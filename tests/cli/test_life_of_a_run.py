@@ -302,7 +302,7 @@ def test_a_failed_run_is_rescued(client: Client, real_lh: Lh) -> None:
 
     is_broken[0] = True
     skipped = client.run(wf_spec, LHStatus.ERROR, amount=6)
-    done(real_lh(f"rescue {skipped.id.id} --skip"))
+    done(real_lh(f"rescue {skipped.id.id} --skip-own"))
     client.wait(skipped)
 
 

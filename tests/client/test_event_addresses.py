@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import json
 import logging
-import warnings
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -98,20 +97,6 @@ def test_a_correlation_key_that_no_wait_can_have_is_refused(client: Client) -> N
         client.start(refund).send_event("approval", "yes", correlation_key="a")
     with pytest.raises(InvalidRequest, match="correlation key is empty"):
         client.start(contract).send_event("answer", True, correlation_key="")
-
-
-def test_the_former_keyword_warns_only_where_it_misleads(client: Client) -> None:
-    """09/E-6403"""
-    deploy(refund, contract)
-    with pytest.warns(FutureWarning, match="correlation_key=.*event_id=") as caught:
-        client.start(contract).send_event("answer", True, key="legal")
-    assert caught[0].filename == __file__
-    run = client.start(refund)
-    with warnings.catch_warnings(action="error"):
-        assert run.send_event("approval", "yes", key="delivery 1")
-        assert not run.send_event("approval", "yes", event_id="delivery 1")
-    with pytest.raises(TypeError, match="give only event_id"):
-        run.send_event("approval", "yes", key="a", event_id="b")
 
 
 def test_a_sender_learns_that_no_run_has_its_key(

@@ -193,8 +193,8 @@ def test_a_run_that_continues_as_new_loses_no_event(site: Site) -> None:
     run = site.client.start(programs.collector, [], [], 43)
     assert [run.request("add", number, timeout=SECONDS) for number in range(3)] == [1, 2, 3]
     for number in range(3, 43):
-        assert run.send_event("item", number, key=number)
-        assert not run.send_event("item", -1, key=3)
+        assert run.send_event("item", number, event_id=number)
+        assert not run.send_event("item", 3, event_id=3)
     seen, keys = run.result(timeout=SECONDS)
     assert seen == list(range(43))
     assert len(set(keys)) == len(keys) > 1

@@ -124,10 +124,6 @@ def test_an_id_cannot_send_other_content(
         run.send_event("entered", Entry(2), event_id="bank/1")
     assert main(["events", "send", run.id, "entered", '{"cents": 2}', "--event-id", "bank/1"]) == 1
     assert "already sent an event with other content" in capsys.readouterr().err
-    assert not run.send_event("entered", Entry(2), key="bank/1")
-    assert warnings_in(caplog) == [
-        f"The event entered was not sent to run {run.id}, because its id was used before, with other content"
-    ]
 
 
 def test_an_id_cannot_send_to_another_correlation_key(

@@ -31,7 +31,6 @@ CLIENT: dict[str, Callable[[Run[Any]], object]] = {
 }
 LH = {
     "retry": "runs rescue {run}",
-    "skip": "runs rescue {run} --skip",
     "skip origin": "runs rescue {run} --skip-origin",
     "skip own": "runs rescue {run} --skip-own",
     "retry on latest": "runs rescue {run} --migrate",
@@ -44,7 +43,6 @@ LH = {
 }
 BULK = {
     "retry": "repairs rescue {workflow}",
-    "skip": "repairs rescue {workflow} --skip",
     "skip origin": "repairs rescue {workflow} --skip-origin",
     "migrate": "runs migrate {workflow} --from 0.0",
     "migrate and retry": "runs migrate {workflow} --from 0.0 --rescue",

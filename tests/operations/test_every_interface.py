@@ -13,7 +13,7 @@ from littlehorse._cli.commands import control
 from littlehorse._web.dashboard import ServerTarget
 from littlehorse._web.in_process import serve_with
 from littlehorse._web.settings.process import WebSettings
-from littlehorse.client import Client, NotFound, Run
+from littlehorse.client import Client, InvalidRequest, NotFound, Run
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.testing import Server
@@ -98,13 +98,13 @@ CALLS_AFTER = {
 @pytest.mark.parametrize("workflow", ["fulfil", "order"])
 @pytest.mark.parametrize(("interface", "operation"), cases("retry", "skip origin", "skip own", "skip"))
 def test_rescues(interfaces: Interfaces, interface: str, operation: str, workflow: str) -> None:
-    """The plain skip keeps the meaning that it was released with in each interface."""
+    """`skip=True` means the origin."""
     run = failed(interfaces.client, workflow)
     REPAIRED.add(run.id)
     assert interfaces.ask(interface, operation, run) == DONE
     reach(run, "COMPLETED")
     if operation == "skip":
-        operation = "skip own" if interface == "lh" else "skip origin"
+        operation = "skip origin"
     assert CALLS[run.id] == CALLS_AFTER[operation][workflow]
 
 
@@ -235,7 +235,7 @@ def test_lh_asks_before_it_leaves_a_child_failed(interfaces: Interfaces, monkeyp
     run = failed(interfaces.client, "order")
     monkeypatch.setattr(control, "can_ask", lambda: True)
     monkeypatch.setattr(control, "agrees", lambda _question: False)
-    declined = interfaces.lh(f"runs rescue {run.id} --skip")
+    declined = interfaces.lh(f"runs rescue {run.id} --skip-own")
     assert (declined.exit_code, run.status()) == (1, "ERROR")
     assert "These steps will not run: notify, ship." in declined.err
     assert f"lh runs rescue {run.id} --skip-origin" in declined.err
@@ -249,12 +249,14 @@ def test_the_client_warns_before_it_leaves_a_child_failed(client: Client, caplog
     assert "These steps will not run: notify, ship." in caplog.text
 
 
-def test_another_true_value_skips_the_origin(client: Client, caplog: pytest.LogCaptureFixture) -> None:
-    run = failed(client, "order")
-    with caplog.at_level(logging.WARNING, "littlehorse.client"):
-        run.rescue(skip="yes")  # type: ignore[arg-type]
-    assert 'counts as "origin"' in caplog.text
-    assert CALLS[reach(run, "COMPLETED").id] == ["ship", "bill"]
+def test_an_unknown_way_to_skip_is_refused(interfaces: Interfaces) -> None:
+    """08/E-6200: a guess could leave out a payment."""
+    run = failed(interfaces.client, "order")
+    with pytest.raises(InvalidRequest, match='skip is "origin", "own" or a bool'):
+        run.rescue(skip="onw")  # type: ignore[arg-type]
+    refused = interfaces.lh(f"runs rescue {run.id} --skip")
+    assert (refused.exit_code, run.status()) == (2, "ERROR")
+    assert "--skip-origin, --skip-own" in refused.err
 
 
 def test_the_lost_steps_of_another_thread_are_named(interfaces: Interfaces) -> None:

@@ -1,18 +1,19 @@
-"""Released names keep their meaning; new ones may be added."""
+"""Released names keep their meaning, unless the changelog has a step for them."""
 
+import re
+from collections.abc import Container
 from typing import Any
 
 import pytest
 
-from littlehorse._cli.command_table import build_parser
-from littlehorse._cli.parser import LATER_FLAGS
 from tests.contract.test_published_names import accepts
 from tests.released.names import RELEASED, make_targets, names, read
+from tests.support.driver import ROOT
 
 # Values of argparse's `nargs`, with those that accept the same and more.
 ALSO_TAKES = {None: ("?", "+", "*"), "?": ("*",), "+": ("*",)}
 
-# Deliberate changes, each with its reason; cleared when a release renews `names.txt`.
+# Changes of names that the manual never showed, each with its reason; cleared when a release renews `names.txt`.
 DECIDED: dict[str, str] = {}
 
 
@@ -31,8 +32,11 @@ def is_compatible(kind: str, now: Any, then: Any) -> bool:
     return True
 
 
-def broken(now: dict[str, Any], then: dict[str, Any]) -> list[str]:
-    """Returns names that were removed or changed, and new required arguments of existing commands."""
+def broken(now: dict[str, Any], then: dict[str, Any], known: Container[str] = ()) -> list[str]:
+    """Returns names that were removed or changed, and new required arguments of existing commands.
+
+    `known` has further released names, whose changes are excused.
+    """
     found = []
     for name, definition in then.items():
         kind = name.partition(" ")[0]
@@ -42,21 +46,30 @@ def broken(now: dict[str, Any], then: dict[str, Any]) -> list[str]:
             found.append(f"changed: {name}: {definition} -> {now[name]}")
     for name, definition in now.items():
         kind, _, rest = name.partition(" ")
-        is_new = name not in then and f"command {rest.rpartition(' ')[0]}" in then
+        is_new = name not in then and name not in known and f"command {rest.rpartition(' ')[0]}" in then
         if is_new and kind in ("flag", "argument") and definition["required"]:
             found.append(f"needed now: {name}")
-        if is_new and kind == "flag" and takes_an_abbreviation(name, then):
-            found.append(f"makes an abbreviation ambiguous, unless it is in LATER_FLAGS: {name}")
     return found
 
 
-def takes_an_abbreviation(name: str, then: dict[str, Any]) -> bool:
-    """Returns whether a new flag begins with an abbreviation that selects exactly one released flag of its command."""
-    command, _, flag = name.rpartition(" ")
-    released = [it.rpartition(" ")[2] for it in then if it.startswith(f"{command} --")]
-    abbreviations = [flag[:length] for length in range(len("--x"), len(flag) + 1)]
-    unambiguous = [short for short in abbreviations if sum(it.startswith(short) for it in released) == 1]
-    return flag not in LATER_FLAGS and any(short not in released for short in unambiguous)
+def code_in_next_changes() -> list[str]:
+    """Returns the code spans of the changelog's first section."""
+    section = (ROOT / "CHANGELOG.md").read_text().split("\n## ")[1]
+    return [" ".join(span.split()) for span in re.findall(r"`([^`]+)`", section)]
+
+
+def is_mentioned(name: str, spans: list[str], now: dict[str, Any]) -> bool:
+    """Returns whether these code spans show a name, or the removed command to which it belongs."""
+    kind, _, rest = name.partition(" ")
+    words = rest.split()
+    shown = [name if kind == "make" else re.split(r"[. ]", rest)[-1]]
+    if kind in ("command", "flag", "argument"):
+        command = words if kind == "command" else words[:-1]
+        beginnings = [" ".join(command[:length]) for length in range(2, len(command) + 1)]
+        shown = [it for it in beginnings if f"command {it}" not in now] or [
+            words[-1] if kind == "flag" else beginnings[-1]
+        ]
+    return any(re.search(rf"(?<![\w-]){re.escape(text)}(?![\w-])", span) for text in shown for span in spans)
 
 
 def test_released_names_stay() -> None:
@@ -65,23 +78,26 @@ def test_released_names_stay() -> None:
     assert len(then) > 1000
     now = names() | {f"make {target}": None for target in make_targets()}
     assert DECIDED.keys() <= then.keys()
-    assert broken(now, {name: definition for name, definition in then.items() if name not in DECIDED}) == []
-    assert DECIDED.keys() <= now.keys(), "a decided change keeps the name"
+    spans = code_in_next_changes()
+    promised = {name: it for name, it in then.items() if name not in DECIDED and not is_mentioned(name, spans, now)}
+    assert broken(now, promised, known=then.keys()) == []
 
 
 @pytest.mark.parametrize(
-    ("short", "whole"),
+    ("name", "span", "is_excused"),
     [
-        ("runs rescue a --o json", "runs rescue a --output json"),
-        ("runs rescue a --sk", "runs rescue a --skip"),
-        ("runs list order --e=2026-01-01", "runs list order --earliest=2026-01-01"),
-        ("runs rescue a --ov", "runs rescue a --override-signatures"),
+        ("flag lh runs rescue --skip", "--skip", True),
+        ("flag lh runs rescue --skip", "lh runs rescue --skip-own", False),
+        ("flag lh repair rescue --rate", "lh repair", True),
+        ("command lh repair rescue", "lh repairs rescue", False),
+        ("command lh runs stop", "lh runs", False),
+        ("function littlehorse.client.Run.send_event", "run.send_event(key=)", True),
+        ("function littlehorse.client.Run.send", "run.send_event(key=)", False),
     ],
 )
-def test_released_abbreviations_stay(short: str, whole: str) -> None:
-    """A flag that a command has gained since does not make them ambiguous, and can be abbreviated itself."""
-    parser = build_parser()
-    assert parser.parse_args(short.split()) == parser.parse_args(whole.split())
+def test_the_changelog_excuses_only_what_it_names(name: str, span: str, is_excused: bool) -> None:
+    """Neither a longer name nor a command that still exists counts."""
+    assert is_mentioned(name, [span], dict.fromkeys(["command lh runs", "command lh runs rescue"])) == is_excused
 
 
 FLAG: dict[str, Any] = {"takes": None, "choices": ["a", "b"], "default": "a", "required": False}
@@ -96,10 +112,6 @@ PARAMETER = ["wait", "POSITIONAL_OR_KEYWORD", "1"]
         ({"flag lh run -a": FLAG | {"choices": ["a"]}}, {"flag lh run -a": FLAG}),
         ({"flag lh run -a": FLAG | {"required": True}}, {"flag lh run -a": FLAG}),
         ({"command lh run": None, "flag lh run -b": FLAG | {"required": True}}, {"command lh run": None}),
-        (
-            {"command lh run": None, "flag lh run --all": FLAG, "flag lh run --any": FLAG},
-            {"command lh run": None, "flag lh run --all": FLAG},
-        ),
         ({"function f": []}, {"function f": [PARAMETER]}),
         ({"function f": [["wait", "POSITIONAL_OR_KEYWORD", "2"]]}, {"function f": [PARAMETER]}),
         ({"function f": [PARAMETER, ["more", "POSITIONAL_OR_KEYWORD", None]]}, {"function f": [PARAMETER]}),

@@ -18,8 +18,6 @@ CHOSEN_NAMES = ("COMMAND", "KIND", "ACTION", "SHELL")
 _ENCODINGS = {"WORKFLOW": definition_name, "TASK": definition_name, "LIMIT": definition_name, "EVENT": event_name}
 """By their placeholders, the arguments that take a name as a program has written it (02/E-3330)."""
 _OF_STATUS = ("argument --status:", "argument STATUS:")
-LATER_FLAGS = frozenset({"--exact", "--override-signatures", "--skip-origin", "--skip-own"})
-"""Flags that begin like an earlier flag of their command. A shared abbreviation still means the earlier one."""
 _INVALID_CHOICE = re.compile(r"invalid choice: '(?P<given>.{0,200})' \(choose from ")
 
 
@@ -94,12 +92,6 @@ class Parser(argparse.ArgumentParser):
     def subcommands(self) -> dict[str, Parser]:
         """Returns the parsers of the words that may follow."""
         return next((it.choices for it in self._actions if isinstance(it, argparse._SubParsersAction)), {})
-
-    def _get_option_tuples(self, option_string: str) -> Any:
-        """Returns the flags that an abbreviation may mean. In argparse's tuples, the action comes first."""
-        matches = super()._get_option_tuples(option_string)
-        earlier = [match for match in matches if LATER_FLAGS.isdisjoint(match[0].option_strings)]
-        return earlier or matches
 
     def _with_suggestion(self, message: str) -> str:
         found = _INVALID_CHOICE.search(message)

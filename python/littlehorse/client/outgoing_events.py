@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
-import warnings
 from typing import Literal, NamedTuple
 
 from littlehorse.client.keys import Key, id_of_event
@@ -38,35 +36,11 @@ class OutgoingEvent:
         event_id: Key | None,
         correlation_key: Key | None,
         if_missing: IfMissing | None,
-        key: Key | None,
     ) -> None:
         if if_missing not in (None, "keep", "raise"):
             raise ValueError(f'if_missing is "keep" or "raise", not {if_missing!r}')
         self.name = name
         self.content = content
-        self.id = event_id_in(event_id, key)
+        self.id = id_of_event(event_id)
         self.correlation_key = correlation_key
         self.if_missing = if_missing
-        self.refuses_reuse = event_id is not None
-        """Whether another event with its id is an error. Released programs rely on `key` to send only the first."""
-        self.has_ambiguous_key = key is not None and correlation_key is None
-        """Whether the sender may have meant `key` as the key in `receive(name, key=...)`."""
-
-
-def event_id_in(event_id: Key | None, key: Key | None) -> Key | None:
-    """Returns the id of an event, which a program gives under either name. Raises TypeError and ValueError."""
-    if key is not None and event_id is not None:
-        raise TypeError("key is the former name of event_id: give only event_id")
-    return key if event_id is None else id_of_event(event_id)
-
-
-def warn_of_ambiguous_key(name: str) -> None:
-    """Warns at the line of the program that has passed `key` for an event which its run awaits with keys."""
-    frame, level = inspect.currentframe(), 1
-    while frame is not None and frame.f_globals.get("__name__", "").startswith("littlehorse."):
-        frame, level = frame.f_back, level + 1
-    text = (
-        f"key= only identifies the event {name}, so any receive({name!r}, key=...) of the run may take it. "
-        "Pass correlation_key= to choose the wait, or event_id= to identify the event"
-    )
-    warnings.warn(text, FutureWarning, stacklevel=level)

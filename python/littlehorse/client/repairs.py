@@ -44,11 +44,11 @@ def _warn_if_pending(status: ReplayStatus) -> None:
 
 
 def skip_named(skip: bool | str) -> planning.Skip | None:
-    """Returns the way to skip that an argument means. Any other true value means `origin`, as in release 0.4.0."""
+    """Returns the way to skip that an argument means; True means `origin`. Raises InvalidRequest for another word."""
     if skip == "own":
         return "own"
-    if isinstance(skip, str) and skip not in ("origin", ""):
-        _log.warning('skip=%r is neither "origin" nor "own", and counts as "origin"', skip)
+    if isinstance(skip, str) and skip != "origin":
+        raise InvalidRequest(f'skip is "origin", "own" or a bool, not {skip!r}')
     return "origin" if skip else None
 
 

@@ -20,7 +20,6 @@ from littlehorse._values.registry.hooks import orm
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_run_id
 from littlehorse.client.other_versions import event_schema, has_records, own_inputs, record_type
-from littlehorse.client.outgoing_events import event_id_in
 from littlehorse.client.starts.job_call import JobCall, PlainFunction, Task
 from littlehorse.client.starts.start_options import IfEnded, check_options
 from littlehorse.client.starts.workflow_call import AnyWorkflow, inputs_of_call, require_clear_options, workflow_name
@@ -232,14 +231,12 @@ class OutboxRun:
         self._write = write
         self._key = key
 
-    def send_event(
-        self, name: str, content: Any = None, *, event_id: Key | None = None, key: Key | None = None
-    ) -> None:
+    def send_event(self, name: str, content: Any = None, *, event_id: Key | None = None) -> None:
         """After the commit, sends an event to the latest run of the key.
 
-        Events with the same `event_id` count as one. `key` is its former name.
+        Events with the same `event_id` count as one.
         """
-        self._write(_event_message, "run-event", name, self._key, content, event_id_in(event_id, key))
+        self._write(_event_message, "run-event", name, self._key, content, event_id)
 
 
 def _start_message(

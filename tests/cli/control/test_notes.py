@@ -98,9 +98,9 @@ def test_a_skip_says_what_remains_failed(client: Client, real_lh: Lh) -> None:
     refund = deploy_refund(client, client.work("pay", pay))
     run = client.run(refund, LHStatus.ERROR, amount=-5)
     remains = f"The failure began in child run {child_of(client, run)}, which remains failed"
-    assert remains in done(real_lh(f"rescue {run.id.id} --skip"))
+    assert remains in done(real_lh(f"rescue {run.id.id} --skip-own"))
     child = child_of(client, client.run(refund, LHStatus.ERROR, amount=-5))
-    text = done(real_lh(f"rescue {child} --skip"))
+    text = done(real_lh(f"rescue {child} --skip-own"))
     assert "Reason   it failed at complete" in text
     assert "remains failed" not in text
 
@@ -110,7 +110,7 @@ def test_a_run_is_rescued_after_its_child_was_deleted(client: Client, real_lh: L
     run = client.run(deploy_refund(client, client.work("pay", pay)), LHStatus.ERROR, amount=-5)
     done(real_lh(f"delete wf-run {child_of(client, run)}"))
     assert "Couldn't find" not in real_lh(f"rescue {run.id.id}").err
-    done(real_lh(f"rescue {run.id.id} --skip"))
+    done(real_lh(f"rescue {run.id.id} --skip-own"))
     client.wait(run)
 
 

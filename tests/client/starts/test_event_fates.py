@@ -52,7 +52,7 @@ def test_an_event_stays_unfinished_when_it_is_passed_on(lh_server: Server) -> No
     """03/E-1800: to the next generation, to a handler that is registered later, and to a rerun."""
 
     async def fate(run: Any, wait: float = 0.01) -> tuple[bool, bool]:
-        sent = await run.send_event("item", 900, key="it", wait=wait)
+        sent = await run.send_event("item", 900, event_id="it", wait=wait)
         return sent.is_taken, sent.is_lost
 
     async def test() -> None:
@@ -63,7 +63,7 @@ def test_an_event_stays_unfinished_when_it_is_passed_on(lh_server: Server) -> No
                     await async_until(lambda run=run: run.waits_for("item"))
             for run in runs:
                 await run.send_event("stop", 0)
-                await run.send_event("item", 900, key="it")
+                await run.send_event("item", 900, event_id="it")
                 await run.send_event("next", 0)
             async with lh_server.workers(courier):
                 await async_until(lambda: renewed.waits_for("go"))

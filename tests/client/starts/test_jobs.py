@@ -212,7 +212,7 @@ def test_integers_and_uuids_are_keys() -> None:
             assert client.run(key).id == client.run(str(key)).id == run.id
             assert not client.start("task-export", key=key, inputs={"customer": "ada"}).is_new
             assert client.schedule("task-export", "0 0 1 1 *", key=key, inputs={"customer": "ada"}).id == run.id
-            assert [bool(run.send_event("paid", 9.9, key=each)) for each in (key, str(key))] == [True, False]
+            assert [bool(run.send_event("paid", 9.9, event_id=each)) for each in (key, str(key))] == [True, False]
             assert [bool(client.send_event("paid", each, 9.9)) for each in (key, str(key))] == [True, False]
 
 

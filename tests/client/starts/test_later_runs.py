@@ -79,11 +79,11 @@ def test_an_event_for_a_key_counts_once_for_all_runs(site: Site, monkeypatch: py
     first, _ = start.start_with_event("paid", "a", event_id="a")
     first.result(timeout=60)
     second = next_run(site, "once")
-    assert of_key.send_event("paid", "b", key="b").is_new
+    assert of_key.send_event("paid", "b", event_id="b").is_new
     second.result(timeout=60)
     third = next_run(site, "once")
     for id, run in (("a", first), ("b", second)):
-        sent = of_key.send_event("paid", id, key=id)
+        sent = of_key.send_event("paid", id, event_id=id)
         assert (sent.is_new, sent.runs) == (False, (run.id,))
     assert not start.start_with_event("paid", "b", event_id="b")[1]
     with serving(site.server.address) as api:
@@ -91,8 +91,8 @@ def test_an_event_for_a_key_counts_once_for_all_runs(site: Site, monkeypatch: py
         assert (response.status_code, response.json()["runs"]) == (200, [second.id])
     assert main(["post", "event", "key:once", "paid", "b", "--guid", "b"]) == 1
     second.delete()
-    assert not of_key.send_event("paid", "b", key="b")
-    assert third.send_event("paid", "for this run", key="b")
+    assert not of_key.send_event("paid", "b", event_id="b")
+    assert third.send_event("paid", "for this run", event_id="b")
     assert third.result(timeout=60)[0] == "for this run"
 
 

@@ -181,7 +181,7 @@ def test_a_start_with_an_event_inherits_queued_events(client: Client, lh_server:
         assert heir.result() == 1
         for sent in (
             queue[old.id].start_with_event("number", 1, event_id="a")[1],
-            old.send_event("number", 1, key="a"),
+            old.send_event("number", 1, event_id="a"),
         ):
             assert (sent.is_taken, sent.is_lost, sent.runs) == (True, False, (heir.id,))
 
@@ -366,13 +366,13 @@ def test_an_event_is_taken_when_its_handler_has_finished(lh_server: Server) -> N
     async def test() -> None:
         async with lh_server.workers(hasty), AsyncClient() as client:
             run, _ = await client.workflow(hasty, key="k").prepare().start_with_event("item", 900, event_id=900)
-            await run.send_event("item", 60, key=60)
+            await run.send_event("item", 60, event_id=60)
             assert (await run.send_event("item", 0, wait=30)).is_taken
-            assert not (await run.send_event("item", 60, key=60, wait=0.05)).is_taken
+            assert not (await run.send_event("item", 60, event_id=60, wait=0.05)).is_taken
             await lh_server.async_skip(timedelta(seconds=61))
-            assert (await run.send_event("item", 60, key=60, wait=30)).is_taken
+            assert (await run.send_event("item", 60, event_id=60, wait=30)).is_taken
             await run.send_event("stop", 0)
             assert await run.result(timeout=30) == [0, 60]
-            assert (await run.send_event("item", 900, key=900)).is_lost
+            assert (await run.send_event("item", 900, event_id=900)).is_lost
 
     asyncio.run(test())

@@ -68,12 +68,12 @@ def closed(run: Run[Any], order: str = "finish") -> Any:
 )
 def test_a_rescue_retries_only_the_failed_call(site: Site, run: Run[Any], how: str, booked: list[str]) -> None:
     """03/E-2320, E-2321: the first rescue comes too early."""
-    run.send_event("paid", how, key="payment-1")
+    run.send_event("paid", how, event_id="payment-1")
     for is_down in (True, False):
         handler = failed(site, run, len(booked))[0]
         assert (handler.event, handler.is_held) == ("paid/payment-1", True)
         assert "the bank is down" in handler.message
-        assert not run.send_event("paid", how, key="payment-1", wait=0.01).is_taken
+        assert not run.send_event("paid", how, event_id="payment-1", wait=0.01).is_taken
         programs.is_down = is_down
         run.rescue()
     assert closed(run) == booked
@@ -117,7 +117,7 @@ def test_a_dismissed_handler_ends(site: Site, run: Run[Any], capsys: pytest.Capt
     run.send_event("close", "finish", wait=SECONDS)
     assert main(["runs", "describe", run.id]) == 0
     assert f"Retry it with: lh runs rescue {run.id}" in " ".join(" ".join(capsys.readouterr()).split())
-    assert main(["runs", "rescue", run.id, "--skip"]) == 0
+    assert main(["runs", "rescue", run.id, "--skip-own"]) == 0
     assert "dismissed" in "".join(capsys.readouterr())
     assert run.result(timeout=SECONDS) == []
     assert failed(site, run, 0) == []
@@ -167,16 +167,16 @@ def test_many_failures_are_listed_and_rescued_together(site: Site, run: Run[Any]
 def test_an_event_of_a_replaced_run_is_named_and_can_be_sent_again(site: Site) -> None:
     """03/E-2324: the third delivery is a repetition again."""
     first = site.client.workflow(programs.cart, key="cart")()
-    site.client.run("cart").send_event("amount", 500, key="delivery-1")
+    site.client.run("cart").send_event("amount", 500, event_id="delivery-1")
     second = site.client.workflow(programs.cart, key="cart", if_open="replace")()
     assert "It had not read these events" in first.explain()
     assert "amount/delivery-1" in first.explain()
     for _ in range(2):
-        site.client.run("cart").send_event("amount", 500, key="delivery-1")
+        site.client.run("cart").send_event("amount", 500, event_id="delivery-1")
     second.send_event("open")
     assert second.result(timeout=SECONDS) == 500
     third = site.client.workflow(programs.cart, key="cart", if_ended="start")()
-    site.client.run("cart").send_event("amount", 500, key="delivery-1")
+    site.client.run("cart").send_event("amount", 500, event_id="delivery-1")
     third.send_event("amount", 7)
     third.send_event("open")
     assert third.result(timeout=SECONDS) == 7

@@ -160,7 +160,7 @@ class KeyCallers:
         runs = _until_known(lambda: list(self._client.runs(WORKFLOW)))
         for request in self.history.requests.values():
             if request.has_event and request.run is not None and not request.notice:
-                request.notice = _notice(self._client.run_by_id(request.run).send_event(EVENT, key=request.id))
+                request.notice = _notice(self._client.run_by_id(request.run).send_event(EVENT, event_id=request.id))
         self.history.runs = [self._read(run.id) for run in runs]
         return self.history
 

@@ -89,7 +89,6 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="skip the failed step of this thread; a child run for which it waits stays failed",
     )
-    instead.add_argument("--skip", action="store_true", help="the same as --skip-own")
     instead.add_argument(
         "--result", metavar="VALUE", help="continue with this result of the failed task instead of retrying it"
     )
@@ -265,7 +264,7 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 def _skip_of(arguments: argparse.Namespace) -> planning.Skip | None:
     if arguments.skip_origin:
         return "origin"
-    return "own" if arguments.skip_own or arguments.skip else None
+    return "own" if arguments.skip_own else None
 
 
 def _announce_skip(connection: Connection, plan: planning.Plan, arguments: argparse.Namespace) -> list[str]:

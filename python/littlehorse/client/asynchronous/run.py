@@ -252,7 +252,6 @@ class AsyncRun[R = Any]:
         correlation_key: Key | None = None,
         if_missing: IfMissing | None = None,
         wait: float = 0,
-        key: Key | None = None,
     ) -> SentEvent:
         """Sends an event to this run. The run takes it now, or when it reaches the step that waits for it.
 
@@ -271,11 +270,8 @@ class AsyncRun[R = Any]:
             if_missing: If the run does not exist, `"keep"` stores the event until it starts, and `"raise"` raises
                 NotFound. By default, the event is kept and a warning is logged.
             wait: Maximum time to wait until the event is taken or lost, in seconds.
-            key: The former name of `event_id`.
         """
-        event = OutgoingEvent(
-            name, content, event_id=event_id, correlation_key=correlation_key, if_missing=if_missing, key=key
-        )
+        event = OutgoingEvent(name, content, event_id=event_id, correlation_key=correlation_key, if_missing=if_missing)
         return await send_to_run(self._connection, await self._recipient(), event, wait)
 
     async def _recipient(self) -> Recipient:

@@ -14,7 +14,6 @@ from littlehorse._connection.admin.admin_pb2 import WfRunHistory
 from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
-from littlehorse._runs.declared.schemas import event_waits
 from littlehorse._runs.fallback.closed_handlers import is_closed, may_close_handlers
 from littlehorse._runs.ignored_fields import ReceivedEvent, ignored_fields, receivers_of
 from littlehorse._runs.story.run_data import without_rescue
@@ -27,7 +26,7 @@ from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, Not
 from littlehorse.client.events import SentEvent, repeated_event
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text
 from littlehorse.client.other_versions import Receiver, record_type
-from littlehorse.client.outgoing_events import MISSING_RUN, OutgoingEvent, Recipient, warn_of_ambiguous_key
+from littlehorse.client.outgoing_events import MISSING_RUN, OutgoingEvent, Recipient
 from littlehorse.client.repetitions import fetch_difference
 from littlehorse.client.unknown_fields import log_ignored_fields, log_unknown_content
 from littlehorse.client.values import to_request_value
@@ -145,14 +144,12 @@ async def send_to_run(connection: AsyncConnection, to: Recipient, event: Outgoin
     run: WfRun | None = None
     if event.if_missing == "raise":
         run = await connection.call(connection.rpcs.GetWfRun, to.id)
-    elif to.started_ms is not None or event.has_ambiguous_key:
+    elif to.started_ms is not None:
         run = await _look_up(connection, to.id)
     if to.started_ms is not None and _is_deleted(run, to.started_ms):
         if event.if_missing == "raise":
             raise NotFound(f"Run {run_name(to.id)} was deleted, so the event {event.name} was not sent")
         return warn_if_lost(SentEvent(True, False, (), is_lost=True), to.id, event.name)
-    if event.has_ambiguous_key and run is not None and await _needs_key(connection, run.wf_spec_id, event.name):
-        warn_of_ambiguous_key(event.name)
     record = record_type(event.content)
     stored, is_new = await post_to_run(
         connection,
@@ -163,7 +160,7 @@ async def send_to_run(connection: AsyncConnection, to: Recipient, event: Outgoin
         event.id,
         to.is_of_key,
         event.correlation_key,
-        event.refuses_reuse,
+        refuses_reuse=True,
     )
     sent = await follow_event(connection, stored, is_new, wait)
     may_be_early = is_new and sent.is_lost is None and not sent.is_taken and event.if_missing is None
@@ -178,12 +175,6 @@ async def _is_missing(connection: AsyncConnection, id: WfRunId) -> bool:
         return await _look_up(connection, id) is None
     except ClientError:  # `follow_event` has logged that the server does not answer
         return False
-
-
-async def _needs_key(connection: AsyncConnection, wf_spec_id: WfSpecId, name: str) -> bool:
-    """Returns whether a version receives an event only with correlation keys."""
-    waits = event_waits(await _version(connection, wf_spec_id), event_name(name)) if wf_spec_id.name else []
-    return bool(waits) and all(wait.HasField("correlation_key") for wait in waits)
 
 
 async def _version(connection: AsyncConnection, id: WfSpecId) -> WfSpec:

@@ -121,9 +121,7 @@ def add_action_arguments(parser: argparse.ArgumentParser, does: str) -> None:
             help="only runs that failed or ended since this time, whenever they started",
         )
     if does == "rescue":
-        parser.add_argument(
-            "--skip", "--skip-origin", action="store_true", help="skip the step where the failure began"
-        )
+        parser.add_argument("--skip-origin", action="store_true", help="skip the step where the failure began")
         parser.add_argument("--migrate", action="store_true", help="continue with the latest version of the workflow")
         parser.add_argument(
             "--force",
@@ -150,7 +148,7 @@ def add_action_arguments(parser: argparse.ArgumentParser, does: str) -> None:
         add_override(parser, "even if that changes what people have signed")
     parser.set_defaults(override_signatures=False)
     unused = dict.fromkeys(("failure", "cause", "status", "step", "set"))
-    parser.set_defaults(does=does, skip=False, force=False, migrate=False, cleanup=False, **unused)
+    parser.set_defaults(does=does, skip_origin=False, force=False, migrate=False, cleanup=False, **unused)
 
 
 def add_run_filters(parser: argparse.ArgumentParser) -> None:
@@ -182,7 +180,7 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         ended_since_ms=since.ToMilliseconds() if (since := getattr(arguments, "ended_since", None)) else 0,
         cause=arguments.cause,
         search=search_request(connection, arguments),
-        skips=arguments.skip,
+        skips=arguments.skip_origin,
         rate=arguments.rate,
         step=arguments.step,
         force=arguments.force,
