@@ -36,7 +36,8 @@ class CannedServer:
         """
         self.calls.append((rpc, request))
         self.metadata.append({pair.key: pair.value for pair in context.invocation_metadata()})
-        reply = self.replies.get(rpc, (grpc.StatusCode.UNIMPLEMENTED, f"{rpc} is not built"))
+        missing = grpc.StatusCode.NOT_FOUND if rpc == "GetScheduledWfRun" else grpc.StatusCode.UNIMPLEMENTED
+        reply = self.replies.get(rpc, (missing, f"{rpc} is not built"))
         if isinstance(reply, list):
             reply = reply.pop(0) if len(reply) > 1 else reply[0]
         if isinstance(reply, tuple):
@@ -99,7 +100,12 @@ def canned(monkeypatch: pytest.MonkeyPatch) -> Iterator[CannedServer]:
                 return super().__getattribute__(name)
             return lambda request, context: replies.handle(name, request, context)
 
-    server = grpc.server(ThreadPoolExecutor(4))
+    # The administrative reads with which commands add details find nothing.
+    empty = grpc.unary_unary_rpc_method_handler(lambda _request, _context: b"")
+    details = dict.fromkeys(("GetWfRunHistory", "ListSchedules", "ListOwners"), empty)
+    missing = grpc.unary_unary_rpc_method_handler(lambda _, context: context.abort(grpc.StatusCode.NOT_FOUND, ""))
+    details |= dict.fromkeys(("GetInboxTask", "GetTaskDefSchema", "GetWfRunMoment"), missing)
+    server = grpc.server(ThreadPoolExecutor(4), [grpc.method_handlers_generic_handler("lhadmin.Admin", details)])
     add_LittleHorseServicer_to_server(Servicer(), server)
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()

@@ -66,9 +66,8 @@ def is_mentioned(name: str, spans: list[str], now: dict[str, Any]) -> bool:
     if kind in ("command", "flag", "argument"):
         command = words if kind == "command" else words[:-1]
         beginnings = [" ".join(command[:length]) for length in range(2, len(command) + 1)]
-        shown = [it for it in beginnings if f"command {it}" not in now] or [
-            words[-1] if kind == "flag" else beginnings[-1]
-        ]
+        removed = [it for it in beginnings if f"command {it}" not in now]
+        shown = removed or ([words[-1]] if kind == "flag" else beginnings[-1:])
     return any(re.search(rf"(?<![\w-]){re.escape(text)}(?![\w-])", span) for text in shown for span in spans)
 
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import grpc
 
 from littlehorse._cli.input.acls import right_name
+from littlehorse._connection.refusals import too_old
 from littlehorse._connection.trouble import explained, has_no_leader, is_connection_failure
 from littlehorse._runs.display.spelling import is_current, status_word
 from littlehorse._runs.fallback.refusals import in_current_words, refusal_reason
@@ -54,7 +55,7 @@ def explain(error: grpc.RpcError, address: str) -> str:
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
         return f"The server at {address} did not answer in time: try again."
     if code is grpc.StatusCode.UNIMPLEMENTED:
-        return f"{details or 'The server does not support this call'}: the server may be older than this command line."
+        return too_old(details)
     reason = refusal_reason(error)
     if (
         is_current()

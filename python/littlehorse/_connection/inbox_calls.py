@@ -12,7 +12,7 @@ from typing import Any
 import grpc
 
 from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest, SearchInboxRequest
-from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, ignoring
+from littlehorse._connection.reads import PERMISSION_DENIED, Call, ignoring
 from littlehorse._connection.rpc import Rpc
 from littlehorse._connection.rpc_table import RPC
 from littlehorse.logs import Log
@@ -48,7 +48,7 @@ def with_inbox(call: Call) -> Call:
             return call(rpc, request)
         except grpc.RpcError as error:
             if error.code() is PERMISSION_DENIED and rpc in in_inbox:
-                with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
+                with ignoring(PERMISSION_DENIED):
                     response: Response | None = in_inbox[rpc](call, request)
                     if response is not None:
                         return response

@@ -12,7 +12,8 @@ from littlehorse._connection.rpc import Page, Paged, Rpc
 NOT_FOUND = grpc.StatusCode.NOT_FOUND
 PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED
 UNIMPLEMENTED = grpc.StatusCode.UNIMPLEMENTED
-ABSENT_CODES = NOT_FOUND, PERMISSION_DENIED, UNIMPLEMENTED
+"""The answer of a LittleHorse server to RPCs outside the contract. Only what programs may do there accepts it."""
+ABSENT_CODES = NOT_FOUND, PERMISSION_DENIED
 """The statuses with which a caller does without an optional part, such as a schema or a source."""
 
 

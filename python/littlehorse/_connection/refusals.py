@@ -20,7 +20,7 @@ class Reason(NamedTuple):
 
 
 def reason_of(error: BaseException | None) -> Reason:
-    """Returns the reason of a gRPC error. Older servers give none."""
+    """Returns the reason of a gRPC error. LittleHorse servers give none."""
     trailers: Iterable[tuple[str, bytes]] = getattr(error, "trailing_metadata", tuple)() or ()
     info = ErrorInfo()
     try:
@@ -29,3 +29,9 @@ def reason_of(error: BaseException | None) -> Reason:
     except DecodeError:  # a proxy has replaced the details; the message remains
         is_found = False
     return Reason(info.reason, dict(info.metadata)) if is_found and info.domain == "littlehorse" else Reason("", {})
+
+
+def too_old(details: str) -> str:
+    """Explains the status UNIMPLEMENTED."""
+    refusal = details.rstrip(".") or "The server does not support this call"
+    return f"{refusal}: the server may be older than this program, so upgrade the servers first."

@@ -66,7 +66,7 @@ Probe = Callable[[str, float], Health]
 
 
 def probe_channel(channel: grpc.Channel, seconds: float) -> Health:
-    """Asks a server whether it can do work. Older releases and proxies refuse the question, which is an answer."""
+    """Asks a server whether it can do work. LittleHorse servers and proxies refuse the question, which is an answer."""
     try:
         response: bytes = channel.unary_unary(_CHECK_PATH, None, None)(_CHECK_REQUEST, timeout=seconds)
     except grpc.RpcError as error:

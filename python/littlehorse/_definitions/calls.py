@@ -31,7 +31,6 @@ from littlehorse._definitions.spec_extensions import is_resumable
 from littlehorse._values.notes.format import notes_of, with_notes
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableAssignment
-from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.model.wf_spec_pb2 import ThreadVarDef, WfRunVariableAccessLevel, WfSpec
 
@@ -332,14 +331,3 @@ def keywords_as_inputs(keywords: Mapping[str, object], spec: WfSpec) -> dict[str
 def _is_local(variable: ThreadVarDef, spec: WfSpec) -> bool:
     """Returns whether a variable shows a local variable of a Python workflow, and so is not an input."""
     return is_resumable(spec) and not variable.required and not variable.var_def.HasField("default_value")
-
-
-def needs_call_rules(request: PutWfSpecRequest) -> bool:
-    """Returns whether a WfSpec depends on a server that passes on argument bindings and omitted arguments."""
-    for thread in request.thread_specs.values():
-        if any(is_omitted(variable.var_def.default_value) for variable in thread.variable_defs):
-            return True
-        last_inputs = (given for node in thread.nodes.values() for given in node.task.variables[-1:])
-        if any(map(is_binding, last_inputs)):
-            return True
-    return False

@@ -20,4 +20,4 @@ def set_failed_retention(request: PutWfSpecRequest, seconds: int | None) -> None
 def require_failed_retention(request: PutWfSpecRequest, stored: WfSpec) -> None:
     """Raises ValueError if the server has dropped the period."""
     if failed_retention_of(request) and not failed_retention_of(stored):
-        raise ValueError(f"{request.name} cannot have a failed_retention, because the server runs an earlier release")
+        raise ValueError(f"{request.name} cannot have a failed_retention, because the server does not support it")

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from littlehorse._connection.admin.retry_extensions_pb2 import BackoffExtension, NextAttempt
-from littlehorse._definitions.spec_extensions import EXPIRES
 from littlehorse.model import ExponentialBackoffRetryPolicy, PutWfSpecRequest, TaskNode, TaskRun, WfSpec
 
-NEEDS_UPGRADE = "the server runs an earlier release, which has no jitter and no deadline for retries"
+UNSUPPORTED_POLICY = "the server has neither jitter nor a deadline for retries"
 
 
 def extension_of(policy: ExponentialBackoffRetryPolicy) -> BackoffExtension:
@@ -26,11 +25,6 @@ def is_in_backoff(task_run: TaskRun) -> bool:
 def has_extended_policy(spec: WfSpec | PutWfSpecRequest) -> bool:
     """Returns whether a task of a workflow has jitter or a deadline."""
     return any(extension_of(task.exponential_backoff).ByteSize() for task in _tasks(spec))
-
-
-def has_expiry(spec: WfSpec | PutWfSpecRequest) -> bool:
-    """Returns whether the tasks of a workflow can expire in their queues (04/E-1635)."""
-    return any(each.var_def.name == EXPIRES for thread in spec.thread_specs.values() for each in thread.variable_defs)
 
 
 def _tasks(spec: WfSpec | PutWfSpecRequest) -> Iterator[TaskNode]:

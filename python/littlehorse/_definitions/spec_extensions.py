@@ -131,15 +131,6 @@ def add_empty_thread(request: PutWfSpecRequest, name: str) -> None:
     thread.nodes["1-exit-EXIT"].exit.SetInParent()
 
 
-def has_extensions(spec: WfSpec | PutWfSpecRequest) -> bool:
-    """Returns whether a WfSpec uses one of these names, so that servers of earlier releases cannot run it."""
-    return PYTHON_RULES in spec.thread_specs or any(
-        any(each.var_def.name.startswith(FAILURE_VARIABLE) for each in thread.variable_defs)
-        or any(node.exit.failure_def.failure_name == RAISE for node in thread.nodes.values())
-        for thread in spec.thread_specs.values()
-    )
-
-
 MIGRATION_SECONDS = 20
 """Time for which a command waits for the worker that moves a run of a resumable WfSpec."""
 

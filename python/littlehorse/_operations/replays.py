@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse._connection.polling import delay_after
-from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
+from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, ignoring
 from littlehorse._definitions.spec_extensions import MIGRATION_SECONDS
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._runs.replays import lines_of, refusal_of
@@ -23,14 +23,6 @@ Listener = Callable[[ReplayStatus], None]
 """Gets the status of a replay that has been applied, or still waits for a worker."""
 
 
-def require_support(call: Call, id: WfRunId) -> None:
-    """Raises OperationRefused unless all servers can replay a run."""
-    if not fetch_history(call, id).has_replays:
-        raise OperationRefused(
-            "A server of an earlier release could continue the run with its old code: upgrade all servers."
-        )
-
-
 def require_applied(status: ReplayStatus, advice: list[str]) -> None:
     """Raises OperationRefused, with this advice, if a replay was refused."""
     if refusal := refusal_of(status):
@@ -39,7 +31,7 @@ def require_applied(status: ReplayStatus, advice: list[str]) -> None:
 
 def latest_status(call: Call, id: WfRunId) -> ReplayStatus:
     """Returns an empty status if the run has had no replay, or cannot be read."""
-    with ignoring(*ABSENT_CODES):
+    with ignoring(*ABSENT_CODES, UNIMPLEMENTED):
         return fetch_history(call, id).replay
     return ReplayStatus()
 

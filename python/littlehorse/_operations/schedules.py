@@ -9,7 +9,7 @@ from littlehorse.model import DeleteScheduledWfRunRequest, ScheduledWfRun, Sched
 
 
 def create(call: Call, request: ScheduleWfRequest) -> ScheduledWfRun:
-    """Creates a schedule without options. Older servers, and rights for certain names, allow only this way."""
+    """Creates a schedule without options. LittleHorse servers, and rights for certain names, allow only this way."""
     created: ScheduledWfRun = call(RPC.ScheduleWf, request)
     return created
 

@@ -54,7 +54,7 @@ def has_title(parts: Iterable[TitlePart], text: str) -> bool:
 
 
 def with_title(request: SearchWfRunRequest, title: str) -> SearchWfRunRequest:
-    """Returns a request for `ListWfRuns` that also filters by title. Servers of earlier releases ignore that."""
+    """Returns a request for `ListWfRuns` that also filters by title."""
     return SearchWfRunRequest.FromString(request.SerializeToString() + TitleFilter(title=title).SerializeToString())
 
 

@@ -29,7 +29,6 @@ from littlehorse._server.backup.recovery.participant import PROCEDURE, Participa
 from littlehorse._server.backup.shard_backup import ShardBackups
 from littlehorse._server.cluster.bootstrap import configured_servers, find_or_begin_cluster
 from littlehorse._server.cluster.cluster_status import own_status, replica_samples
-from littlehorse._server.cluster.compat import whole_server
 from littlehorse._server.cluster.local_member import Membership
 from littlehorse._server.cluster.membership.expulsion import require_no_expulsion
 from littlehorse._server.cluster.membership.member_registry import ServerDescription
@@ -162,7 +161,7 @@ class Server:
             self._backups = BackupRunner(
                 directory, self._engine, self._replicas.all_stores, lambda: self._cluster.slot_table().shards, stores
             )
-            self._copy_provider = CopyProvider(directory, self._engine, stores.keep_shards, self._shards_in_copies)
+            self._copy_provider = CopyProvider(directory, self._engine, stores.keep_shards)
             self._scrubber = StoreScrubber(stores)
             self.damage = DamageWatch(config, stores, self.request_stop)
             self.audit = None if config.audit_log is None else AuditLog(config.audit_log, self._engine)
@@ -427,10 +426,6 @@ class Server:
                 is_permanent=True,
             )
         return member
-
-    def _shards_in_copies(self) -> list[int]:
-        cluster = self._cluster
-        return whole_server.shards_to_send(cluster.known_servers().values(), cluster.plan(), cluster.groups())
 
     def _expel(self, reason: str) -> None:
         """Makes `wait` return, and `main` end with an exit code that prevents a restart."""

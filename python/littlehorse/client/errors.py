@@ -22,6 +22,7 @@ from typing import Any
 import grpc
 
 from littlehorse._connection.reads import ignoring
+from littlehorse._connection.refusals import too_old
 from littlehorse._connection.trouble import explained, is_connection_failure
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._text.class_names import class_name
@@ -180,6 +181,8 @@ def client_error(error: grpc.RpcError, address: str) -> ClientError:
         text = explained(details, address) or _unavailable(details, address)
     elif kind is TimedOut:
         text = f"The server at {address} did not answer in time"
+    elif code is grpc.StatusCode.UNIMPLEMENTED:
+        text = too_old(details)
     elif kind is ClientError:
         text = f"{details or 'The server gave no reason'} ({code.name})"
     else:

@@ -18,7 +18,7 @@ from inspect import Parameter
 from types import GenericAlias
 from typing import Any, Self
 
-from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, find
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.calls import BINDING_INPUT, has_arguments, is_omitted, rules_by_name
 from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
@@ -131,7 +131,7 @@ class Receiver(FieldAdapter):
     def of_job(cls, call: Call, task: str, own: str, names: Sequence[str]) -> Self:
         """Returns the receiver for the inputs of a job. `own` is their `records_schema`, and `names` the TaskDef's."""
         id = TaskDefId(name=task)
-        stored = find(call, RPC.GetTaskDefSchema, id, *ABSENT_CODES)
+        stored = find(call, RPC.GetTaskDefSchema, id, *ABSENT_CODES, UNIMPLEMENTED)
         theirs = json.loads(stored.json or "{}").get("inputs", {}) if stored else {}
         return cls._of_named(own, _with_input_names(theirs, names), id, names)
 

@@ -16,9 +16,6 @@ from littlehorse._operations import cancel, replays, rerun
 from littlehorse._operations.cancel import skipped_cleanup
 from littlehorse._operations.correct.effects import warn
 from littlehorse._operations.rescue import execution, planning
-from littlehorse._operations.rescue.execution import (
-    UNRETRIED_HANDLERS,
-)
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse._runs.replays import AWAITS_WORKER
 from littlehorse._runs.story.run_data import fetch_history
@@ -99,8 +96,6 @@ def report_rescue(outcome: execution.Outcome) -> None:
     name = run_name(outcome.run.id)
     for status in outcome.replay_statuses:
         _warn_if_pending(status)
-    if outcome.has_unretried_handlers:
-        _log.warning("Run %s was rescued. %s", name, UNRETRIED_HANDLERS)
     if outcome.newer_versions:
         _log.warning(
             "Run %s was rescued. %s To continue with that one, pass migrate=True", name, outcome.newer_versions

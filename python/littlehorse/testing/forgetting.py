@@ -13,7 +13,7 @@ from littlehorse._connection.admin.definition_owners_pb2 import Ownership
 from littlehorse._connection.admin.owners import Owners
 from littlehorse._connection.admin.signed_forms_pb2 import ExportSignaturesRequest
 from littlehorse._connection.proxies import channel_options
-from littlehorse._connection.reads import UNIMPLEMENTED, Call, all_results, ignoring
+from littlehorse._connection.reads import Call, all_results
 from littlehorse._connection.real_time import protect_deadlines
 from littlehorse._connection.rpc import AnyRpc, Rpc
 from littlehorse._connection.rpc_table import RPC
@@ -59,13 +59,12 @@ def _signed_runs(call: Call) -> set[str]:
     """Returns the runs whose signatures outlive them. A server of 0.4.0 keeps none, and lacks the RPC."""
     runs: set[str] = set()
     request = ExportSignaturesRequest()
-    with ignoring(UNIMPLEMENTED):
-        while True:
-            page = call(RPC.ExportSignatures, request)
-            runs.update(run_name(it.form.task.id.wf_run_id) for it in page.signatures if it.HasField("form"))
-            if not page.bookmark:
-                break
-            request.bookmark = page.bookmark
+    while True:
+        page = call(RPC.ExportSignatures, request)
+        runs.update(run_name(it.form.task.id.wf_run_id) for it in page.signatures if it.HasField("form"))
+        if not page.bookmark:
+            break
+        request.bookmark = page.bookmark
     return runs
 
 

@@ -267,7 +267,7 @@ class AttemptWatch:
 
     def _on_refusal(self, attempt: RunningAttempt, code: grpc.StatusCode) -> None:
         """Handles a server that works, but says nothing about the attempt."""
-        if code is grpc.StatusCode.UNIMPLEMENTED:  # an older release
+        if code is grpc.StatusCode.UNIMPLEMENTED:  # a LittleHorse server
             self._is_supported = False
             for each in self._running.values():
                 each.lease_end = math.inf

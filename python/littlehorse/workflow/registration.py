@@ -19,7 +19,7 @@ from littlehorse import lh_struct
 from littlehorse._connection.rpc import Rpc
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.retention import require_failed_retention
-from littlehorse._definitions.retry_policy import NEEDS_UPGRADE, has_extended_policy
+from littlehorse._definitions.retry_policy import UNSUPPORTED_POLICY, has_extended_policy
 from littlehorse._definitions.spec_extensions import PYTHON_RULES
 from littlehorse._definitions.spec_schemas import choose_rules_of_agent, is_present_agent
 from littlehorse._definitions.workflow_release import RELEASE_SETTING, is_outdated, release_of, set_release
@@ -99,7 +99,7 @@ def register_workflow(
         _store_source(workflow, config, stored.id, timeout)
         require_failed_retention(request, stored)
         if has_extended_policy(request) and not has_extended_policy(stored):
-            workflow.warn(f"Workflow {workflow.name}: {NEEDS_UPGRADE}")
+            workflow.warn(f"Workflow {workflow.name}: {UNSUPPORTED_POLICY}")
     _report_registration(stub, workflow.release, stored, timeout)
     _report_surprises(stub, workflow, stored, timeout)
 

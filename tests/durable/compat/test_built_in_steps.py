@@ -16,7 +16,7 @@ from littlehorse._connection.admin.admin_pb2 import Limit
 from littlehorse._connection.admin.client import rpc_on
 from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.durable import DeploymentError, deploy, task, workflow
+from littlehorse.durable import deploy, task, workflow
 from littlehorse.durable.compat import BUILT_IN_STEPS
 from littlehorse.model import (
     CountTaskRunRequest,
@@ -281,19 +281,3 @@ async def test_a_job_cannot_schedule_a_step() -> None:
         job = await client.run_task("python-step", "{}", [1])
         with pytest.raises(RunFailed, match="only its own Python workflow can schedule"):
             await job.result(timeout=DEADLINE_SECONDS)
-
-
-def test_a_deployment_keeps_the_stored_version_until_all_servers_are_upgraded(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    """03/E-1123"""
-    deploy_released(title)
-    with monkeypatch.context() as earlier:
-        earlier.setattr(
-            "littlehorse.durable.deploying.stored_code.rpc_on",
-            lambda channel, _: channel.unary_unary("/lhadmin.Admin/Unknown", request_serializer=lambda _: b""),
-        )
-        deploy(title)
-        with pytest.raises(DeploymentError, match="shout cannot run yet, because a server runs an earlier release"):
-            deploy(shout)
-    assert "Workflow title: version 0.0 stays in force, because a server runs an earlier release" in caplog.text

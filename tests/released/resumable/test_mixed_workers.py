@@ -1,4 +1,4 @@
-"""The workers of 0.3.0 or the latest release, and those of this build, serve the same runs (03/E-5150)."""
+"""The workers of the latest release and those of this build serve the same runs (03/E-5150)."""
 
 import subprocess
 import sys
@@ -12,14 +12,11 @@ from tests.support.driver import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
-# The workers of 0.3.0 are the last that load a worker-supplied global as a copy.
-VERSIONS = sorted({"0.3.0", LAST_RELEASE})
 
-
-@pytest.fixture(scope="module", params=VERSIONS)
-def released_python(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+@pytest.fixture(scope="module")
+def released_python(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A command that runs Python with the SDK of a release, from the repository's history."""
-    return python_of_release(request.param, tmp_path_factory.mktemp("release"))
+    return python_of_release(LAST_RELEASE, tmp_path_factory.mktemp("release"))
 
 
 def serve_with(python: Path, scene: str) -> str:

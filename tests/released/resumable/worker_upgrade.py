@@ -9,7 +9,7 @@ The older build must be a59bcc16 or later, with Pydantic AI. It deploys the work
 * `together`: both execute everything at the same time, which includes early activations.
 
 Workers of 0.2.0 and 0.3.0 may turn a worker-supplied list into a copy, which is accepted only if the older build has
-that fault. `test_mixed_workers.py` runs this with 0.3.0, with the latest release, and with two processes of this
+that fault. `test_mixed_workers.py` runs this with the latest release and with two processes of this
 build.
 """
 

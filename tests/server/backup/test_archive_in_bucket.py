@@ -7,12 +7,10 @@ from pathlib import Path
 import pytest
 
 from littlehorse._server.backup.archive_files import CopyTarget, Part, StoresCopy
-from littlehorse._server.backup.archive_service import require_support
 from littlehorse._server.backup.archive_targets import open_archive
 from littlehorse._server.backup.bucket import Bucket
 from littlehorse._server.backup.log_archiver import ArchiveSettings
 from littlehorse._server.errors import CopyError
-from littlehorse._server.internal.cluster_pb2 import ServerEntry
 from tests.server.backup.test_log_archiver import HOUR_MS, Fixture
 from tests.support.driver import eventually
 from tests.support.s3 import KEY_ID, SECRET, WAIT_SECONDS, FaultyProxy
@@ -155,11 +153,3 @@ def test_a_part_is_read_by_its_address_and_among_other_objects(tmp_path: Path, a
         Bucket(part.address).put(f"log/log-0000000000000001.seg/{name}", b"")
     assert fixture.archived() == b"first"
     assert [found.address for found in open_archive(part.address).parts()] == [part.address]
-
-
-def test_a_cluster_with_an_older_server_is_refused() -> None:
-    """That server would write its part to a directory named `s3:`, and report success."""
-    servers = {1: ServerEntry(machine_version=9), 2: ServerEntry(machine_version=8)}
-    require_support("/backups/archive", servers, 1)
-    with pytest.raises(CopyError, match="Server 2 has an older release"):
-        require_support("s3://backups/a", servers, 1)

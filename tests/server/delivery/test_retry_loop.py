@@ -5,9 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator
-from dataclasses import replace
 from email.utils import formatdate
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -17,7 +15,7 @@ from littlehorse._connection.admin.admin_pb2 import PutNotificationChannelReques
 from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse._server.delivery.retry_loop import DELAY_MS_MAX
-from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.errors import RpcError
 from littlehorse._server.jobs import webhooks
 from littlehorse._server.notifications import notifier
 from littlehorse._server.rpc import changes, notification_channel
@@ -107,17 +105,6 @@ def test_the_form_of_a_secret_selects_the_signature(scene: Scene) -> None:
     assert scene.put(secret=OWN_SECRET).signature == "hex"
     with pytest.raises(RpcError, match="must be whsec_"):
         scene.put(secret=OWN_SECRET, signature="standard")
-
-
-def test_new_settings_wait_for_the_upgrade_of_all_servers(scene: Scene) -> None:
-    """A server of an earlier release could not read them, and would then send to no receiver at all."""
-    members = {2: SimpleNamespace(state=0, machine_version=8)}
-    cluster: Any = SimpleNamespace(members=SimpleNamespace(all=lambda: members))
-    scene.services = replace(scene.services, cluster=cluster)
-    assert scene.put().signature == "hex"
-    with pytest.raises(RpcError, match="server 2 runs an earlier release") as refused:
-        scene.put(signature="standard")
-    assert refused.value.code == Code.FAILED_PRECONDITION
 
 
 @pytest.mark.parametrize(

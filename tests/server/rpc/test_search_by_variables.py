@@ -401,7 +401,6 @@ def test_the_client_notices_a_server_that_ignores_its_query() -> None:
     """07/E-5210."""
     connection = Mock()
     connection.call.return_value = WfRunIdList(results=[WfRunId(id="r")])
-    connection.call_admin.return_value = ListWfRunsResponse()
     plain = RunSearch(connection, search_request(SPEC, status="ERROR"))
     several = RunSearch(connection, search_request(SPEC, status=["ERROR", "HALTED"]))
     assert [id.id for id in plain.ids(False, None)] == ["r"]
@@ -409,7 +408,6 @@ def test_the_client_notices_a_server_that_ignores_its_query() -> None:
         plain.count,
         plain.ids(True, 1).__next__,
         several.ids(False, 1).__next__,
-        lambda: plain.page(True, 1, ""),
     ):
-        with pytest.raises(ClientError, match="earlier release"):
+        with pytest.raises(ClientError, match="only the searches of LittleHorse"):
             read()

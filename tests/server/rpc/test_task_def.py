@@ -2,19 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
-from dataclasses import replace
-from types import SimpleNamespace
-from typing import Any
-
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind
 from littlehorse._server.errors import Code, RpcError
-from littlehorse._server.internal.cluster_pb2 import SERVER_REMOVED, ServerEntry
-from littlehorse._server.rpc.definitions import task_def
 from littlehorse.model import (
     DeleteTaskDefRequest,
     PutTaskDefRequest,
@@ -25,7 +17,6 @@ from littlehorse.model import (
     TaskDefIdList,
     TypeDefinition,
     VariableDef,
-    VariableValue,
 )
 from tests.server.fakes import NOW_MS, TENANT, FakeServer
 
@@ -150,19 +141,3 @@ def test_pages_neither_repeat_nor_skip(server: FakeServer) -> None:
 def test_malformed_pages_are_rejected(server: FakeServer, page: dict[str, object]) -> None:
     """07/S-2, S-3."""
     assert code_of(server, "SearchTaskDef", SearchTaskDefRequest(**page))[0] == Code.INVALID_ARGUMENT  # type: ignore[arg-type]
-
-
-@pytest.mark.parametrize(("other_version", "is_stored"), [(8, False), (9, True)])
-def test_optional_inputs_wait_for_all_servers(
-    server: FakeServer, monkeypatch: pytest.MonkeyPatch, other_version: int, is_stored: bool
-) -> None:
-    """02/TD-5: under an earlier release, runs of existing WfSpecs would fail. Removed servers do not count."""
-    stored = put(server, "render")
-    extended = TaskDef(id=stored.id, input_vars=[VariableDef(name="dpi", default_value=VariableValue(int=72))])
-    monkeypatch.setattr(server.engine, "check", lambda *_: extended.SerializeToString())
-    entries = {1: ServerEntry(machine_version=other_version), 2: ServerEntry(machine_version=7, state=SERVER_REMOVED)}
-    cluster: Any = SimpleNamespace(members=SimpleNamespace(all=lambda: entries))
-    request = PutTaskDefRequest(name="render", input_vars=extended.input_vars)
-    with nullcontext() if is_stored else pytest.raises(RpcError, match="server 1 runs an earlier release"):
-        task_def.put(replace(server.services, cluster=cluster), Call(TENANT, "anonymous"), request)
-    assert server.call("GetTaskDef", stored.id, TaskDef) == (extended if is_stored else stored)

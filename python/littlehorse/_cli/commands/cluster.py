@@ -44,8 +44,6 @@ UNANSWERED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, gr
 # Maximum time that a command waits until the requested change is complete.
 CHANGE_TIMEOUT = 60.0
 POLL_SECONDS = 0.2
-UNREPORTED_RELEASE = "0.1.0"
-"""The only release whose servers do not report their version."""
 
 
 def add_remove_arguments(remove_parser: argparse.ArgumentParser) -> None:
@@ -123,7 +121,7 @@ def fetch_cluster(connection: Connection) -> ClusterView:
     """Requests the status of every server. Raises grpc.RpcError if none of the listed ones responds."""
     first = _collected_status(connection)
     cluster = ClusterView(first, first.others)
-    # Older releases report only themselves, and a server may be unable to reach others that this command can reach.
+    # A server may be unable to reach others that this command can reach.
     missing = [entry for number in cluster.servers_without_details if (entry := cluster.servers[number]).addresses]
     if not missing:
         return cluster
@@ -247,7 +245,6 @@ def _result(cluster: ClusterView, note: str = "") -> CommandResult:
         state = ServerState.Name(entry.state).removeprefix("SERVER_")
         lag = None if number in cluster.servers_without_details else cluster.lag(number)
         shown = "SILENT" if cluster.is_silent(number) and state != "JOINING" else state
-        # Older releases do not report their storage.
         sizes = [report.data_bytes, report.free_bytes] if report is not None and report.free_bytes else [None, None]
         data, free = ("" if size is None else size_text(size) for size in sizes)
         address, load = next(iter(entry.addresses), ""), cluster.load(number)
@@ -300,7 +297,7 @@ def _servers_by_release(cluster: ClusterView) -> dict[str, list[int]]:
     servers: dict[str, list[int]] = {}
     for number, report in sorted(cluster.reports.items()):
         if number not in cluster.servers_without_details:
-            servers.setdefault(report.release or UNREPORTED_RELEASE, []).append(number)
+            servers.setdefault(report.release, []).append(number)
     return servers
 
 

@@ -19,7 +19,7 @@ from littlehorse._cli.input.values import parse_result, parse_wf_run_id
 from littlehorse._cli.lookup import find
 from littlehorse._cli.parser import add_override, whole_number
 from littlehorse._connection.admin.admin_pb2 import CancelWfRunRequest, RescuePlan
-from littlehorse._connection.reads import UNIMPLEMENTED, if_permitted, ignoring
+from littlehorse._connection.reads import if_permitted
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import cancel as cancelling
 from littlehorse._operations import schedules
@@ -254,8 +254,6 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     except InvalidRequest as error:
         raise CliError(error.message) from error
     notes[:0] = [line for status in outcome.replay_statuses for line in lines_of(status)]
-    if outcome.has_unretried_handlers:
-        notes.insert(0, execution.UNRETRIED_HANDLERS)
     if outcome.newer_versions:
         notes.insert(0, f"{outcome.newer_versions} If it fails again: lh runs rescue {arguments.wf_run} --migrate")
     return _rescued(connection, outcome.run, arguments, notes)
@@ -318,9 +316,7 @@ def _result_writer(connection: Connection, arguments: argparse.Namespace) -> pla
 
 
 def _has_failed_handlers(connection: Connection, wf_run_id: WfRunId) -> bool:
-    with ignoring(UNIMPLEMENTED):  # an older server
-        return bool(connection.call(RPC.GetWfRunHistory, wf_run_id).failed_handlers)
-    return False
+    return bool(connection.call(RPC.GetWfRunHistory, wf_run_id).failed_handlers)
 
 
 def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

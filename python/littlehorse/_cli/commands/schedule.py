@@ -36,14 +36,14 @@ from littlehorse._connection.admin.schedules import (
     start_now,
     timing_text,
 )
-from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse._connection.reads import PERMISSION_DENIED, find, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.calls import omitted_inputs
 from littlehorse._operations import schedules
 from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse._text.keys import id_of_key
 from littlehorse._text.run_ids import run_name
-from littlehorse._values.readers.durations import interval_ms, second_text
+from littlehorse._values.readers.durations import interval_ms
 from littlehorse._values.readers.timestamps import from_milliseconds, parse_date, time_text
 from littlehorse.model import (
     ScheduledWfRun,
@@ -152,8 +152,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         parent_wf_run_id=None if arguments.parent is None else parse_wf_run_id(arguments.parent),
         cron_expression=change.cron,
     )
-    unknown = PERMISSION_DENIED, UNIMPLEMENTED
-    existing = find(connection.call, RPC.GetScheduledWfRun, ScheduledWfRunId(id=id), *unknown) if id else None
+    existing = find(connection.call, RPC.GetScheduledWfRun, ScheduledWfRunId(id=id), PERMISSION_DENIED) if id else None
     is_known = is_plain and existing
     if existing and not arguments.update:
         _keep_inputs_without_notes(request, existing)
@@ -288,16 +287,14 @@ def _blocks(scheduled: ScheduledWfRun, found: Schedule | None) -> list[Table | F
 def _next_text(row: Schedule) -> str:
     if row.HasField("next"):
         return local_text(row.next)
-    if row.next_ms:
-        return second_text(from_milliseconds(row.next_ms))  # earlier releases report no zone
     if row.options.is_paused:
         return "paused"
     return "ended" if row.options.last_date else ""
 
 
 def _schedules(connection: Connection, wf_spec: str) -> list[Schedule]:
-    """Returns the schedules of a WfSpec with details that the contract lacks; empty if the server has no such RPC."""
-    with ignoring(UNIMPLEMENTED, PERMISSION_DENIED):
+    """Returns the schedules of a WfSpec with details that the contract lacks; empty without the right to list them."""
+    with ignoring(PERMISSION_DENIED):
         return list(
             connection.call_admin(RPC.ListSchedules, ListSchedulesRequest(wf_spec=wf_spec, exact=True)).schedules
         )

@@ -8,7 +8,6 @@ import grpc
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse._cli.access.connection import Connection
-from littlehorse._cli.commands.cluster import UNREPORTED_RELEASE
 from littlehorse._cli.display.output import CommandResult, FieldList
 from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest
 from littlehorse._connection.reads import ignoring
@@ -27,6 +26,6 @@ def show_version(connection: Connection, _arguments: argparse.Namespace) -> Comm
     # Other implementations lack this RPC, and only operators may call it.
     with ignoring(grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED):
         status = connection.call_admin(RPC.ClusterStatus, ClusterStatusRequest())
-        fields.append(("Server release", status.release or UNREPORTED_RELEASE))
+        fields.append(("Server release", status.release))
     fields += [("Server API", api), ("Server", connection.settings.address)]
     return CommandResult(reply, [FieldList(fields)])

@@ -33,7 +33,7 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_pytho
     # The id of a child run begins with the id of its root run and an underscore. The advice is to rerun the root.
     rerun = f"lh runs rerun {run.partition('_')[0]} --from STEP"
     if plan.refusal and not is_forced:
-        if history.has_replays and replayed_runs(plan, migrate=True):
+        if replayed_runs(plan, migrate=True):
             lines.append(
                 f"To see how it would continue with the latest version: lh runs rescue {run} --migrate --dry-run"
             )

@@ -278,7 +278,6 @@ def _about_zones(cluster: ClusterView) -> Iterator[Advice]:
 
 def _about_clocks(cluster: ClusterView) -> Iterator[Advice]:
     for server, report in sorted(cluster.reports.items()):
-        # Older releases do not compare clocks.
         if abs(report.clock_ahead_seconds) > CLOCK_SECONDS:
             side = "ahead of" if report.clock_ahead_seconds > 0 else "behind"
             seconds = abs(report.clock_ahead_seconds)

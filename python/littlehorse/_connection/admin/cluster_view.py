@@ -63,7 +63,7 @@ class ClusterView:
 
     @property
     def servers_without_details(self) -> list[int]:
-        """The members that do not respond, or only to other servers: they have an older release, or are busy."""
+        """The members that do not respond, or only to other servers: they are busy."""
         return [number for number in self.servers if number not in self.reports or not self.reports[number].shards]
 
     @cached_property

@@ -76,20 +76,16 @@ class Owners:
     """
 
     def __init__(self, call: Call, is_required: bool = False) -> None:
-        self.are_supported = True
-        """Whether all servers know applications."""
         listed = ListOwnersResponse()
         try:
             listed = call(RPC.ListOwners, ListOwnersRequest())
         except grpc.RpcError as error:
             if is_required or error.code() not in (PERMISSION_DENIED, UNIMPLEMENTED):
                 raise
-            self.are_supported = error.code() is PERMISSION_DENIED
         self.by_definition = {(owned.kind, owned.name): owned.application for owned in listed.definitions}
         self.closed = {application.name for application in listed.applications if application.is_closed}
         self.releases = {release.name: release.number for release in listed.releases}
         """The highest release of each application that has any."""
-        self.renames_results = listed.renames_results
 
     @property
     def applications(self) -> list[str]:

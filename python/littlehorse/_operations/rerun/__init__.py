@@ -22,7 +22,7 @@ from littlehorse._operations.correct.kept_values import kept_values
 from littlehorse._operations.migrate import stored_plans
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._operations.rerun.old_arguments import OldArgument, old_arguments, refusal_of
-from littlehorse._runs.story.run_data import fetch_history, fetch_program, list_node_runs
+from littlehorse._runs.story.run_data import fetch_program, list_node_runs
 from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     GetLatestWfSpecRequest,
@@ -73,8 +73,7 @@ def plan(id: WfRunId, step: NodeRunId, options: Options) -> RerunWfRunRequest:
 
 def check(call: Call, request: RerunWfRunRequest) -> str:
     """Raises the error that a rerun would get, without starting it. Returns what could not be checked."""
-    if not _check_on_server(call, request):
-        return "The rerun may still be refused: a server of an earlier release cannot check that in advance."
+    _check_on_server(call, request)
     warnings = _check_arguments(call, request)
     with ignoring(*ABSENT_CODES):
         for name in sorted(request.variables):
@@ -84,14 +83,11 @@ def check(call: Call, request: RerunWfRunRequest) -> str:
     return "\n".join(warnings)
 
 
-def _check_on_server(call: Call, request: RerunWfRunRequest) -> bool:
-    """Raises the server's refusal of a rerun. Returns False if the server cannot check it in advance."""
-    if not fetch_history(call, request.wf_run_id).has_dry_reruns:
-        return False
+def _check_on_server(call: Call, request: RerunWfRunRequest) -> None:
+    """Raises the server's refusal of a rerun."""
     dry = copy.copy(request)
     dry.is_dry = True
     call(RPC.RerunWfRun, dry)
-    return True
 
 
 def _check_arguments(call: Call, request: RerunWfRunRequest) -> list[str]:
@@ -124,7 +120,6 @@ def execute(call: Call, request: RerunWfRunRequest) -> Outcome:
     """
     warnings = _check_arguments(call, request)
     if request.uses_latest:
-        replays.require_support(call, request.wf_run_id)
         own: WfSpecId = call(RPC.GetWfRun, request.wf_run_id).wf_spec_id
         latest: WfSpecId = call(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=own.name)).id
         if latest != own:

@@ -15,7 +15,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     RescuePlan,
 )
 from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
-from littlehorse._connection.reads import ABSENT_CODES, Call, find, ignoring
+from littlehorse._connection.reads import Call, find
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import MIGRATION_SECONDS
 from littlehorse._operations import replays
@@ -41,8 +41,6 @@ from littlehorse.model import (
     WfRunId,
 )
 
-UNRETRIED_HANDLERS = "Its failed handlers of events were not retried. A second rescue retries those that are waiting."
-
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
@@ -52,8 +50,6 @@ class Outcome:
     """The run that the operator has named."""
     replay_statuses: list[ReplayStatus]
     """The replays that have been applied, or still wait for a worker."""
-    has_unretried_handlers: bool
-    """Whether `UNRETRIED_HANDLERS` applies."""
     newer_versions: str
     """Says that a run has kept its version although there is a newer one; empty otherwise."""
 
@@ -72,7 +68,6 @@ def execute(call: Call, plan: Plan) -> Outcome:
     return Outcome(
         run=run,
         replay_statuses=statuses,
-        has_unretried_handlers=has_unretried_handlers(call, plan.wf_run_id, failure),
         newer_versions="" if options.migrate else staying_runs(failure),
     )
 
@@ -84,8 +79,6 @@ def send_all(
     force, migrate, overrides = options.force, options.migrate, options.override_signatures
     outdated = failure.outdated if migrate else ()
     stored_plans.put_plans(call, outdated)
-    if any(run.is_resumable for run in outdated):
-        replays.require_support(call, request.wf_run_id)
     may_replay = force or migrate or any(run.is_resumable for run in failure.outdated)  # it may have accepted a plan
     listener = on_replay if may_replay else None
     response = _send(call, with_options(request, force=force, migrate=migrate, override_signatures=overrides), listener)
@@ -117,7 +110,6 @@ def preview_rescue(call: Call, id: WfRunId, *, force: bool = False) -> ReplaySta
     if plan.refusal:
         raise OperationRefused(plan.refusal)
     request = with_options(planned_request(plan, skips=False), force=force, migrate=True, is_dry=True)
-    replays.require_support(call, request.wf_run_id)
     stored_plans.put_plans(call, replayed_runs(plan, migrate=True))
     call(RPC.RescueThreadRun, request)
     status = replays.await_end(call, request.wf_run_id)
@@ -139,17 +131,6 @@ def dismiss_handlers(call: Call, id: WfRunId) -> WfRun:
             raise OperationRefused(f"Run {run_name(id)} has failed itself. Rescue or cancel it first.") from error
         raise
     return response
-
-
-def has_unretried_handlers(call: Call, id: WfRunId, plan: RescuePlan) -> bool:
-    """Returns whether a server of an earlier release has rescued a failed run without its failed handlers.
-
-    We send no second rescue for them: if the run had failed again by then, it would repeat the run's own step.
-    """
-    with ignoring(*ABSENT_CODES):
-        history = fetch_history(call, id)
-        return bool(plan.node_name and history.failed_handlers and not history.has_replays)
-    return False
 
 
 def is_being_rescued(call: Call, id: WfRunId) -> bool:

@@ -34,7 +34,7 @@ _SUPPLIED_RESULT_TAG = b"\xa2\x4c"
 
 
 def rescue_plan(call: Call, wf_run_id: WfRunId, *, force: bool = False, migrate: bool = False) -> RescuePlan:
-    """Returns how a run is rescued, or why it must not be (03/E-1200). An older server gives no reasons."""
+    """Returns how a run is rescued, or why it must not be (03/E-1200). A LittleHorse server gives no reasons."""
     with ignoring(UNIMPLEMENTED):
         history: WfRunHistory = call(RPC.GetWfRunHistory, wf_run_id)
         if (plan := plan_in(history, force=force, migrate=migrate)) is not None:
@@ -64,7 +64,7 @@ def plan_in(history: WfRunHistory, *, force: bool = False, migrate: bool = False
     A history has `rescue` if the run is in ERROR, and `forced_rescue` if only force can continue the run. In the second
     case, the plan has a refusal that says what to confirm, unless `force` is set or a replay makes force unnecessary.
     """
-    if history.has_replays and history.rescue.reason == RescuePlan.LATER_STEPS:
+    if history.rescue.reason == RescuePlan.LATER_STEPS:
         plan = copy.copy(history.forced_rescue if history.HasField("forced_rescue") else history.rescue)
         # No force is needed, because the replay finds out whether the later steps matter to the new code.
         if any(run.wf_run_id == plan.wf_run_id for run in replayed_runs(plan, migrate=migrate)):
@@ -116,7 +116,7 @@ def with_options(
     is_dry: bool = False,
     own_workflows: Iterable[str] = (),
 ) -> RescueThreadRunRequest:
-    """Returns a request with the choices that the contract lacks. Older servers ignore them."""
+    """Returns a request with the choices that the contract lacks."""
     options = RescueOptions(is_forced=force, uses_latest=migrate, is_dry=is_dry, own_workflows=" ".join(own_workflows))
     options.overrides_signatures = override_signatures
     return RescueThreadRunRequest.FromString(request.SerializeToString() + options.SerializeToString())

@@ -5,7 +5,7 @@ from __future__ import annotations
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse._connection.admin.signed_forms_pb2 import ExportSignaturesRequest
-from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, find
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.rescue.planning import Plan
 from littlehorse._text.run_ids import run_name
@@ -26,5 +26,7 @@ def _has_signature(call: Call, plan: Plan) -> bool:
     root = plan.wf_run_id
     while root.HasField("parent_wf_run_id"):
         root = root.parent_wf_run_id
-    page = find(call, RPC.ExportSignatures, ExportSignaturesRequest(wf_run_id=root, limit=1), *ABSENT_CODES)
+    page = find(
+        call, RPC.ExportSignatures, ExportSignaturesRequest(wf_run_id=root, limit=1), *ABSENT_CODES, UNIMPLEMENTED
+    )
     return page is not None and bool(page.signatures)

@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, find
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_schemas import schemas_of, task_of_jobs
 from littlehorse.model import ExternalEventNode, GetLatestWfSpecRequest, SearchWfSpecRequest, TaskDefId, WfRunId, WfSpec
@@ -56,7 +56,7 @@ def common_event_schema(receivers: Iterable[WfSpec], event: str) -> dict[str, An
 def fetch_task_schemas(call: Call, wf_spec: WfSpec) -> str:
     """Returns the schemas of the task whose jobs are the runs of a workflow; empty if the caller can read none."""
     task = task_of_jobs(wf_spec)
-    stored = task and find(call, RPC.GetTaskDefSchema, task, *ABSENT_CODES)
+    stored = task and find(call, RPC.GetTaskDefSchema, task, *ABSENT_CODES, UNIMPLEMENTED)
     return str(stored.json) if stored else ""
 
 
@@ -68,7 +68,7 @@ def fetch_input_schema(call: Call, wf_spec: WfSpec) -> Schema:
 
 def fetch_result_schema(call: Call, task: str) -> Schema:
     """Returns the schema by which a supplied result of a task is read; an empty one if the caller can read none."""
-    stored = find(call, RPC.GetTaskDefSchema, TaskDefId(name=task), *ABSENT_CODES)
+    stored = find(call, RPC.GetTaskDefSchema, TaskDefId(name=task), *ABSENT_CODES, UNIMPLEMENTED)
     result = json.loads(stored.json).get("result", {}) if stored and stored.json else {}
     return _unchecked(result, result)
 

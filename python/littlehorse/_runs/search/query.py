@@ -22,7 +22,7 @@ IS = "is"
 BOUNDS: dict[str, Comparison] = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 BOUNDS_BY_WORD = {"gt": ">", "ge": ">=", "lt": "<", "le": "<="}
 
-EARLIER_SERVER = "The server runs an earlier release, which cannot answer this search. Upgrade it first."
+UNSUPPORTED_SEARCH = "The server has only the searches of LittleHorse 1.3, and cannot answer this one."
 
 
 def bound_filter(name: str, comparison: str, bound: VariableValue) -> VariableMatch:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import grpc
 
 from littlehorse._connection.admin.admin_pb2 import WfRunMoment
-from littlehorse._connection.reads import UNIMPLEMENTED, Call, all_results, ignoring
+from littlehorse._connection.reads import Call, all_results, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import is_resumable
 from littlehorse._definitions.spec_schemas import schemas_of
@@ -70,7 +70,7 @@ def _declared_inputs(wf_spec: WfSpec) -> dict[str, ThreadVarDef]:
 
 def _at_start(call: Call, id: WfRunId, wf_spec: WfSpec) -> WfRunMoment:
     """Returns the variables at the start. If the server lacks them, returns those that cannot have changed."""
-    with ignoring(grpc.StatusCode.FAILED_PRECONDITION, UNIMPLEMENTED):
+    with ignoring(grpc.StatusCode.FAILED_PRECONDITION):
         start: WfRunMoment = call(RPC.GetWfRunMoment, NodeRunId(wf_run_id=id))
         return start
     if is_resumable(wf_spec):  # an activation may change any variable

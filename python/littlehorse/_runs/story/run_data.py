@@ -260,7 +260,9 @@ def fetch_program(call: Call, id: WfSpecId) -> Program | None:
 
 def fetch_source(call: Call, id: WfSpecId) -> WfSpecSource | None:
     """Fetches the source of a version; None if the server has none, or the caller may not read it."""
-    source: WfSpecSource | None = find(call, RPC.GetWfSpecSource, GetWfSpecSourceRequest(wf_spec_id=id), *ABSENT_CODES)
+    source: WfSpecSource | None = find(
+        call, RPC.GetWfSpecSource, GetWfSpecSourceRequest(wf_spec_id=id), *ABSENT_CODES, UNIMPLEMENTED
+    )
     return source
 
 
@@ -304,7 +306,7 @@ def find_run(call: Call, wf_run_id: WfRunId) -> WfRun | None:
 
 def run_name_of_key(call: Call, text: str) -> str:
     """Returns the text if it is the id of a run, and else the latest run of the key KEY or `key:KEY` (08/E-1804)."""
-    unknown = grpc.StatusCode.INVALID_ARGUMENT, PERMISSION_DENIED, UNIMPLEMENTED
+    unknown = grpc.StatusCode.INVALID_ARGUMENT, PERMISSION_DENIED
 
     def exists(name: str) -> bool:
         return is_run_name(name) and find(call, RPC.GetWfRun, run_id_of(name), *unknown) is not None
@@ -398,8 +400,8 @@ def add_workers(groups_of: Callable[[str], list[TaskWorkerGroup | None]], data: 
 def fetch_permit_waits(call: Call, data: RunData) -> None:
     """Fetches for which limits the run and its waiting tasks wait, or until when its start is delayed."""
     waiting = [task.id.task_guid for task in data.tasks if task.status == TASK_SCHEDULED][:THREADS_MAX]
-    # Older servers have no limits, and the run may have been deleted.
-    with ignoring(*ABSENT_CODES):
+    # A LittleHorse server has no limits, and the run may have been deleted.
+    with ignoring(*ABSENT_CODES, UNIMPLEMENTED):
         for guid in [""] if data.run.status == STARTING else waiting:
             id = data.run.id
             wait = call(RPC.GetPermitWait, GetPermitWaitRequest(wf_run_id=id, task_guid=guid))

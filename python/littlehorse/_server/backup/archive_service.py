@@ -9,7 +9,7 @@ import contextlib
 import json
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, replace
 from pathlib import Path
@@ -19,7 +19,6 @@ from littlehorse._server import engine as server_engine
 from littlehorse._server.backup.archive_files import CopyTarget
 from littlehorse._server.backup.archive_targets import open_archive
 from littlehorse._server.backup.backup_runner import BackupRunner
-from littlehorse._server.backup.bucket import SCHEME
 from littlehorse._server.backup.log_archiver import ArchiveSettings, LogArchiver
 from littlehorse._server.cluster.local_member import Membership
 from littlehorse._server.cluster.membership.groups import GroupStatus
@@ -30,27 +29,14 @@ from littlehorse._server.cluster.placement.server_report import responses_of
 from littlehorse._server.definitions import CLUSTER_SCOPE, Definitions, Kind, MetadataChange
 from littlehorse._server.engine import Engine
 from littlehorse._server.errors import CopyError, RpcError
-from littlehorse._server.internal.cluster_pb2 import ServerEntry
 from littlehorse._server.job_thread import JobThread
 from littlehorse._server.monitoring.metric_samples import Sample
 from littlehorse._server.storage.stored_state import load_applied, voter_ids
 from littlehorse.shard.store import Store
 
-# Servers with an earlier machine version would take the address of a bucket for a directory.
-BUCKET_VERSION_MIN = 9
 # How long a copy of the stores waits until the engine has deleted old segments, and the interval of its checks.
 EXPIRY_SECONDS = 30.0
 EXPIRY_POLL_SECONDS = 0.1
-
-
-def require_support(address: str, servers: Mapping[int, ServerEntry], this: int) -> None:
-    """Raises CopyError if another server has a release that cannot archive to this address."""
-    for number, entry in servers.items():
-        is_older = number != this and entry.machine_version < BUCKET_VERSION_MIN
-        if is_older and address.startswith(SCHEME) and entry.state not in LEAVING_STATES:
-            raise CopyError(
-                f"Server {number} has an older release, which cannot archive to a bucket: upgrade it first."
-            )
 
 
 class ArchiveService:
@@ -116,7 +102,6 @@ class ArchiveService:
         Raises CopyError if this server cannot write to the archive.
         """
         if settings is not None:
-            require_support(settings.directory, self._cluster.known_servers(), self._cluster.this.number)
             try:
                 open_archive(settings.directory).prepare(self._data_dir)
             except OSError as error:

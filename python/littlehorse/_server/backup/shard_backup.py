@@ -144,7 +144,7 @@ class ShardBackups:
         if writers is None:
             logger.warning(
                 "this server gets a replica of every shard for the backup, because the servers that store some of them "
-                "do not answer, have an older release, or do not share the directory"
+                "do not answer or do not share the directory"
             )
             raise _NoWriter
         writers.setdefault(this, []).append(METADATA_SHARD)

@@ -9,7 +9,7 @@ bootstrap.py         joins or begins a cluster          resync.py            rep
 unsafe_recovery.py   continues without a majority       failure_report.py    says why this server stops
 local_member.py      this server as a member
 placement/           which servers store and lead each shard
-transfer/            copies and reads between servers   compat/              serves members of older releases
+transfer/            copies and reads between servers
 membership/          the members and their Raft groups
 ```
 

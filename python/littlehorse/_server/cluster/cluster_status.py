@@ -32,7 +32,7 @@ def cluster_status(cluster: Membership, *, with_others: bool) -> ClusterStatusRe
         # Only responding servers are asked, because a call to a silent server would take seconds.
         responding = cluster.responding_servers()
         found = cluster.replicas.statuses_of(responding)
-        # A server that is busy, or has an older release, has no status, but is not silent.
+        # A server that is busy has no status, but is not silent.
         status.others.extend(found.get(server, ClusterStatusResponse(server=server)) for server in sorted(responding))
     return status
 

@@ -26,7 +26,6 @@ from dataclasses import replace
 
 from littlehorse._connection.admin.admin_pb2 import JoinRequest, RunMove
 from littlehorse._process.loggers import logger_of
-from littlehorse._server.cluster.compat import shard_limit
 from littlehorse._server.cluster.membership.expulsion import record_expulsion
 from littlehorse._server.cluster.membership.group_plan import (
     MemberState,
@@ -253,10 +252,6 @@ class Membership:
             raise RpcError(Code.NOT_FOUND, f"There is no server {server} in the cluster.")
         self._unstored_failures.pop(server, None)
 
-    def servers_below(self, run_shards: int) -> list[int]:
-        """Returns the members whose release is too old for this number of shards."""
-        return shard_limit.servers_below(self.described_servers(), run_shards)
-
     def responding_servers(self) -> set[int]:
         """Returns the other servers that respond to this server."""
         return {int(labels["server"]) for labels, responds in self.samples().by_name("lh_other_responds") if responds}
@@ -343,13 +338,6 @@ class Membership:
                 Code.FAILED_PRECONDITION,
                 f"The new server has an older release ({request.release}) than all other servers: install a newer one "
                 "there.",
-            )
-        table, supported = self.slot_table(), shard_limit.shards_max(request.protocol_version)
-        if max(table.shards, table.wanted_shards, len(self.replicas.run_stores)) > supported:
-            raise RpcError(
-                Code.FAILED_PRECONDITION,
-                f"The cluster has more than the {supported} shards that the release of the new server can run: install "
-                "a newer one there.",
             )
         with self._join_lock:
             if not self.this.peer_address:

@@ -22,7 +22,6 @@ from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest, Cluste
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._process.loggers import logger_of
 from littlehorse._server import engine
-from littlehorse._server.cluster.compat.whole_server import has_all_shards
 from littlehorse._server.cluster.local_member import Membership
 from littlehorse._server.cluster.transfer.copy_client import CopySource, fetch
 from littlehorse._server.errors import StartError
@@ -155,9 +154,8 @@ class Resync:
         for _ in range(CATCH_UP_TRIES):
             fetch(member, self._server, copy, self._check_cancelled, with_log=True)
             if engine.carry_over_votes(str(self._data_dir), str(copy)):
-                if not has_all_shards(copy, self._data_dir, member.address):
-                    # The copy has no run shards. Without its empty folder, this server's run shards stay in place.
-                    shutil.rmtree(copy / "shards")
+                # The copy has no run shards. Without its empty folder, this server's run shards stay in place.
+                shutil.rmtree(copy / "shards")
                 member.call(RPC.CopyForMember, CopyForMemberRequest(server=self._server, is_done=True))
                 return
         raise StartError(f"{member.address} lacks data that this server has.")

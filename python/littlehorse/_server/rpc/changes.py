@@ -75,7 +75,7 @@ def put_webhook(services: Services, call: Call, request: PutWebhookRequest) -> W
         stored = services.definitions.get(Kind.WEBHOOK, call.tenant, name)
         before = None if stored is None else Webhook.from_json(stored)
         hook = before or Webhook(name, url, "", position)
-        hook.signature = choose_signature(services, request.signature, before, request.secret)
+        hook.signature = choose_signature(request.signature, before, request.secret)
         hook.url, hook.secret, hook.next_ms = url, request.secret or new_secret(hook.signature), 0
         if hook.signature == Signature.STANDARD and not is_standard_secret(hook.secret):
             raise invalid(

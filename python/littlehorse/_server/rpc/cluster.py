@@ -99,7 +99,7 @@ def transfer_shard(services: Services, _call: Call, request: TransferShardReques
 def split_shard(services: Services, _call: Call, request: SplitShardRequest) -> Empty:
     """Adds a run shard, which gets half of the runs of `shard`."""
     refuse_if_stopped(services.stopped_shards(), "No shard can be added")
-    shard_requests.split_shard(services, request.shard, services.require_cluster().servers_below)
+    shard_requests.split_shard(services, request.shard)
     services.wake_jobs()
     return Empty()
 

@@ -37,8 +37,7 @@ from littlehorse._server.errors import Code, RpcError, invalid, not_found
 from littlehorse._server.jobs.limit_counter import CountState, LimitCount
 from littlehorse._server.permissions import may_deploy_application
 from littlehorse._server.rpc.definitions.deployment import deploy
-from littlehorse._server.rpc.definitions.ownership import APPLICATIONS_SINCE, owner_of, require_owner
-from littlehorse._server.rpc.definitions.store_definition import require_upgraded_members
+from littlehorse._server.rpc.definitions.ownership import owner_of, require_owner
 from littlehorse._server.rpc.principal import expect_grant
 from littlehorse._server.services import Services
 from littlehorse.model import (
@@ -67,8 +66,6 @@ STARTS_MAX = 100_000
 SUBJECTS_MAX = 1_000
 """Most tasks or workflows that share a limit. A count reads the indexes of all of them together."""
 PERIOD_MS_MAX = 366 * 24 * 3_600_000
-WEIGHTS_SINCE = 21
-"""The machine version from which starts have weights."""
 
 
 def put(services: Services, call: Call, request: Limit) -> Limit:
@@ -83,9 +80,7 @@ def put(services: Services, call: Call, request: Limit) -> Limit:
         change = MetadataChange(limit)
         _expect_right(services, call, request, change)
         _check_limit_name(request.name)
-        if request.weight_by:
-            require_upgraded_members(services, WEIGHTS_SINCE, f"The limit {request.name} cannot have a weight")
-        for single in _per_subject(services, request):
+        for single in _per_subject(request):
             _check(single, _subject(services, call, single))
         before = services.definitions.get(Kind.LIMIT, call.tenant, request.name)
         former = Limit() if before is None else Limit.FromString(before.value)
@@ -116,11 +111,9 @@ def put(services: Services, call: Call, request: Limit) -> Limit:
     return _public(limit)
 
 
-def _per_subject(services: Services, limit: Limit) -> list[Limit]:
+def _per_subject(limit: Limit) -> list[Limit]:
     """Returns a copy of a limit for each of its tasks or workflows (04/E-4211). Raises RpcError."""
     subjects = subjects_of(limit)
-    if limit.shared_with:
-        require_upgraded_members(services, APPLICATIONS_SINCE, f"The limit {limit.name} cannot be shared")
     if len(set(subjects)) < len(subjects) or len(subjects) > SUBJECTS_MAX:
         raise invalid(f"A limit can apply to {SUBJECTS_MAX:,} tasks or workflows, and names each of them once.")
     copies = [copy(limit) for _ in subjects]

@@ -24,9 +24,8 @@ from littlehorse._server.delivery.signature import message_id, new_secret
 from littlehorse._server.errors import Code, RpcError, invalid, not_found
 from littlehorse._server.notifications.channel import InvalidChannel, NotificationChannel, check, is_url
 from littlehorse._server.notifications.message import compose_trial
-from littlehorse._server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse._server.rpc.principal import expect_admin
-from littlehorse._server.rpc.receiver_settings import SETTINGS_SINCE, choose_signature
+from littlehorse._server.rpc.receiver_settings import choose_signature
 from littlehorse._server.services import Services
 
 
@@ -37,8 +36,6 @@ def put(services: Services, call: Call, request: PutNotificationChannelRequest) 
     """
     expect_admin(services, call, MetadataChange(None))
     check_name(request.name, "notification channel")
-    if request.format:
-        require_upgraded_members(services, SETTINGS_SINCE, "A format cannot be used")
 
     def evaluate() -> MetadataChange[NotificationChannel]:
         stored = services.definitions.get(Kind.NOTIFICATION_CHANNEL, call.tenant, request.name)
@@ -46,7 +43,7 @@ def put(services: Services, call: Call, request: PutNotificationChannelRequest) 
         channel = _changed(before, request, services.dashboard_url())
         if channel.is_webhook:
             signed = before if before is not None and before.secret else None
-            channel.signature = choose_signature(services, request.signature, signed)
+            channel.signature = choose_signature(request.signature, signed)
             keeps_secret = signed is not None and signed.signature == channel.signature
             channel.secret = signed.secret if signed and keeps_secret else new_secret(channel.signature)
         elif request.signature:

@@ -22,7 +22,6 @@ from littlehorse._connection.admin.admin_pb2 import (
     Repair,
 )
 from littlehorse._runs.fallback.messages import pasted_cause
-from littlehorse._runs.search.query import EQUALS, name_and_operator
 from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind, MetadataChange, StoredDefinition, required
 from littlehorse._server.errors import Code, RpcError, invalid, not_found
@@ -46,7 +45,6 @@ from littlehorse._server.jobs.repair_job import (
 from littlehorse._server.jobs.task_conditions import task_conditions
 from littlehorse._server.jobs.touched_runs import TaskSelection
 from littlehorse._server.rpc.definitions import migration_plan
-from littlehorse._server.rpc.definitions.store_definition import earlier_members, require_upgraded_members
 from littlehorse._server.rpc.principal import expect_grant
 from littlehorse._server.search.run_index import open_index
 from littlehorse._server.search.store_views import refuse_if_stopped
@@ -66,18 +64,6 @@ DONE_KEPT = 100
 OPEN_MAX = 100
 # Maximum size of a repair, which is small because each step writes the whole repair.
 BYTES_MAX = 16 << 10
-# First machine version whose servers can read a repair with type notes.
-TYPE_NOTES_VERSION = 21
-# First machine version with forced rescues and cleanups (`has_repair_choices` in version/).
-CHOICES_SINCE = 18
-# First machine version that leaves a run as it is if it cannot use the latest version (`REPLAYED_FIXES`).
-REPLAYS_SINCE = 19
-# First machine version whose servers know the operators of filters (07/E-5211).
-RANGES_SINCE = 21
-# First machine version that protects signed values (`SIGNED_VALUES`).
-SIGNED_VALUES_SINCE = 21
-# First machine version with overrides that force nothing else (`LASTING_SIGNATURES`).
-OVERRIDES_SINCE = 22
 
 _ACTIONS_OF_FIELDS = {
     "step": (RERUN,),
@@ -103,7 +89,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
     does = request.does or RESCUE
     if does not in STATUS_BY_ACTION:
         raise invalid(f"does must be one of {', '.join(STATUS_BY_ACTION)}, but is {does[:50]!r}.")
-    _check_choices(services, request, does)
+    _check_choices(request, does)
     repair = RepairJob(
         id=uuid.uuid4().hex,
         created_ms=services.clock_ms(),
@@ -123,9 +109,9 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
         step=request.step,
         force=request.force,
         variables={name: MessageToDict(value) for name, value in request.variables.items()},
-        type_notes=_type_notes(services, request),
-        principal=_principal(services, call, does),
-        overrider=_overrider(services, call, request),
+        type_notes=_type_notes(request),
+        principal=_principal(call, does),
+        overrider=_overrider(call, request),
         migrates=request.migrates,
         cleanup=request.cleanup,
         task=_task(services, call, request),
@@ -210,18 +196,13 @@ def list_all(services: Services, call: Call, request: ListRepairsRequest) -> Lis
     return ListRepairsResponse(repairs=map(_to_message, sorted(repairs, key=lambda it: -it.created_ms)))
 
 
-def _check_choices(services: Services, request: CreateRepairRequest, does: str) -> None:
-    """Rejects fields that do not belong to the action, and those that an earlier release could not continue with."""
+def _check_choices(request: CreateRepairRequest, does: str) -> None:
+    """Rejects fields that do not belong to the action."""
     if does == RERUN and not (request.step or request.HasField("task")):
         raise invalid("step must be given for rerun, unless a task selects the runs.")
     for name, actions in _ACTIONS_OF_FIELDS.items():
         if getattr(request, name) and does not in actions:
             raise invalid(f"{name} can be given for {' and '.join(actions)}, and for nothing else.")
-    is_forced_rescue = request.force and does == RESCUE
-    if request.migrates or request.rescues:
-        require_upgraded_members(services, REPLAYS_SINCE, "This repair cannot be created")
-    elif is_forced_rescue or request.cleanup or request.previews or request.HasField("task"):
-        require_upgraded_members(services, CHOICES_SINCE, "This repair cannot be created")
 
 
 def _task(services: Services, call: Call, request: CreateRepairRequest) -> TaskSelection | None:
@@ -238,32 +219,28 @@ def _task(services: Services, call: Call, request: CreateRepairRequest) -> TaskS
     return TaskSelection(task.name, task.since_ms, task.until_ms, list(task.where))
 
 
-def _principal(services: Services, call: Call, does: str) -> str:
-    """Returns the name under which runs record the changes of a repair. Earlier releases know it only for reruns."""
-    is_recorded = does == RERUN or (does in (RESCUE, MIGRATE) and not earlier_members(services, SIGNED_VALUES_SINCE))
-    return (call.profile.user_id or call.principal) if is_recorded else ""
+def _principal(call: Call, does: str) -> str:
+    """Returns the name under which runs record the changes of a repair."""
+    return (call.profile.user_id or call.principal) if does in (RERUN, RESCUE, MIGRATE) else ""
 
 
-def _overrider(services: Services, call: Call, request: CreateRepairRequest) -> str:
+def _overrider(call: Call, request: CreateRepairRequest) -> str:
     """Returns the caller's name if it overrides signatures, also by forcing new values or new code (06/E-5714)."""
     if request.overrides_signatures:
         if not call.profile.may_override_signatures:
             raise RpcError(Code.PERMISSION_DENIED, "This repair needs the right override-signatures.")
-        require_upgraded_members(services, OVERRIDES_SINCE, "This repair cannot be created")
         return call.profile.user_id or call.principal
     is_overriding = (
         request.force and bool(request.variables or request.migrates) and call.profile.may_override_signatures
     )
-    if not is_overriding or earlier_members(services, SIGNED_VALUES_SINCE):
+    if not is_overriding:
         return ""
     return call.profile.user_id or call.principal
 
 
-def _type_notes(services: Services, request: CreateRepairRequest) -> dict[str, str]:
-    """Returns the notes of the new values. Until a cluster is upgraded, it drops them like its earlier members."""
+def _type_notes(request: CreateRepairRequest) -> dict[str, str]:
+    """Returns the notes of the new values."""
     notes = {name: notes_of(value) for name, value in request.variables.items()}
-    if not any(notes.values()) or earlier_members(services, TYPE_NOTES_VERSION):
-        return {}
     return {name: base64.b64encode(data).decode() for name, data in notes.items() if data}
 
 
@@ -310,12 +287,9 @@ def _check_search(services: Services, call: Call, repair: RepairJob) -> None:
     search = repair.search_request()
     if not search.variable_filters:
         return
-    if any(name_and_operator(match)[1] != EQUALS for match in search.variable_filters):
-        require_upgraded_members(services, RANGES_SINCE, "A repair cannot select runs by a range or by several values")
     with open_index(services, call.tenant, is_exact=False) as index:
         checked = WfRunSearch(services, call, index, RunSelection.of_repair(search, repair.statuses()))
-    # Earlier releases cannot read a repair with this field.
-    repair.has_masks = checked.values.has_masks and not earlier_members(services, RANGES_SINCE)
+    repair.has_masks = checked.values.has_masks
 
 
 def _expect_right(services: Services, call: Call, repair: RepairJob, change: MetadataChange[RepairJob]) -> None:

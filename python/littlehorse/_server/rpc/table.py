@@ -56,6 +56,7 @@ from littlehorse._server.rpc.definitions import (
     wf_spec_source,
     workflow_event_def,
 )
+from littlehorse._server.rpc.definitions.store_definition import MACHINE_VERSION_MIN, require_upgraded_members
 from littlehorse._server.rpc.definitions.unknown_fields import UnknownFields
 from littlehorse._server.rpc.runs import (
     inbox,
@@ -231,6 +232,13 @@ DEFINITION_RPCS = frozenset([
     "PutExternalEventDef", "PutStructDef", "PutTaskDef", "PutUserTaskDef", "PutWfSpec", "PutWorkflowEventDef",
     "PutWorkflowMigrationPlan", "ValidateStructDefEvolution",
 ])  # fmt: skip
+# RPCs that write definitions or begin operations, which a release before the previous one would misread. The RPCs that
+# take rights away, or with which operators finish an upgrade, are not among them.
+GATED_RPCS = frozenset(rpc for rpc in (*TABLE, *ADMIN_TABLE) if rpc.startswith("Put")) | {
+    "ChangeRepair", "ClaimDefinitions", "ClaimReleases", "CloseApplication", "CreateRepair", "PurgeTask",
+    "RetryTaskNow", "RetryWfRunNow", "SetArchive", "SetCopies", "SignWfSpecCode", "SplitShard", "TransferDefinition",
+}  # fmt: skip
+
 # RPCs that operators repeat while they watch a server restart. They need parts that start just after the engine.
 CLUSTER_RPCS = frozenset({"ClusterStatus", "GetArchive"})
 CLUSTER_START_SECONDS = 1.0
@@ -273,6 +281,8 @@ class ColdRpcs:
             self._unknown_fields.check(rpc, message)
         call = Call(tenant, principal, admin.CallerProfile.FromString(profile))
         try:
+            if rpc in GATED_RPCS:
+                require_upgraded_members(self._services, MACHINE_VERSION_MIN, f"{rpc} is not possible")
             if call.profile.is_confined:
                 call = on_call.confine(self._services, call, rpc, message)
             return entry.handler(self._services, call, message).SerializeToString()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from littlehorse._connection.admin.admin_pb2 import RescuePlan, WfRunHistory
-from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, ignoring
+from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.rescue.requests import plan_in, rescue_plan
 from littlehorse.model import ERROR, WfRun, WfRunId
@@ -34,9 +34,7 @@ class RescueChoices:
 
 def rescue_choices(call: Call, run: WfRun) -> RescueChoices | None:
     """Returns None for a run that no rescue applies to."""
-    history = WfRunHistory()
-    with ignoring(UNIMPLEMENTED):
-        history = call(RPC.GetWfRunHistory, run.id)
+    history: WfRunHistory = call(RPC.GetWfRunHistory, run.id)
     plan = plan_in(history)
     if plan is None:
         return RescueChoices(rescue_plan(call, run.id), None) if run.status == ERROR else None

@@ -21,9 +21,8 @@ from littlehorse._connection.admin.run_query_pb2 import RunQuery, RunSummary
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.refusals import is_full_disk
 from littlehorse._runs.search.declared import DeclaredValue
-from littlehorse._runs.search.query import EARLIER_SERVER, extension_of, is_misunderstood, with_query
+from littlehorse._runs.search.query import extension_of, with_query
 from littlehorse._runs.story import RunData, fetch_permit_waits
-from littlehorse._runs.titles import has_title, title_in, title_of
 from littlehorse._text.run_ids import run_name
 from littlehorse._web.dashboard.columns import cells_of, is_left_out, summary_cells
 from littlehorse._web.dashboard.gaps import note_unexamined
@@ -140,12 +139,7 @@ def fetch_page(
         except binascii.Error as error:
             raise RequestError(400, "no place", "before is not a position in the list.") from error
     found: ListWfRunsResponse = client.call_admin(RPC.ListWfRuns if newest_first else RPC.ListOldestWfRuns, request)
-    if is_misunderstood(request, found):
-        raise RequestError(400, "earlier release", EARLIER_SERVER)
-    rows = list(found.rows)
-    if title := title_in(search):  # a server of an earlier release ignores it
-        rows = [row for row in rows if has_title(title_of(row.wf_run, row.variables, client.wf_spec), title)]
-    runs = [ListedRun(client, row, with_limits) for row in rows]
+    runs = [ListedRun(client, row, with_limits) for row in found.rows]
     place = base64.urlsafe_b64encode(found.bookmark).decode()
     result = extension_of(found).result
     return RunPage(runs, place, found.looked_at, found.until_ms, result.summaries, result.lenient_filters)

@@ -22,7 +22,6 @@ from google.protobuf.empty_pb2 import Empty
 from starlette.requests import Request
 from starlette.responses import Response
 
-from littlehorse._connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._process.loggers import logger_of
 from littlehorse._web.dashboard.pages import Viewer
@@ -206,10 +205,8 @@ def require_same_origin(page_url: Any, origin: str) -> str:
 
 
 def _user_id(client: ServerClient) -> str:
-    """Returns the user's own name, also if the principal is `anonymous`; empty if the server reports none."""
-    with ignoring(UNIMPLEMENTED):  # an older server
-        return str(client.call_admin(RPC.GetCallerProfile, Empty()).user_id)
-    return ""
+    """Returns the user's own name, also if the principal is `anonymous`."""
+    return str(client.call_admin(RPC.GetCallerProfile, Empty()).user_id)
 
 
 def _is_unauthenticated(error: RequestError | grpc.RpcError) -> bool:

@@ -104,7 +104,7 @@ class AsyncRunFollower:
             while has_more:
                 has_more = await self._read_page(0)
             return
-        self._is_supported = False  # an older release: steps are polled, and there is no progress
+        self._is_supported = False  # a LittleHorse server: steps are polled, and there is no progress
 
     async def _read_page(self, seconds: float) -> bool:
         """Reads progress and removed steps. Returns whether the server has more."""

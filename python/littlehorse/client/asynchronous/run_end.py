@@ -1,7 +1,7 @@
 """Reads a run when it has ended, or after a short time, and then its result."""
 
 # The server can hold a call open until a run ends, which is quicker and cheaper than polling. These RPCs are not part
-# of the contract, so an older server or a proxy may refuse them. `connection.waits` decides whether to try them: it
+# of the contract, so other servers or proxies may refuse them. `connection.waits` decides whether to try them: it
 # limits the number of such calls, and pauses them for a while after a failure. Callers repeat the read until the run
 # has ended.
 

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 from littlehorse._connection.admin.run_query_pb2 import RunQuery, RunSummary
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._runs.search.query import EARLIER_SERVER, is_misunderstood, result_in, with_query
+from littlehorse._runs.search.query import UNSUPPORTED_SEARCH, extension_of, is_misunderstood, result_in, with_query
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, InvalidRequest
 from littlehorse.client.run_lists import ROWS_MAX, RunPage, bookmark_of, cursor_of, row_of
@@ -35,9 +35,9 @@ class AsyncRunSearch:
             request.limit = _IDS_PER_CALL if limit is None else min(limit - found, _IDS_PER_CALL)
             page = await self._connection.call(self._connection.rpcs.SearchWfRun, request)
             found += len(page.results)
-            # Earlier releases only compare a list as a whole.
+            # LittleHorse servers only compare a list as a whole.
             if is_misunderstood(request, page) or (has_list and not found and result_in(page) is None):
-                raise ClientError(EARLIER_SERVER)
+                raise ClientError(UNSUPPORTED_SEARCH)
             for id in page.results:
                 yield id
             if not page.HasField("bookmark"):
@@ -52,7 +52,7 @@ class AsyncRunSearch:
             page = await self._connection.call(self._connection.rpcs.SearchWfRun, request)
             result = result_in(page)
             if result is None:
-                raise ClientError(EARLIER_SERVER)
+                raise ClientError(UNSUPPORTED_SEARCH)
             total += result.count
             self.lenient_filters.update(result.lenient_filters)
             if not page.bookmark:
@@ -63,24 +63,20 @@ class AsyncRunSearch:
         """Returns the rows from a cursor on."""
         if not 1 <= limit <= ROWS_MAX:
             raise InvalidRequest(f"limit must be 1 to {ROWS_MAX}, but is {limit}")
-        summaries, bookmark = await self.summaries(newest_first, limit, bookmark_of(cursor or ""), needs_values=True)
+        summaries, bookmark = await self.summaries(newest_first, limit, bookmark_of(cursor or ""))
         return RunPage(list(map(row_of, summaries)), cursor_of(bookmark) or None)
 
-    async def summaries(
-        self, newest_first: bool, limit: int, bookmark: bytes, *, needs_values: bool = False
-    ) -> tuple[list[RunSummary], bytes]:
-        """Returns a full page and the next bookmark. Servers of earlier releases give neither keys nor values."""
+    async def summaries(self, newest_first: bool, limit: int, bookmark: bytes) -> tuple[list[RunSummary], bytes]:
+        """Returns a full page and the next bookmark."""
         request = with_query(self._request, RunQuery(with_summaries=True, without_rows=True))
         summaries: list[RunSummary] = []
         while True:
             request.limit = limit - len(summaries)
             request.bookmark = bookmark
             page = await self._connection.call_admin(RPC.ListWfRuns if newest_first else RPC.ListOldestWfRuns, request)
-            result = result_in(page)
-            if result is None and (needs_values or is_misunderstood(request, page)):
-                raise ClientError(EARLIER_SERVER)
-            summaries += [RunSummary(wf_run=row.wf_run) for row in page.rows] if result is None else result.summaries
-            self.lenient_filters.update(result.lenient_filters if result else ())
+            result = extension_of(page).result
+            summaries += result.summaries
+            self.lenient_filters.update(result.lenient_filters)
             bookmark = page.bookmark
             if not bookmark or len(summaries) >= limit:
                 return summaries, bookmark

@@ -104,7 +104,6 @@ class AsyncSchedule:
 
     async def _change(self, request: ChangeScheduleRequest) -> ScheduleStatus:
         changed = await self._connection.fetch_with(lambda call: schedules.change(call, request))
-        _require_dates(request, changed)
         return self._status(changed)
 
     def _status(self, found: StoredSchedule) -> ScheduleStatus:
@@ -157,7 +156,7 @@ async def _store_or_find(
 async def _store(
     connection: AsyncConnection, request: ScheduleWfRequest, options: ChangeScheduleRequest | None
 ) -> ScheduledWfRun:
-    """Without options, uses the RPC of the contract, which older servers and rights for certain names allow."""
+    """Without options, uses the RPC of the contract, which LittleHorse servers and rights for certain names allow."""
     try:
         if options is None:
             return await connection.fetch_with(lambda call: schedules.create(call, request))
@@ -166,14 +165,7 @@ async def _store(
     except Conflict as conflict:
         hint = "Note that inputs differ if they have a generated default. To change it, pass update=True."
         raise Conflict(f"{conflict.message} {hint}") from conflict.__cause__
-    _require_dates(options, stored)
     return stored.schedule
-
-
-def _require_dates(request: ChangeScheduleRequest, stored: StoredSchedule) -> None:
-    """Raises Conflict if a server of an earlier release has ignored the dates of a request."""
-    if (request.first_date or request.last_date) and not (stored.options.first_date or stored.options.last_date):
-        raise Conflict(f"The server has stored the schedule {request.id} without its dates: upgrade the server")
 
 
 async def _declared(connection: AsyncConnection, workflow: str, inputs: Mapping[str, Any]) -> dict[str, Any]:

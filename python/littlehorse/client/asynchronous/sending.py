@@ -342,7 +342,7 @@ async def adapt_to_waiters(
     """Applies `Receiver.adapt` to an event with a correlation key, for each run that waits for it (09/E-1764)."""
     rpcs: Any = connection.rpcs
     waiters: list[WfRunId] = []
-    with ignoring_status(*ABSENT_CODES):  # sending needs neither this right nor a server that has the RPC
+    with ignoring_status(*ABSENT_CODES, UNIMPLEMENTED):  # sending needs neither this right nor this RPC
         waiters = (await connection.call(rpcs.ListKeyWaiters, key)).results
     name = key.external_event_def_id.name
     for id in waiters:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import grpc
 
 from littlehorse._connection import redirection
-from littlehorse._connection.reads import ABSENT_CODES, Call, find
+from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, find
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.start_fields import with_result_schema
 from littlehorse._values.converter.json_schema import Schema
@@ -81,7 +81,7 @@ class JobRegistry:
             task_def = _task_def(job_call, call)
             if job_call.needs_stored_rules:
                 job_call.rules_by_name = job_call_rules(call, task_def)
-            schemas = find(call, RPC.GetTaskDefSchema, task_def.id, *ABSENT_CODES)
+            schemas = find(call, RPC.GetTaskDefSchema, task_def.id, *ABSENT_CODES, UNIMPLEMENTED)
             job_call.is_deployed = bool(schemas and schemas.json)
             job_call.input_schema = json.loads(schemas.json).get("inputs", {}) if schemas and schemas.json else {}
             job_call.input_names = tuple(variable.name for variable in task_def.input_vars)

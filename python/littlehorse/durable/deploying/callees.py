@@ -20,8 +20,7 @@ from functools import cached_property
 from inspect import Parameter
 from typing import TYPE_CHECKING
 
-from littlehorse._connection.admin.owners import Owners
-from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find
+from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.compatibility import unadapted
 from littlehorse._definitions.spec_schemas import schemas_of
@@ -157,10 +156,6 @@ class Callees:
         """The caller's latest stored version. The owners of its callees have checked their deployments against it."""
         return Version(self._find_workflow(self._caller.name) or WfSpec())
 
-    @cached_property
-    def _server_renames_results(self) -> bool:
-        return Owners(self._call).renames_results
-
     def _bind_task(self, task: AnyTask) -> None:
         """Compares the caller's description of a task with the deployed schemas, and adds the task to the binding."""
         id = TaskDefId(name=task.name)
@@ -169,7 +164,7 @@ class Callees:
             self._binding.conflicts.append(conflict)
             return
         assert task_def is not None, "a missing TaskDef is a conflict"
-        stored = find(self._call, RPC.GetTaskDefSchema, id, UNIMPLEMENTED, PERMISSION_DENIED)
+        stored = find(self._call, RPC.GetTaskDefSchema, id, PERMISSION_DENIED)
         if not (stored and stored.json):  # the task is in another language, or was never deployed
             self._check_without_schemas(task, task_def)
             return
@@ -279,7 +274,7 @@ class Callees:
             return
         expected = self._expected["children"][child.name]
         of_result = result_differences(deployed, expected)
-        if any(difference.kind is Kind.RENAMED for difference in of_result) and self._server_renames_results:
+        if any(difference.kind is Kind.RENAMED for difference in of_result):
             of_result = unadapted(deployed["result"], expected["result"])
         yield from boundaries.lost_defaults(expected, deployed)
         # No worker stands between a parent and its child, so nothing would rename a field of an input.

@@ -38,7 +38,7 @@ from littlehorse._definitions.calls import (
     rules_by_name,
 )
 from littlehorse._definitions.retention import failed_retention_of, require_failed_retention, set_failed_retention
-from littlehorse._definitions.retry_policy import NEEDS_UPGRADE
+from littlehorse._definitions.retry_policy import UNSUPPORTED_POLICY
 from littlehorse._definitions.spec_extensions import EXPIRES
 from littlehorse._definitions.spec_schemas import task_of_jobs
 from littlehorse._definitions.workflow_release import set_release
@@ -375,7 +375,7 @@ def _register(
         if (request := workflow.request(job)) is not None:
             return workflow, request
     # The stored version lacks the branch that was sent, because an older server has dropped a part of its backoff.
-    raise ValueError(f"The jobs of {task_def.id.name} cannot have their backoff, because {NEEDS_UPGRADE}")
+    raise ValueError(f"The jobs of {task_def.id.name} cannot have their backoff, because {UNSUPPORTED_POLICY}")
 
 
 def _has_encoded_files(call: Call, latest: JobWorkflow) -> bool:

@@ -172,10 +172,7 @@ class DeclaredLimits:
         names = [name for name, limit in self.by_name.items() if limit.is_variable == of_variables]
         stored = stored_limits(call) if names else {}
         for name in names:
-            request = self._request(call, owners, name, stored.get(name))
-            if not owners.are_supported:  # earlier servers refuse unknown fields
-                request = Limit.from_message(request).to_message()
-            call(RPC.PutLimit, request)
+            call(RPC.PutLimit, self._request(call, owners, name, stored.get(name)))
 
     def removed(self, call: Call, owners: Owners) -> Iterator[tuple[admin.Limit, list[Subject]]]:
         """Yields each stored limit that is no longer declared, with the deployed functions that have dropped it."""

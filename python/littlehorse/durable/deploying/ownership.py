@@ -51,8 +51,6 @@ class Claims:
 
     def conflicts(self) -> list[str]:
         """Returns the reasons why the deployment cannot claim its names."""
-        if self._applications and not self._owners.are_supported:
-            return [f"The application {self._applications[0]} can be deployed once all servers are upgraded."]
         return [taken_text(definition.kind, definition.name, owner) for definition, owner in self._taken()]
 
     def take_over(self) -> None:

@@ -156,8 +156,6 @@ class Plan:
 
     def _limit_conflicts(self) -> Iterator[str]:
         for limit in self._limits.by_name.values():
-            if limit.shared_with and not self.owners.are_supported:
-                yield f"Several functions can share the limit {limit.name} once all servers are upgraded."
             for kind, name in subjects_of(limit):
                 if (owner := self.owners.of(kind, name)) not in ("", limit.application):
                     yield f"Only the application {owner} can declare a limit such as {limit.name} on its {kind} {name}."

@@ -12,7 +12,7 @@ from functools import cached_property, partial
 
 import grpc
 
-from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
+from littlehorse._connection.reads import PERMISSION_DENIED, Call, find, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.event_types import EVENT_TYPES, EventTypes
 from littlehorse._definitions.retention import set_failed_retention
@@ -251,13 +251,9 @@ class Registration(Workflow):
             register_workflow(self, config, CALL_SECONDS, put)
         except grpc.RpcError as error:
             if refusal_reason(error).code == "FROZEN_VARIABLE":
-                advice = "Give the parameter a new name, or upgrade the servers"
+                advice = "Give the parameter a new name"
                 raise ExplainedRefusal(error, f"Workflow {self.name}: {error.details()}. {advice}") from error
-            if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
-                raise
-            advice = "a server runs an earlier release. Deploy again after all servers are upgraded"
-            if not self._keeps_earlier_release(stored_before, advice):
-                raise DeploymentError(f"Workflow {self.name} cannot run yet, because {advice}") from error
+            raise
 
     def _deployed_compiler(self, call: Call) -> int | None:
         """Returns the compiler of the latest version if that has the same code, which keeps its rules (03/E-6450).
@@ -280,7 +276,7 @@ class Registration(Workflow):
         """
         if self.compiled.code is None or not needs_worker(self.compiled.request):
             return False
-        with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
+        with ignoring(PERMISSION_DENIED):
             workers = ExpectedWorkers(config, self.name, CALL_SECONDS, call=call)
             for latest in workers.versions[-1:]:
                 if names := latest.code.workers.difference:

@@ -164,6 +164,6 @@ def stored_schemas(name: str, config: LHConfig, timeout: float) -> dict[str, Any
 
 def read_schemas(call: Call, name: str) -> dict[str, Any]:
     """Does the same with a `Call`."""
-    with ignoring(*ABSENT_CODES):
+    with ignoring(*ABSENT_CODES, UNIMPLEMENTED):
         return dict(json.loads(call(RPC.GetTaskDefSchema, TaskDefId(name=name)).json or "{}"))
     return {}

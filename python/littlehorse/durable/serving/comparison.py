@@ -107,7 +107,7 @@ async def require_same_shortcuts(own: OwnCode, task: ScheduledTask, call_admin: 
         stored = Bundle.from_bytes((await call_admin(task, RPC.GetWfSpecCode, id)).bundle)
     except CallFailed as error:
         code = error.__cause__.code() if isinstance(error.__cause__, grpc.RpcError) else None
-        if code not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED):
+        if code not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
             raise CannotExecute(f"This worker cannot compare the settings of {id.name} now: {error}") from error
         _log.info("The settings of %s are not compared with those of this worker: %s", id.name, error)
         return

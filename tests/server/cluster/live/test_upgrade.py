@@ -4,18 +4,15 @@ from __future__ import annotations
 
 import os
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import grpc
 import pytest
 
-from littlehorse.client import Client, Conflict
-from littlehorse.config import LHConfig
 from littlehorse.model import LHStatus, RunWfRequest, SearchWfRunRequest, VariableValue, WfRunId
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.workflow import Workflow, WorkflowThread, create_workflow_spec
+from littlehorse.workflow import WorkflowThread
 from tests.faults.soak.calls import CHANNEL_OPTIONS
 from tests.server.cluster.live.servers import Cluster, cluster
 from tests.server.cluster.live.worker import Named
@@ -201,32 +198,3 @@ def test_an_older_release_leaves_newer_data_alone(tmp_path: Path) -> None:
             assert server.terminate() == 0
     finally:
         server.kill()
-
-
-@pytest.mark.slow
-def test_new_commands_wait_for_the_upgrade(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """07/E-1700, 03/E-1660: each server reports machine version 13, so the other one writes batches of that version."""
-    program = tmp_path / "lh"
-    program.write_text(
-        f"#!{sys.executable}\n"
-        "from littlehorse._server import engine\n"
-        "from littlehorse_engine import main\n"
-        "engine.machine_version = lambda: 13\n"
-        "raise SystemExit(main())\n"
-    )
-    program.chmod(0o755)
-    monkeypatch.setattr(ServerProcess, "program", str(program))
-    with cluster(tmp_path, size=2) as servers:
-        servers.start_first()
-        servers.join(servers.servers[1])
-        host, port = servers.servers[0].address.split(":")
-        monkeypatch.setenv("LHC_API_HOST", host)
-        monkeypatch.setenv("LHC_API_PORT", port)
-        with LHConfig() as config, Client() as client:
-            create_workflow_spec(Workflow("nap", lambda thread: thread.sleep(1)), config)
-            schedule = client.schedule("nap", "0 9 1 1 *")
-            with pytest.raises(Conflict, match="Schedules can change and have options once all servers"):
-                schedule.pause()
-            with pytest.raises(Conflict, match="A start can have these options once all servers"):
-                client.workflow("nap", key="one", if_open="refuse")()
-            assert not schedule.status().is_paused

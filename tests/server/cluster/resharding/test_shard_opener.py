@@ -42,7 +42,7 @@ def split(server: Server) -> None:
     services: Any = SimpleNamespace(
         stores=server._replicas.run_stores, definitions=server._cluster._definitions, wake_jobs=server._wake_jobs
     )
-    split_shard(services, "0", server._cluster.servers_below)
+    split_shard(services, "0")
 
 
 def test_no_shard_is_added_to_stores_without_a_slot_table(running: Server, tmp_path: Path) -> None:

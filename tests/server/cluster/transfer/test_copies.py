@@ -51,12 +51,12 @@ class OneTable:
         return False
 
 
-def copy_provider(path: Path, *, lacks: bool = False, run_shards: tuple[int, ...] = ()) -> CopyProvider:
+def copy_provider(path: Path, *, lacks: bool = False) -> CopyProvider:
     """Returns the provider of a server with one run shard."""
     group = GroupStatus(METADATA_SHARD, 1, 1, frozenset({1, 2, 3}), frozenset(), False, 9, 9, needs_data_copy=lacks)
     engine: Any = SimpleNamespace(group_statuses=lambda: [group], applied_erasures=lambda: 0)
     stores: Any = [OneTable(), OneTable()]
-    return CopyProvider(DataDir(path, 1), engine, lambda: nullcontext(stores), lambda: run_shards)
+    return CopyProvider(DataDir(path, 1), engine, lambda: nullcontext(stores))
 
 
 def test_one_server_gets_a_copy_at_a_time(tmp_path: Path, move: Clock) -> None:
@@ -79,12 +79,6 @@ def test_one_server_gets_a_copy_at_a_time(tmp_path: Path, move: Clock) -> None:
     move(IDLE_SECONDS)
     provider.delete_if_idle()
     assert not (tmp_path / "copies/2").exists(), "it would keep old tables on the disk"
-
-
-def test_a_copy_for_an_older_release_has_the_run_shards(tmp_path: Path) -> None:
-    """It would never fetch them."""
-    files = copy_provider(tmp_path, run_shards=(0,)).prepare(2, with_log=False)
-    assert files == {"shards/0/1.sst": 5, "meta/1.sst": 5}
 
 
 def test_no_copy_from_a_server_that_lacks_entries(tmp_path: Path) -> None:

@@ -104,8 +104,4 @@ def test_a_remote_scan_has_all_entries(tmp_path: Path, monkeypatch: pytest.Monke
     keys = [b"missing", *(key for key, _ in entries[::-1]), b"k000"]
     values = [dict(entries).get(key) for key in keys]
     assert list(view.get_many(keys)) == values
-    # A server of an earlier release ignores the keys, and reads an empty range.
-    read = provider.read
-    monkeypatch.setattr(provider, "read", lambda request: request.ClearField("keys") or read(request))
-    assert list(view.get_many(keys)) == values
     close(stores)

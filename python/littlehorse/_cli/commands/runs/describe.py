@@ -16,7 +16,7 @@ from littlehorse._cli.display.wait_reasons import reasons
 from littlehorse._cli.input.values import parse_wf_run_id, time_text, value_text
 from littlehorse._connection.admin.admin_pb2 import InboxTask, WfRunHistory
 from littlehorse._connection.admin.scheduled_time import origin_text
-from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, find
+from littlehorse._connection.reads import ABSENT_CODES, find
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse._operations.correct.effects import describe_tasks
@@ -82,7 +82,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         return CommandResult(_messages(data), [], data.omissions)
     fetch_checkpoints(connection.call, data)
     story = describe_run(data)
-    history = find(connection.call, RPC.GetWfRunHistory, data.run.id, UNIMPLEMENTED) or WfRunHistory()
+    history = find(connection.call, RPC.GetWfRunHistory, data.run.id) or WfRunHistory()
     traceback = failure_traceback(connection.call, story)
     source = [*listings(story, arguments.all), *([Listing.of_error(traceback)] if traceback else [])]
     head = _head(story, data)

@@ -19,7 +19,7 @@ from littlehorse._connection.admin.admin_pb2 import ListFailedHandlersRequest, L
 from littlehorse._connection.admin.owners import APPLICATION_PREFIX
 from littlehorse._connection.admin.run_query_pb2 import RunQuery
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._runs.search.query import EARLIER_SERVER, extension_of, is_misunderstood, with_query
+from littlehorse._runs.search.query import UNSUPPORTED_SEARCH, extension_of, is_misunderstood, with_query
 from littlehorse._runs.titles import with_title
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.readers.durations import second_text
@@ -121,7 +121,7 @@ def _search(connection: Connection, arguments: argparse.Namespace) -> SearchWfRu
 def _search_page(connection: Connection, search: SearchWfRunRequest) -> WfRunIdList:
     page: WfRunIdList = connection.call(RPC.SearchWfRun, search)
     if is_misunderstood(search, page):
-        raise CliError(EARLIER_SERVER)
+        raise CliError(UNSUPPORTED_SEARCH)
     return page
 
 

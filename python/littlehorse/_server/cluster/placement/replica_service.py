@@ -44,7 +44,7 @@ from littlehorse._server.cluster.transfer.view_sets import ViewSets
 from littlehorse._server.definitions import Definitions
 from littlehorse._server.engine import Engine
 from littlehorse._server.engine_port import METADATA_SHARD
-from littlehorse._server.errors import Code, CopyError, RpcError, invalid
+from littlehorse._server.errors import CopyError, invalid
 from littlehorse._server.internal.cluster_pb2 import ServerEntry
 from littlehorse._server.internal.server_calls_pb2 import (
     AwaitDeliveryRequest,
@@ -175,11 +175,6 @@ class ReplicaService:
         """Changes how many servers should store each run shard. Raises RpcError."""
         if copies not in COPIES_ALLOWED:
             raise invalid(f"A shard can have 3 or 5 copies, not {copies}.")
-        if older := [server for server, report in self.reports().items() if not report.HasField("copies_flag")]:
-            raise RpcError(
-                Code.FAILED_PRECONDITION,
-                f"Server {min(older)} has an older release, which follows its own --copies: upgrade it first.",
-            )
         self._copies.store(copies, replaces=True)
 
     def copies_warning(self) -> str | None:

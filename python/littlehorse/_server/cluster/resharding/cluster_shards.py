@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
-from littlehorse._server.cluster.compat.shard_limit import EARLIER_SHARDS_MAX
 from littlehorse._server.cluster.local_member import Membership
 from littlehorse._server.cluster.membership.member_registry import LEAVING_STATES
 from littlehorse._server.cluster.membership.server_calls import CallingEngine, call
@@ -15,7 +14,9 @@ from littlehorse._server.engine_port import METADATA_SHARD
 from littlehorse._server.errors import RpcError
 from littlehorse._server.internal.cluster_pb2 import SERVER_LEAVING
 from littlehorse._server.internal.server_calls_pb2 import AddShardsRequest, AddShardsResponse, ServerReport
-from littlehorse._server.settings.setting import SHARDS_MAX
+
+FIRST_SHARDS_AT_ONCE = 64
+"""Up to this number, shards are added in one group: the three servers on which it begins have space for so many."""
 
 
 class ClusterShards:
@@ -50,15 +51,7 @@ class ClusterShards:
         found = self._replicas.statuses_of(unknown & responding)
         self._run_shards |= {server: status.run_shards for server, status in found.items()}
         lacking = {server for server in unknown if self._run_shards.get(server, 0) <= shard}
-        # A server with an older release responds, but has no status.
         return sorted(lacking & responding), sorted(lacking - responding)
-
-    def release_problems(self, run_shards: int) -> list[str]:
-        """Returns the upgrades that this number of shards waits for."""
-        return [
-            f"the cluster gets {run_shards} shards when server {server} has a newer release"
-            for server in self._cluster.servers_below(run_shards)
-        ]
 
     def add_shards(self, others: Sequence[int], silent: Sequence[int], request: AddShardsRequest) -> list[str]:
         """Has this server and the `others` open the shards; returns the problems that still prevent it."""
@@ -90,7 +83,7 @@ class ClusterShards:
         groups = {group.shard: group for group in self._cluster.groups()}
         if known_shards not in groups and not self._replicas.plan()[0].has_all_members:
             plan = self._replicas.latest_plan
-            if known_shards >= EARLIER_SHARDS_MAX and not (plan and known_shards - 1 in plan.shards):
+            if known_shards >= FIRST_SHARDS_AT_ONCE and not (plan and known_shards - 1 in plan.shards):
                 # The plan lacks the previous shards, so it would choose the same servers again. Wait for a new plan.
                 return []
             best = first_servers(plan.servers, plan.shards, plan.copies) if plan else []
@@ -122,12 +115,9 @@ class ClusterShards:
         if copies and not self._replicas.plan()[0].has_all_members:
             shards_min = shards_for_all(zones, copies_wanted(copies, len(staying)))
             leaders_wanted = len(zones) if len(zones) > copies else 0
-        shards_max = EARLIER_SHARDS_MAX if self._cluster.servers_below(SHARDS_MAX) else SHARDS_MAX
         all_threads = sum(threads) if all(threads) else 0
         server_load = max(map(_server_load, reports.values()), default=0.0)
-        return ClusterSize(
-            all_threads, store_bytes, loads, responding_threads, shards_min, shards_max, server_load, leaders_wanted
-        )
+        return ClusterSize(all_threads, store_bytes, loads, responding_threads, shards_min, server_load, leaders_wanted)
 
     def slot_load(self, shard: int) -> dict[int, int]:
         """Returns the recent load of the hash slots of a shard, in proportion to each other."""

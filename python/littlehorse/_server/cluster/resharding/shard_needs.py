@@ -50,8 +50,6 @@ class ClusterSize:
     """Number of engine threads of the servers that respond."""
     shards_min: int = 0
     """Number of shards with which each server can have a replica."""
-    shards_max: int = SHARDS_MAX
-    """Number of shards that all servers can run."""
     server_load: float = 0.0
     """Share of its threads with replicas that the busiest server uses for them."""
     leaders_wanted: int = 0
@@ -114,7 +112,7 @@ class GrowthPolicy:
             # one more shard is added if the next number would fall on the busy shard's thread.
             threads = size.loads[shard].threads
             shards = table.shards + 1 + (threads > 1 and (table.shards - shard) % threads == 0)
-            if now - self._busy_since[shard] < BUSY_SECONDS or shards > size.shards_max:
+            if now - self._busy_since[shard] < BUSY_SECONDS or shards > SHARDS_MAX:
                 continue
             own = [slot for slot, owner in enumerate(owners_of(table)) if owner == shard]
             if slots := half_of_load(own, self._slot_load(shard)):
@@ -127,10 +125,10 @@ class GrowthPolicy:
 def _needed(table: SlotTable, size: ClusterSize) -> tuple[int, int | None] | None:
     """Returns the number of shards that servers, threads and data need, and the shard to split; None = no more."""
     leaders = size.leaders_wanted if size.is_busy else 0
-    if (shards := min(max(size.threads, size.shards_min, leaders), size.shards_max)) > table.shards:
+    if (shards := min(max(size.threads, size.shards_min, leaders), SHARDS_MAX)) > table.shards:
         return shards, None
     slots = Counter(owners_of(table))
     large = {
         shard: bytes_ for shard, bytes_ in size.store_bytes.items() if bytes_ > STORE_BYTES_MAX and slots[shard] > 1
     }
-    return (table.shards + 1, max(large, key=large.__getitem__)) if large and table.shards < size.shards_max else None
+    return (table.shards + 1, max(large, key=large.__getitem__)) if large and table.shards < SHARDS_MAX else None

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from littlehorse._server.cluster.placement.slot_plan import next_move, owners_of
 from littlehorse._server.data_services import DataServices
 from littlehorse._server.definitions import CLUSTER_SCOPE, Kind, MetadataChange
@@ -12,11 +10,8 @@ from littlehorse._server.internal.record_pb2 import SlotTable
 from littlehorse._server.settings.setting import SHARDS_MAX
 
 
-def split_shard(services: DataServices, name: str, servers_below: Callable[[int], list[int]]) -> None:
-    """Requests a new shard, which gets half of the runs of shard `name`. Raises RpcError.
-
-    `servers_below` returns the members whose release is too old for a number of shards.
-    """
+def split_shard(services: DataServices, name: str) -> None:
+    """Requests a new shard, which gets half of the runs of shard `name`. Raises RpcError."""
     run_shards = len(services.stores)
     if name not in map(str, range(run_shards)):
         raise invalid(f"There is no shard {name[:50]!r} with runs: the last one is {run_shards - 1}.")
@@ -31,9 +26,6 @@ def split_shard(services: DataServices, name: str, servers_below: Callable[[int]
             )
         if table.shards == SHARDS_MAX:
             raise RpcError(Code.FAILED_PRECONDITION, f"There are {SHARDS_MAX} shards already, which is the maximum.")
-        if older := servers_below(table.shards + 1):
-            text = f"Server {older[0]} has a release that runs at most {table.shards} shards: upgrade it first."
-            raise RpcError(Code.FAILED_PRECONDITION, text)
         if owners_of(table).count(int(name)) < 2:
             raise RpcError(Code.FAILED_PRECONDITION, f"Shard {name} is too small to be split.")
         table.wanted_shards, table.split_shard = table.shards + 1, int(name)

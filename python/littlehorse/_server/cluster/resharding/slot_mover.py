@@ -28,7 +28,6 @@ from typing import NamedTuple, Protocol
 
 from littlehorse._connection.admin.admin_pb2 import RunMove
 from littlehorse._process.loggers import logger_of
-from littlehorse._server.cluster.compat.shard_limit import EARLIER_SHARDS_MAX
 from littlehorse._server.cluster.membership.groups import shard_name
 from littlehorse._server.cluster.placement.slot_plan import (
     SLOTS,
@@ -39,7 +38,7 @@ from littlehorse._server.cluster.placement.slot_plan import (
     owners_of,
     switched,
 )
-from littlehorse._server.cluster.resharding.cluster_shards import ClusterShards
+from littlehorse._server.cluster.resharding.cluster_shards import FIRST_SHARDS_AT_ONCE, ClusterShards
 from littlehorse._server.cluster.resharding.large_trees import PIECES_SINCE, pieces_of
 from littlehorse._server.cluster.resharding.shard_needs import GrowthPolicy
 from littlehorse._server.data_services import DataServices
@@ -79,7 +78,7 @@ FAILURES_RETRIED = 20
 PAUSE_SECONDS = 0.5
 """Pause while a server lacks the new shards."""
 SHARDS_AT_ONCE = 8
-"""Beyond `EARLIER_SHARDS_MAX`, shards are added in groups of this size, since a group begins on the same servers."""
+"""Beyond `FIRST_SHARDS_AT_ONCE`, shards are added in groups of this size, since a group begins on the same servers."""
 CHECK_SECONDS = 60.0
 """Time between two checks of whether more shards are needed."""
 
@@ -230,10 +229,7 @@ class SlotMover:
         Returns the seconds to pause.
         """
         run_shards, wanted = len(self._services.stores), self.wanted_shards
-        if run_shards < wanted and (upgrades := self._cluster.release_problems(wanted)):
-            self.problems = upgrades
-            return PAUSE_SECONDS
-        next_shards = min(wanted, max(table.shards + SHARDS_AT_ONCE, run_shards, EARLIER_SHARDS_MAX))
+        next_shards = min(wanted, max(table.shards + SHARDS_AT_ONCE, run_shards, FIRST_SHARDS_AT_ONCE))
         late, silent = self._cluster.servers_without(next_shards - 1)
         # Some server lacks the next shards. Their first voters are stored before any server is asked to open them.
         if late or silent or run_shards < next_shards:

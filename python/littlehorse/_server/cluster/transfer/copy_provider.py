@@ -15,7 +15,7 @@ import math
 import shutil
 import threading
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
 
@@ -46,14 +46,11 @@ class CopyProvider:
         directory: DataDir,
         engine: Engine,
         stores: Callable[[], AbstractContextManager[Sequence[Store | None]]],
-        run_shards: Callable[[], Collection[int]] = tuple,
     ) -> None:
         """Deletes the leftovers of a killed server.
 
-        `stores` provides this server's stores in the order of `directory.stores`. `run_shards` returns the run shards
-        that a copy must include for an older release; it raises CopyError.
+        `stores` provides this server's stores in the order of `directory.stores`.
         """
-        self._run_shards = run_shards
         self._engine = engine
         self._stores = stores
         self._copies_dir = directory.path / "copies"
@@ -100,8 +97,7 @@ class CopyProvider:
             self._delete(server)
             copy = DataDir(self._copies_dir / str(server), len(own) - 1)
             log_target = copy.path if with_log else None
-            shards = self._run_shards()
-            stores = [*(store if shard in shards else None for shard, store in enumerate(own[:-1])), own[-1]]
+            stores = [*(None for _ in own[:-1]), own[-1]]
             self._originals = dict(zip(copy.stores, stores, strict=True))
             checkpoint_stores(self._engine, stores, copy, log_target=log_target, for_member=True)
         files = (path for path in copy.path.rglob("*") if path.is_file())
@@ -135,12 +131,12 @@ class CopyProvider:
         shutil.rmtree(self._copies_dir / str(server), ignore_errors=True)
 
     def _wait_until_member(self, server: int) -> None:
-        """Waits until the server is a member of each copied group, whose leader then retains new entries for it."""
+        """Waits until the server is a member of the metadata group, whose leader then retains new entries for it."""
         deadline = time.monotonic() + MEMBERSHIP_TIMEOUT
         while missing := [
             group.name
             for group in self._engine.group_statuses()
-            if server not in group.members and (group.shard == METADATA_SHARD or group.shard in self._run_shards())
+            if server not in group.members and group.shard == METADATA_SHARD
         ]:
             if self._stopping.wait(POLL_SECONDS):
                 raise RpcError(Code.UNAVAILABLE, "The server is shutting down.")

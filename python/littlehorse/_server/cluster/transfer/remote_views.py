@@ -147,10 +147,6 @@ class RemoteView:
                 raise TimeoutError
             request = ReadViewRequest(view=self._number, keys=keys[done : done + READ_AHEAD_MAX])
             response = call(self._engine, self._server, request, ReadViewResponse)
-            # A server of an older release ignores `keys`, so each key is read by itself.
-            if not response.keys_read:
-                yield from map(self.get, keys[done:])
-                return
             values = {entry.key: entry.value for entry in response.entries}
             yield from map(values.get, keys[done : done + response.keys_read])
             done += response.keys_read

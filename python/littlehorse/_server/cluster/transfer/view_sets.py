@@ -1,6 +1,6 @@
 """Opens and reads views of many shards with one call to each server, and calls all servers at once.
 
-Whatever fails here, for example at a server of an older release, is left to `remote_views.py`, which handles single
+Whatever fails here is left to `remote_views.py`, which handles single
 shards, waits for their leaders and names the reason of an error.
 """
 

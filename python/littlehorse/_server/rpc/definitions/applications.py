@@ -18,12 +18,8 @@ from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import CLUSTER_SCOPE, Kind, MetadataChange
 from littlehorse._server.errors import Code, RpcError, invalid, not_found
 from littlehorse._server.permissions import may_deploy_application
-from littlehorse._server.rpc.definitions.store_definition import earlier_members, require_upgraded_members
 from littlehorse._server.services import Services
 from littlehorse.model import Principal
-
-RELEASES_SINCE = 21
-"""First machine version whose servers remember releases and keys, and respect closed applications."""
 
 KEYS_MAX = 32
 """Most keys of an application. It has two during a rotation."""
@@ -71,7 +67,7 @@ def record_keys[Response](
     services: Services, call: Call, name: str, key_proofs: Sequence[str], change: MetadataChange[Response]
 ) -> None:
     """Replaces an application's keys by the keys of a deployment. A deployment without keys changes nothing."""
-    if not key_proofs or earlier_members(services, RELEASES_SINCE):
+    if not key_proofs:
         return
     application = _read(services, call, name, change)
     digests = _digests(key_proofs)
@@ -88,7 +84,6 @@ def list_all(services: Services, call: Call) -> list[Application]:
 
 def close(services: Services, call: Call, request: CloseApplicationRequest) -> Application:
     """Closes or opens an application. Refuses to close it if no program could then serve it."""
-    require_upgraded_members(services, RELEASES_SINCE, "An application cannot be closed")
     name = request.name
     owned = services.definitions.all(Kind.OWNERSHIP, call.tenant)
     has_definitions = any(Ownership.FromString(entry.value).application == name for entry in owned)

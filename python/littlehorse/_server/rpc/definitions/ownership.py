@@ -27,13 +27,9 @@ from littlehorse._server.errors import Code, RpcError, invalid, not_found
 from littlehorse._server.permissions import has_grant, may_deploy_application
 from littlehorse._server.rpc.definitions import applications
 from littlehorse._server.rpc.definitions.adoption import Adoption
-from littlehorse._server.rpc.definitions.store_definition import earlier_members, require_upgraded_members
 from littlehorse._server.search.schedules import stored_schedules
 from littlehorse._server.services import Services
 from littlehorse.model import DeleteScheduledWfRunRequest, PutTaskDefRequest, PutWfSpecRequest
-
-APPLICATIONS_SINCE = 20
-"""First machine version whose servers respect owners, and share a limit between several definitions."""
 
 CLAIMS_MAX = 10_000
 """Most definitions in one claim. They are written together."""
@@ -102,9 +98,7 @@ class DefinitionNames:
         return all(self.may_change(*subject) for subject in subjects_of(limit))
 
 
-def _check(services: Services, definitions: Iterable[Ownership]) -> None:
-    # Clients get the same status as from a server of an earlier release.
-    require_upgraded_members(services, APPLICATIONS_SINCE, "There can be no applications", Code.UNIMPLEMENTED)
+def _check(definitions: Iterable[Ownership]) -> None:
     for definition in definitions:
         if definition.kind not in get_args(OwnedKind):
             raise invalid(f"{definition.kind[:100]!r} is not one of the kinds {', '.join(get_args(OwnedKind))}.")
@@ -140,7 +134,7 @@ def claim(services: Services, call: Call, request: ClaimDefinitionsRequest) -> C
             if not names.may_change(definition.kind, definition.name):
                 raise _denied(f"deploy the {definition.kind} {definition.name}", _to_grant(application))
     check_name(application, "new application")
-    _check(services, request.definitions)
+    _check(request.definitions)
     applications.require_admission(services, call, application, request.key_proofs)
     workflows = {definition.name for definition in request.definitions if definition.kind == "workflow"}
     adoption = Adoption(services, call, application, workflows)
@@ -182,7 +176,7 @@ def transfer(services: Services, call: Call, request: Ownership) -> Ownership:
         owner = change.response.application = owner_of(services, call, kind, name, change)
         if not (owner and may_deploy_application(services, call, owner)) and not names.may_change(kind, name):
             raise _denied(f"transfer the {kind} {name}", "Ask its owner or an admin.")
-        _check(services, [request])
+        _check([request])
         if not owner and not names.exists(kind, name):
             raise not_found(f"Couldn't find the {kind} {name[:100]!r}.")
         if request.application:
@@ -210,12 +204,12 @@ def _forget_if_last(services: Services, call: Call, application: str, change: Me
 
 def list_all(services: Services, call: Call, _request: ListOwnersRequest) -> ListOwnersResponse:
     """Returns the definitions that have an owner, and what the server remembers of their applications."""
-    _check(services, ())
+    _check(())
     stored = services.definitions.all(Kind.OWNERSHIP, call.tenant)
     releases = (Release.FromString(entry.value) for entry in services.definitions.all(Kind.RELEASE, call.tenant))
     return ListOwnersResponse(
         definitions=[Ownership.FromString(entry.value) for entry in stored],
         applications=applications.list_all(services, call),
-        renames_results=not earlier_members(services, applications.RELEASES_SINCE),
+        renames_results=True,  # deployments of 0.5.0 ask for it
         releases=[release for release in releases if release.kind == "application"],
     )

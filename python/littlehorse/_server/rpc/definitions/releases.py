@@ -25,10 +25,9 @@ from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind, MetadataChange, check_name
 from littlehorse._server.errors import Code, RpcError, invalid
 from littlehorse._server.permissions import may_deploy_application
-from littlehorse._server.rpc.definitions.applications import RELEASES_SINCE, require_admission
+from littlehorse._server.rpc.definitions.applications import require_admission
 from littlehorse._server.rpc.definitions.hotfixes import DeploymentHistory
 from littlehorse._server.rpc.definitions.ownership import CLAIMS_MAX, DefinitionNames, owner_of, require_owner
-from littlehorse._server.rpc.definitions.store_definition import earlier_members, require_upgraded_members
 from littlehorse._server.services import Services
 from littlehorse.model import WfSpec
 
@@ -69,8 +68,6 @@ class ReleaseEntry:
 
     def record(self, number: int | None, change: MetadataChange[Response]) -> None:
         """Adds the new highest release to a change, which is valid only while no other deployment records any."""
-        if earlier_members(self._services, RELEASES_SINCE):
-            return
         change.expects.setdefault(self._key, self._stored.version if self._stored else 0)
         release = Release(number=str(number))
         release.MergeFrom(self._subject)
@@ -112,7 +109,6 @@ def claim(services: Services, call: Call, request: ClaimReleasesRequest) -> Clai
     if len(request.releases) > CLAIMS_MAX:
         raise invalid(f"One deployment can have {CLAIMS_MAX:,} definitions.")
     _require_rights(services, call, request)
-    require_upgraded_members(services, RELEASES_SINCE, "Releases cannot be recorded", Code.UNIMPLEMENTED)
     for release in request.releases:
         _check(release, needs_number=not request.records_digest)
     if (request.digest or request.records_digest) and len(request.digest) != DIGEST_BYTES:

@@ -15,6 +15,9 @@ from littlehorse._server.rpc.definitions.deployment import deploy
 from littlehorse._server.search.definition_lookup import struct_defs_in
 from littlehorse._server.services import Services
 
+MACHINE_VERSION_MIN = 22
+"""That of the previous release, which is the only one that this release can share a cluster with."""
+
 # The entries that are deleted with a definition.
 _PARTS = {Kind.TASK_DEF: (Kind.TASK_DEF_SCHEMA,), Kind.WF_SPEC: (Kind.WF_SPEC_SOURCE, Kind.WF_SPEC_CODE)}
 

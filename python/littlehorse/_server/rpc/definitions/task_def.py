@@ -17,7 +17,6 @@ from littlehorse._server.rpc.definitions.store_definition import (
     check,
     delete_definition,
     expect_struct_defs,
-    require_upgraded_members,
     store_once,
 )
 from littlehorse._server.search.paging import by_name
@@ -31,9 +30,6 @@ from littlehorse.model import (
     TaskDefIdList,
     VariableType,
 )
-
-OPTIONAL_INPUTS_SINCE = 9
-"""First machine version in which a TASK node may omit inputs (`OMITTED_INPUTS` in version/)."""
 
 
 def put(
@@ -63,9 +59,6 @@ def put(
             return store_once(services, call.tenant, key, checked)
         change = MetadataChange(checked)
         if checked != TaskDef.FromString(stored.value):
-            require_upgraded_members(
-                services, OPTIONAL_INPUTS_SINCE, f"TaskDef '{request.name}' cannot get optional inputs"
-            )
             change.put(key, checked.SerializeToString(deterministic=True), seen=stored)
             expect_struct_defs(services, call.tenant, checked, change)
         return change

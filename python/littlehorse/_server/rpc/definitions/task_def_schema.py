@@ -5,26 +5,19 @@ from __future__ import annotations
 from littlehorse._connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
 from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind, MetadataChange
-from littlehorse._server.errors import Code, invalid
+from littlehorse._server.errors import invalid
 from littlehorse._server.rpc.definitions import task_def
 from littlehorse._server.rpc.definitions.applications import require_admission
 from littlehorse._server.rpc.definitions.releases import TaskRelease, release_in, with_release
-from littlehorse._server.rpc.definitions.store_definition import check, require_upgraded_members
+from littlehorse._server.rpc.definitions.store_definition import check
 from littlehorse._server.services import Services
 from littlehorse.model import TaskDef, TaskDefId
-
-SCHEMAS_SINCE = 12
-"""First machine version whose run shards store the schemas of TaskDefs."""
 
 
 def put(services: Services, call: Call, request: PutTaskDefWithSchemaRequest) -> TaskDef:
     """Stores a TaskDef like PutTaskDef, and its schemas in the same write, unless a higher release is in force."""
     if request.name != request.task_def.name:
         raise invalid("task_def must have the name of the request.")
-    # Clients get the same status as from a server of an earlier release.
-    require_upgraded_members(
-        services, SCHEMAS_SINCE, f"TaskDef '{request.name}' cannot have a schema", Code.UNIMPLEMENTED
-    )
     require_admission(services, call, request.application, request.key_proofs)
     given = check(services, call, "TaskDefSchema", request.schema)
     release = release_in(given, request.application)

@@ -13,25 +13,19 @@ from littlehorse._connection.admin.definition_owners_pb2 import (
     ListWorkflowCallsResponse,
     Ownership,
 )
-from littlehorse._definitions.calls import needs_call_rules
-from littlehorse._definitions.retention import failed_retention_of
-from littlehorse._definitions.retry_policy import has_expiry, has_extended_policy
-from littlehorse._definitions.spec_extensions import COMPUTING_TASK, has_extensions, is_resumable
+from littlehorse._definitions.spec_extensions import COMPUTING_TASK, is_resumable
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._definitions.workflow_release import is_outdated, release_of, set_release
 from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind, MetadataChange, StoredDefinition, required
 from littlehorse._server.errors import missing, not_found
 from littlehorse._server.internal.check_pb2 import CheckedWfSpec
-from littlehorse._server.rpc.definitions.applications import RELEASES_SINCE
 from littlehorse._server.rpc.definitions.deployment import deploy
 from littlehorse._server.rpc.definitions.ownership import owner_of, require_owner
 from littlehorse._server.rpc.definitions.releases import ReleaseEntry
 from littlehorse._server.rpc.definitions.store_definition import (
     check,
     delete_definition,
-    earlier_members,
-    require_upgraded_members,
 )
 from littlehorse._server.search.definition_lookup import resolve
 from littlehorse._server.search.paging import by_name, limit_of, start_of
@@ -46,21 +40,6 @@ from littlehorse.model import (
     WfSpecIdList,
 )
 from littlehorse.shard.scan import Position, encode_position
-
-EXTENSIONS_SINCE = 9
-"""First machine version that knows the names of `spec_extensions` (`EXTENSIONS` in version/)."""
-
-ACTIVATIONS_SINCE = 12
-"""First machine version that executes resumable WfSpecs (`ACTIVATIONS` in version/)."""
-
-RETRY_OPTIONS_SINCE = 14
-"""First machine version with jitter, deadlines of retries and expiry (`RETRY_OPTIONS` in version/)."""
-
-CALLS_SINCE = 19
-"""First machine version that passes on argument bindings and omitted arguments (`ARGUMENT_BINDINGS` in version/)."""
-
-FAILED_RETENTION_SINCE = 20
-"""First machine version that keeps failed runs longer (`FAILED_RUN_RETENTION` in version/)."""
 
 
 def put(
@@ -78,8 +57,6 @@ def put(
     latest revision is compared (02/E-5440).
     """
     release = release_of(request)
-    _require_support(services, request)
-    keeps_callers = keeps_callers and not earlier_members(services, RELEASES_SINCE)
 
     def check_as(release: int | None) -> CheckedWfSpec:
         """Gives `request` this release, and returns the version that it would become."""
@@ -125,20 +102,6 @@ def put(
     stored = deploy(services, extended)
     services.child_workflows.expire(call.tenant, request.name)
     return stored
-
-
-def _require_support(services: Services, request: PutWfSpecRequest) -> None:
-    """Raises RpcError if a server of the cluster lacks a feature that a workflow uses."""
-    if has_extensions(request):
-        since = ACTIVATIONS_SINCE if is_resumable(request) else EXTENSIONS_SINCE
-        require_upgraded_members(services, since, f"WfSpec '{request.name}' cannot run")
-    if needs_call_rules(request):
-        require_upgraded_members(services, CALLS_SINCE, f"WfSpec '{request.name}' cannot pass on its calls")
-    if has_extended_policy(request) or has_expiry(request):
-        refusal = f"WfSpec '{request.name}' cannot have jitter, a deadline for retries or an expiry"
-        require_upgraded_members(services, RETRY_OPTIONS_SINCE, refusal)
-    if failed_retention_of(request):
-        require_upgraded_members(services, FAILED_RETENTION_SINCE, f"WfSpec '{request.name}' cannot keep failed runs")
 
 
 def _breaks_callers(services: Services, call: Call, new: WfSpec, keeps_callers: bool) -> bool:

@@ -21,12 +21,11 @@ from littlehorse._connection.admin.workflow_code_pb2 import (
 from littlehorse._definitions.spec_extensions import activation_header, is_resumable, needs_worker
 from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind, MetadataChange, StoredDefinition, required
-from littlehorse._server.errors import Code, RpcError, invalid, not_found
+from littlehorse._server.errors import RpcError, invalid, not_found
 from littlehorse._server.permissions import ANONYMOUS, may_deploy_application, may_deploy_code
 from littlehorse._server.rpc.definitions import wf_spec
 from littlehorse._server.rpc.definitions.applications import require_admission
 from littlehorse._server.rpc.definitions.ownership import owner_of
-from littlehorse._server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse._server.rpc.definitions.stray_reports import is_stray_report
 from littlehorse._server.services import Services
 from littlehorse.model import WfSpec, WfSpecId
@@ -50,9 +49,6 @@ def put(services: Services, call: Call, request: PutWfSpecWithCodeRequest) -> Wf
     if request.application and has_no_code and request.name == request.wf_spec.name:
         return wf_spec.put(services, call, request.wf_spec, application=request.application)
     _check(request)
-    # Clients get the same status as from a server of an earlier release.
-    refusal = f"WfSpec '{request.name}' cannot run"
-    require_upgraded_members(services, wf_spec.ACTIVATIONS_SINCE, refusal, Code.UNIMPLEMENTED)
 
     def add_code(change: MetadataChange[WfSpec]) -> None:
         id, is_new = change.response.id, bool(change.writes)

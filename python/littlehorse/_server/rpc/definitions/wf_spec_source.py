@@ -12,8 +12,6 @@ from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind, MetadataChange, required
 from littlehorse._server.errors import invalid, not_found
 from littlehorse._server.rpc.definitions.deployment import deploy
-from littlehorse._server.rpc.definitions.store_definition import require_upgraded_members
-from littlehorse._server.rpc.definitions.wf_spec import EXTENSIONS_SINCE
 from littlehorse._server.services import Services
 from littlehorse.model import WfSpec, WfSpecId
 
@@ -42,7 +40,6 @@ def put(services: Services, call: Call, request: PutWfSpecSourceRequest) -> Empt
         )
         source = request.source.SerializeToString(deterministic=True)
         if stored is None or stored.value != source:
-            require_upgraded_members(services, EXTENSIONS_SINCE, f"WfSpec {_name(id)} cannot have a source")
             change.put(services.definitions.key(Kind.WF_SPEC_SOURCE, *place), source, stored)
         return change
 

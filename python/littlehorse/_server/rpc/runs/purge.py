@@ -16,7 +16,6 @@ from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind
 from littlehorse._server.internal.command_pb2 import CancelWfRun, ConditionalCommand
 from littlehorse._server.jobs.bulk_jobs import conditional_command
-from littlehorse._server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse._server.rpc.limit import require_task
 from littlehorse._server.rpc.runs.passes import next_entries, propose_all
 from littlehorse._server.search.run_index import Index, decode, open_index
@@ -27,14 +26,11 @@ from littlehorse.shard.scan import FoundEntry
 
 JOBS_PER_CALL = 2_000
 """Jobs that one call examines. It then ends well within the deadline of a client."""
-_PURGES_SINCE = 19
-"""First machine version that checks `ConditionalCommand.task`. Earlier versions would cancel running jobs too."""
 
 
 def purge_task(services: Services, call: Call, request: PurgeTaskRequest) -> PurgeTaskResponse:
     """Cancels the next waiting jobs, oldest first. NOT_FOUND for an unknown task."""
     require_task(services, call, request.task)
-    require_upgraded_members(services, _PURGES_SINCE, "A queue cannot be purged")
     refuse_if_stopped(services.stopped_shards(), "The queue was not purged")
     workflow = f"task-{request.task}"
     stored = services.definitions.latest(Kind.WF_SPEC, call.tenant, workflow)

@@ -25,7 +25,6 @@ from littlehorse._server.internal.command_pb2 import Command, EndBackoff
 from littlehorse._server.jobs.run_reads import RunReads
 from littlehorse._server.permissions import granting_principal, has_grant, may_deploy_application
 from littlehorse._server.rpc.definitions.ownership import owner_of
-from littlehorse._server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse._server.rpc.limit import require_task
 from littlehorse._server.rpc.runs.passes import next_entries, propose_all
 from littlehorse._server.search.run_index import TEXT_END, Index, RunIndex, decode, open_index, read
@@ -37,8 +36,6 @@ from littlehorse.model import TASK_PENDING, PutTaskDefRequest, ResumeWfRunReques
 
 EXAMINED_PER_CALL = 1_000
 """TaskRuns or child runs that one call examines. It then ends well within the deadline of a client."""
-_ENDS_BACKOFFS_SINCE = 20
-"""First machine version that knows `EndBackoff` (`END_BACKOFF` in version/)."""
 
 
 def list_failing(services: Services, call: Call, _request: ListFailingTasksRequest) -> ListFailingTasksResponse:
@@ -128,7 +125,6 @@ def _require_right(services: Services, call: Call, task: str) -> None:
 
 
 def _require_all_servers(services: Services) -> None:
-    require_upgraded_members(services, _ENDS_BACKOFFS_SINCE, "A backoff cannot be ended")
     refuse_if_stopped(services.stopped_shards(), "Nothing was retried")
 
 

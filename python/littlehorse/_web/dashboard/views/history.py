@@ -10,7 +10,6 @@ from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse._connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._web.dashboard.json_view import to_milliseconds, version
 from littlehorse._web.dashboard.query import Query
@@ -67,11 +66,10 @@ def _metric_subjects(client: ServerClient, name: str) -> Sequence[WfSpecId | Non
     """Returns the versions whose metrics are added up. None is the whole tenant, which the on-call role cannot read."""
     if name:
         return _counted_versions(client, name)
-    with ignoring(UNIMPLEMENTED):
-        profile = client.call_admin(RPC.GetCallerProfile, Empty())
-        if profile.on_call_applications and not profile.may_read_runs:
-            own = {part.workflow for part in run_counts(client, DEPLOYMENT_DAYS)}
-            return [id for workflow in own for id in _counted_versions(client, workflow)]
+    profile = client.call_admin(RPC.GetCallerProfile, Empty())
+    if profile.on_call_applications and not profile.may_read_runs:
+        own = {part.workflow for part in run_counts(client, DEPLOYMENT_DAYS)}
+        return [id for workflow in own for id in _counted_versions(client, workflow)]
     return [None]
 
 

@@ -12,10 +12,9 @@ from littlehorse._connection.admin.admin_pb2 import (
     CountWfRunsResponse,
     FailureCount,
     ListFailedHandlersRequest,
-    ListFailedHandlersResponse,
 )
 from littlehorse._connection.admin.run_outcome_pb2 import OriginalFailure
-from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, if_permitted, ignoring
+from littlehorse._connection.reads import PERMISSION_DENIED, if_permitted
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs import failed_handlers
 from littlehorse._runs.calls.statements import Statements
@@ -162,9 +161,7 @@ def _place_of(original: OriginalFailure, program: Program | None) -> str:
 
 def _failed_handlers(client: ServerClient, first_day: int) -> list[dict[str, Any]]:
     """Returns the events whose handlers have failed. Their runs go on, so no other list has them."""
-    found = ListFailedHandlersResponse()
-    with ignoring(UNIMPLEMENTED):  # an older server
-        found = client.call_admin(RPC.ListFailedHandlers, ListFailedHandlersRequest(earliest_ms=first_day))
+    found = client.call_admin(RPC.ListFailedHandlers, ListFailedHandlersRequest(earliest_ms=first_day))
     if found.has_more:
         note_gap("Only the latest failed handlers of events are included.")
     return [

@@ -6,7 +6,7 @@ from typing import Any
 
 from littlehorse._connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
 from littlehorse._connection.admin.scheduled_time import origin_text
-from littlehorse._connection.reads import NOT_FOUND, PERMISSION_DENIED, UNIMPLEMENTED, all_results, ignoring
+from littlehorse._connection.reads import NOT_FOUND, PERMISSION_DENIED, all_results, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.correct.effects import describe_tasks, unreached
 from littlehorse._runs.declared.schemas import variable_schema
@@ -132,7 +132,7 @@ def view_signatures(client: ServerClient, query: Query) -> dict[str, object]:
 def _count_exported(client: ServerClient, id: WfRunId, most: int) -> int | None:
     """Counts the export's signatures, with those of child runs and earlier generations; None if it is forbidden."""
     with ignoring(PERMISSION_DENIED):
-        with ignoring(NOT_FOUND, UNIMPLEMENTED):
+        with ignoring(NOT_FOUND):
             return len(read_page(client.call, Selection(run=id), limit=most).signatures)
         return 0
     return None

@@ -79,7 +79,6 @@ def _alone(cluster: ClusterView, address: str) -> dict[str, str]:
 
 def _server(cluster: ClusterView, number: int) -> dict[str, Any]:
     entry, report, lag = cluster.servers[number], cluster.reports.get(number), cluster.lag(number)
-    # Older releases do not report their storage.
     has_storage = report is not None and report.free_bytes > 0
     return {
         "id": number,

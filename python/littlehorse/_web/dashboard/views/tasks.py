@@ -9,8 +9,8 @@ from typing import Any
 
 from littlehorse._connection.admin.admin_pb2 import ListOldestTasksResponse, SumTaskMetricsResponse
 from littlehorse._connection.admin.owners import Owners
-from littlehorse._connection.admin.task_queue_pb2 import ListFailingTasksRequest, ListFailingTasksResponse
-from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, ignoring
+from littlehorse._connection.admin.task_queue_pb2 import ListFailingTasksRequest
+from littlehorse._connection.reads import PERMISSION_DENIED
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK
 from littlehorse._runs.fallback.names import queue_title
@@ -86,9 +86,7 @@ def abandoned(client: ServerClient) -> list[dict[str, Any]]:
 
 def failing(client: ServerClient) -> list[dict[str, object]]:
     """Returns the tasks that keep failing. Their runs still retry them, so no list of failures has them."""
-    found = ListFailingTasksResponse()
-    with ignoring(UNIMPLEMENTED):  # an older server
-        found = client.call_admin(RPC.ListFailingTasks, ListFailingTasksRequest())
+    found = client.call_admin(RPC.ListFailingTasks, ListFailingTasksRequest())
     if found.is_partial:
         note_gap("Not all tasks have been examined for failing attempts yet.")
     return [
@@ -189,7 +187,7 @@ def _recent_results(metrics: TaskMetrics) -> dict[str, int | None]:
 
 def _inputs(client: ServerClient, definition: TaskDef) -> list[dict[str, str]]:
     """Returns the parameters of a task in Python with their annotations, and else with the types of the contract."""
-    stored = client.find(RPC.GetTaskDefSchema, definition.id, UNIMPLEMENTED, PERMISSION_DENIED)
+    stored = client.find(RPC.GetTaskDefSchema, definition.id, PERMISSION_DENIED)
     inputs = json.loads((stored and stored.json) or "{}").get("inputs", {})
     if "properties" in inputs:
         return [{"name": name, "type": annotation_text(it, inputs)} for name, it in inputs["properties"].items()]

@@ -165,7 +165,7 @@ class DeploymentCheck:
         self._call.read_ahead(RPC.GetTaskDef, self._tasks)
         self._call.read_ahead(RPC.GetTaskDefSchema, self._tasks)
         in_use, sees_all_runs = self._versions_in_use()
-        if sees_all_runs and self._plan.owners.renames_results and self._choose_versions(in_use.versions):
+        if sees_all_runs and self._choose_versions(in_use.versions):
             in_use, sees_all_runs = self._versions_in_use()  # that choice decides which children stay in use
         for name in sorted(self._tasks):
             self._stored.check(self._definitions[name], in_use.versions, sees_all_runs)

@@ -13,7 +13,7 @@ import grpc
 
 from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.client_settings import CODE_KEY
-from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse._connection.reads import PERMISSION_DENIED, find, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import activation_header, is_resumable, needs_worker
 from littlehorse._runs.versions import Version
@@ -94,7 +94,7 @@ class CodeCheck:
         own = self._own_codes.get(name)
         if own is None or not is_resumable(latest) or activation_header(latest) == own.bundle.header:
             return
-        with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):  # a principal that may only read cannot deploy either
+        with ignoring(PERMISSION_DENIED):  # a principal that may only read cannot deploy either
             workers = ExpectedWorkers(self._config, name, CALL_SECONDS)
             if workers.have_code_key and not workers.accept_own_signature:
                 cause = f"signs with another {CODE_KEY}" if self._config.code_keys else f"has no {CODE_KEY}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest
-from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find
+from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.retention import failed_retention_of
 from littlehorse.model import PutWfSpecRequest, WfSpec
@@ -19,7 +19,7 @@ def extended_runs(call: Call, replaced: WfSpec, new: PutWfSpecRequest) -> list[s
     if not statuses:
         return []
     request = CountWfRunsRequest(wf_spec=new.name, all_days=True)
-    found = find(call, RPC.CountWfRuns, request, PERMISSION_DENIED, UNIMPLEMENTED)
+    found = find(call, RPC.CountWfRuns, request, PERMISSION_DENIED)
     if found is None:
         runs = "its stored runs"
     elif number := sum(count.runs.get(status, 0) for count in found.counts for status in statuses):
