@@ -61,14 +61,6 @@ def test_a_receive_without_annotation_returns_the_content(content: object, lh_se
     assert {on_server, world.start(screen).result(), asyncio.run(run_directly())} == {repr([content] * 4 + [None])}
 
 
-@pytest.mark.locked
-def test_workers_still_serve_the_version_that_ignored_the_content() -> None:
-    """03/E-5310. The digests are those that 0.3.0 compiles."""
-    newest, *earlier = (variant.bundle.code_digest[:12] for variant in payout.compile().code.variants)
-    assert earlier == ["53451acc7388"] != [newest]
-    assert only_waits.compile().code.bundle.code_digest[:12] == "7850a75236b1"
-
-
 def test_a_key_may_be_an_integer_or_a_uuid(lh_server: Server) -> None:
     """05/E-5311."""
     id = UUID(int=7)

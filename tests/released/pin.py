@@ -6,7 +6,6 @@ import tomllib
 from tests.released import copies, names
 from tests.released.authenticated import make as authenticated
 from tests.released.compiled import make as compiled
-from tests.released.compiled.pins import forms_file
 from tests.released.configured import make as configured
 from tests.released.documents import make as documents
 from tests.released.inner_steps import make as inner_steps
@@ -15,6 +14,7 @@ from tests.released.long_texts import make as long_texts
 from tests.released.orders import make as orders
 from tests.released.owned import make as owned
 from tests.released.resumable import make_again as resumable
+from tests.released.resumable.archives import archive_of
 from tests.released.signatures import make as signatures
 from tests.released.timers import make as timers
 from tests.released.waits import make as waits
@@ -27,7 +27,7 @@ def main() -> None:
     commit = copies.PINNED_RELEASES.get(version)
     if commit is None:
         sys.exit(f"Add {version} and the present commit to PINNED_RELEASES in tests/released/copies.py.")
-    if forms_file(commit).exists():
+    if archive_of(commit, True).exists():
         sys.exit(f"{version} is already pinned, and the files of a release are never replaced.")
     names.RELEASED.write_text(names.written(names.names()))
     for archives in (
@@ -41,8 +41,9 @@ def main() -> None:
         waits.ARCHIVES,
     ):
         archives.save(commit)
-    # The digests come last, because their file marks the release as pinned.
-    for save in (timers.save, configured.save, owned.save, resumable.save, compiled.save):
+    compiled.save()
+    # The archive that marks the release as pinned comes last.
+    for save in (timers.save, configured.save, owned.save, resumable.save):
         save(commit)
 
 

@@ -12,6 +12,7 @@ from unittest import mock
 from tests.released import copies
 from tests.released.operated import settings
 from tests.released.resumable.archives import CODE_KEY
+from tests.released.trust import sign_with_key_file
 from tests.released.workflows.make import relative_frame
 from tests.support.driver import ServerProcess
 
@@ -28,6 +29,8 @@ def running_server(folder: Path, *flags: str, has_key: bool = False) -> Iterator
         if has_key:
             environment["LHC_CODE_KEY"] = CODE_KEY
         with mock.patch.dict(os.environ, environment):
+            if not has_key:
+                sign_with_key_file()
             yield server
     finally:
         server.kill()

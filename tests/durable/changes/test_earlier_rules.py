@@ -12,7 +12,6 @@ from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.durable.activation import run_state
-from littlehorse.durable.compiler import pipeline, variants
 from littlehorse.durable.compiler.freezing.settings import provenance
 from littlehorse.durable.serving.cache import RunCache
 from littlehorse.model import GetLatestWfSpecRequest
@@ -226,41 +225,3 @@ def test_unchanged_code_gives_an_external_task_only_the_instant(lh_server: Serve
         assert result_of(lh_server, deployed_earlier(module)) == "2026-12-31T16:00:00+00:00"
         changed = module_of(BOOKING.replace("T01", "T02"), tmp_path)
         assert result_of(lh_server, changed) == "2027-01-01T02:00:00+09:00"
-
-
-RECOMPILED = """
-from littlehorse.durable import external_task
-class Stock:
-    @task
-    async def get(self) -> int: return 1
-stock = Stock()
-class Scan(BaseModel):
-    content: bytes
-@external_task
-async def archive(scan: Scan) -> None: ...
-@task(name="archive")
-async def owned(scan: Scan) -> None: ...
-"""
-
-
-@pytest.mark.parametrize("statement", ["service = stock\n{}.get(1)", "await archive(Scan(content=b'text'))"])
-def test_an_unchanged_source_keeps_its_rules_if_it_now_compiles_to_other_code(
-    statement: str, lh_server: Server, tmp_path: Path
-) -> None:
-    """03/E-6303, E-6408, E-6450."""
-
-    def version(result: str) -> ModuleType:
-        body = f"{statement}\nwith harmless:\n    await step()\nreturn {result!r}"
-        return module_of(HELPERS + RECOMPILED + main_with(body), tmp_path)
-
-    module = version("done")
-    with lh_server.workers(module.owned):
-        with pytest.MonkeyPatch.context() as earlier_release:
-            earlier_release.setattr(pipeline, "indirect_tasks", lambda table: ())
-            earlier_release.setattr(variants, "takes_files", lambda signature: False)
-            deployed_earlier(module)
-        assert [result_of(lh_server, version("done")) for _ in range(2)] == ["done", "done"]
-        with LHConfig() as config:
-            assert config.stub().GetLatestWfSpec(GetLatestWfSpecRequest(name="main")).id.revision == 1
-        with pytest.raises(RunFailed, match="not open in this worker"):
-            result_of(lh_server, version("changed"))

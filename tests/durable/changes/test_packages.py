@@ -108,18 +108,15 @@ async def test_a_package_without_the_sdk_must_be_named(company: Company, install
 
 
 async def test_a_library_in_any_folder_is_imported(company: Company, install: Install) -> None:
-    """03/E-2483, E-2481: earlier releases have frozen that in a folder of another name."""
+    """03/E-2483"""
     edits = {"await acme": "acme"}
     install("site-packages", LIBRARY)
     usual = code_of(company, edits)
-    assert usual.earlier is None
     install("checkout", LIBRARY)
     frozen = code_of(company, edits)
     install("target", LIBRARY)
     targeted = code_of(company, edits)
     assert targeted.bundle.header == usual.bundle.header != frozen.bundle.header
-    assert targeted.earlier is not None
-    assert targeted.earlier.bundle.header == frozen.bundle.header
 
 
 DECORATOR = """

@@ -121,23 +121,20 @@ async def test_a_setting_that_the_deployment_needs_is_the_only_one_stored(compan
     assert "account-of-ci" not in stored_text(workflow)
 
 
-async def test_a_worker_without_a_key_continues_the_runs_of_an_earlier_release(
+async def test_a_worker_replaces_the_settings_that_an_earlier_release_has_stored(
     company: Company,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
-    tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    """03/E-2481, E-2482. `tests/released/compiled` shows that this form is the released one."""
+    """03/E-2481, E-2482."""
     edits = reading("settings.account")
     with monkeypatch.context() as patch:
         patch.setattr("littlehorse.durable.compiler.compile_workflow", lambda it: apply_passes(it, FreezingChoices()))
         patch.setattr(provenance, "COMPILER", 0)
         deploy(*company.definitions(edits))
     old = await company.start()
-    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("home")))
     await company.deploy(edits)
     caplog.clear()
-    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("home")))
     monkeypatch.setenv("PAYOUT_ACCOUNT", "production")
     assert await paid(company, edits) == "paid to production"
     assert "this worker's values" not in caplog.text

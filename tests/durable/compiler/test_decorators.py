@@ -23,8 +23,6 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from littlehorse.durable import CompileError
-from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
-from littlehorse.durable.compiler.pipeline import apply_passes
 from littlehorse.durable.policies import LibraryFunction, renew_strategies
 from tests.durable.compiler.decorated import DECORATORS, HEADER, PLACES, PROGRAMS
 from tests.durable.simulated.runs import simulate
@@ -176,19 +174,6 @@ def test_a_direct_call_does_not_change_the_version(program: str, load: Load) -> 
     module = load(PROGRAMS[program])
     result_under_cpython(module)
     assert module.main.compile().code.bundle.header == header
-
-
-def earlier_digest(module: ModuleType) -> str:
-    code = apply_passes(module.main, FreezingChoices(replaces_decorators=False)).code
-    assert code is not None
-    return code.bundle.code_digest
-
-
-def test_a_worker_serves_the_version_in_which_a_method_was_not_retried(load: Load) -> None:
-    """03/E-2481"""
-    module = load(PLACES["method"].replace("DECORATOR", "retry"))
-    _, earlier = module.main.compile().code.variants
-    assert earlier.bundle.code_digest == earlier_digest(module)
 
 
 @pytest.mark.parametrize(

@@ -151,13 +151,10 @@ async def test_the_method_of_a_task_works_through_any_reference(tmp_path: Path) 
     assert await result_of(program(INVOICES, body, tmp_path).main) == [*["posted 7"] * 8, "mailed 7"]
 
 
-def test_workers_keep_the_earlier_code_of_a_workflow_with_such_a_name(tmp_path: Path) -> None:
-    """03/E-6408. Earlier releases have deployed this workflow, whose `post` is no task."""
+def test_a_method_with_the_name_of_such_a_task_stays_a_method(tmp_path: Path) -> None:
+    """03/E-6408."""
     module = program(INVOICES, "await charge()\nreturn [Invoices.__name__, Mailbox().post('7')]", tmp_path)
     assert simulate(module.main, mode=Mode.RELOADED) == ["Invoices", "mailed 7"]
-    code = module.main.compile().code
-    targets = [{node["target"] for node in variant.bundle.code["nodes"].values()} for variant in code.variants]
-    assert ["post" in names for names in targets[:2]] == [True, False]
 
 
 ACCOUNTS = """

@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from littlehorse.durable.compiler import pipeline, releases
+from littlehorse.durable.compiler import pipeline
 from tests.durable.compiler.long_sources import STAGES, long_program
 from tests.durable.compiler.projects import imported, write
 
@@ -28,8 +28,8 @@ def test_ten_times_the_source_costs_at_most_twenty_times_as_much(kind: str, is_m
 
 
 @pytest.mark.parametrize(("result", "count"), [("1", 1), ("A + B", 2)])
-def test_earlier_variants_are_compiled_only_for_an_earlier_version(result: str, count: int, tmp_path: Path) -> None:
-    """03/E-2481."""
+def test_a_workflow_is_compiled_again_only_if_it_has_settings(result: str, count: int, tmp_path: Path) -> None:
+    """03/E-2480."""
     source = f"""
         import tenacity
         A, B = os.getenv("A"), os.getenv("B")
@@ -44,11 +44,8 @@ def test_earlier_variants_are_compiled_only_for_an_earlier_version(result: str, 
     """
     write(source, tmp_path)
     with imported(tmp_path) as flows, mock.patch.object(pipeline, "freeze", wraps=vars(pipeline)["freeze"]) as freeze:
-        code = flows.main.compile().code
-        code.variant_of(code.bundle.with_provenance(code.provenance), "another digest")
+        flows.main.compile()
         assert freeze.call_count == count
-        oldest = code.variants[-1]
-        assert code.variant_of(oldest.bundle, oldest.bundle.code_digest) is oldest is not code
 
 
 @pytest.mark.parametrize(
@@ -62,10 +59,10 @@ def test_earlier_variants_are_compiled_only_for_an_earlier_version(result: str, 
         ("REGION.swapcase()", False, False, []),
     ],
 )
-def test_a_workflow_without_tasks_needs_no_earlier_variant(
+def test_a_setting_is_stored_only_if_no_worker_can_be_expected(
     result: str, has_task: bool, is_standalone: bool, stored: list[str], tmp_path: Path
 ) -> None:
-    """03/E-2481. It stores a setting only if no worker can be expected, and gets the WfSpec of 0.2.0."""
+    """03/E-2480."""
     source = f"""
         from littlehorse.durable import external_task
         REGION = os.getenv("REGION", "north")
@@ -79,9 +76,6 @@ def test_a_workflow_without_tasks_needs_no_earlier_variant(
     with imported(tmp_path) as flows:
         if not has_task:
             del flows.echo
-        with mock.patch.object(releases, "apply_passes", wraps=pipeline.apply_passes) as earlier_passes:
-            compiled = flows.main.compile()
-        assert earlier_passes.call_count == 0
+        compiled = flows.main.compile()
         assert compiled.is_standalone == is_standalone
         assert [setting.name for setting in compiled.stored_settings] == stored
-        assert compiled.request == releases.released_variants(flows.main)[0].request

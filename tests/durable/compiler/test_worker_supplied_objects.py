@@ -141,7 +141,3 @@ def test_a_protocol_sees_the_methods_that_the_workflow_never_names(mode: Mode, t
     write(PROTOCOL, tmp_path)
     with imported(tmp_path) as flows:
         assert simulate(flows.main, mode=mode) == asyncio.run(flows.main()) == [False, True]
-        variants = flows.main.compile().code.variants
-        assert {"refund" in str(variant.bundle.code) for variant in variants} == {True, False}, (
-            "open runs keep their code"
-        )

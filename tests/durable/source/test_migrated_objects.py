@@ -216,8 +216,8 @@ def test_a_renamed_parameter_does_not_get_its_default(version: Version, client: 
 def test_a_waiting_receive_without_a_type_gets_its_content(
     statements: list[str], version: Version, client: Client
 ) -> None:
-    """03/E-5310. The old version is the variant that 0.3.0 compiles."""
-    with patch("littlehorse.durable.compiler.variants._corrected", lambda _, released: released):
+    """03/E-5310. The old version ignores the content, like those of 0.3.0."""
+    with patch("littlehorse.durable.compiler.pipeline.annotate_untyped_receives"):
         run = client.start(version(*statements, "await reserve(str(verdict))"))
     eventually(lambda: run.waits_for("verdict"), "the wait")
     version(*statements, "await reserve(str(verdict))")

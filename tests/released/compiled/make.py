@@ -1,4 +1,4 @@
-"""Archives the programs of the tests, and records every variant that this build compiles from them."""
+"""Archives the programs of the tests, and records what this build compiles from them."""
 
 import shutil
 import tempfile
@@ -68,7 +68,7 @@ def write_files(files: settings_programs.Files, folder: Path) -> None:
 
 
 def write_programs_with_settings(folder: Path) -> list[str]:
-    """Writes the programs that have several variants, and returns their paths."""
+    """Writes the programs with settings, services and argument bindings, and returns their paths."""
     write_files({f"{name}.py": text for name, text in generator.SHARED_MODULES.items()}, folder / generator.PACKAGE)
     calls = {f"calls/seed_{seed}.py": generator.Program(seed).source for seed in CALL_SEEDS}
     write_files(calls, folder)
@@ -79,13 +79,14 @@ def write_programs_with_settings(folder: Path) -> list[str]:
     return paths
 
 
-def save(commit: str) -> None:
-    """Writes the archive and the digests."""
+def save() -> None:
+    """Replaces the archive and the digests of the last release, and forgets the changes since."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name) / "data"
         paths = write_programs(folder) + write_programs_with_settings(folder)
-        copies.pack(folder, pins.programs_file(commit))
+        copies.pack(folder, pins.PROGRAMS)
         # Each top folder has its own process, as in the test, because programs share the names of their modules.
         groups = groupby(sorted(paths), lambda path: path.partition("/")[0])
-        lines = [line for _, group in groups for line in pins.dumped(folder, ["--forms", *group])]
-    pins.forms_file(commit).write_text("".join(f"{line}\n" for line in lines))
+        lines = [line for _, group in groups for line in pins.dumped(folder, group)]
+    shutil.rmtree(pins.CHANGES, ignore_errors=True)
+    pins.DIGESTS.write_text("".join(f"{line}\n" for line in lines))

@@ -1,7 +1,8 @@
-"""Unchanged workflows compile to what a59bcc16 has made of them, byte for byte.
+"""Unchanged workflows compile to what the last release has made of them, unless a change is recorded as deliberate.
 
-A worker without a key executes only code with its own digest, so another `code` strands open runs. Another `wf_spec`
-makes the next deployment of an unchanged workflow a new version.
+Another `code` or `wf_spec` makes the next deployment a new version, and workers must then trust the stored code of open
+runs (03/E-2481). The digests of 0.5.0 were recorded with Python 3.11, so they also show that Python's version changes
+nothing.
 """
 
 from pathlib import Path
@@ -9,28 +10,16 @@ from pathlib import Path
 import pytest
 
 from tests.released import copies
-from tests.released.compiled.pins import PINS, PROGRAMS, by_workflow, dumped
+from tests.released.compiled import pins
 
 # Together, they reach each pass of the compiler.
-QUICK = ("tests/durable/samples/", "tests/durable/activation/masked_", "tests/durable/external/", "projects/")
-
-CORRECTED = {
-    # The schema of a model that names a later class depended on whether the program had already made an instance.
-    "projects/models:main": ["wf_spec=fc3cb2949999"],
-    # Its shortcuts left a `try` without raising the postponed cancellation that it catches (03/E-2901).
-    "tests/durable/external/external_programs.py:releasing": ["wf_spec=57eeab5f0c15"],
-}
+QUICK_GROUPS = ("examples", "mixed", "projects", "secret-answers", "services", "settings", "decorator-settings")
 
 
 @pytest.mark.locked
 @pytest.mark.parametrize(
-    "is_quick", [pytest.param(True, id="some"), pytest.param(False, id="others", marks=pytest.mark.slow)]
+    "group", [pytest.param(group, marks=() if group in QUICK_GROUPS else pytest.mark.slow) for group in pins.groups()]
 )
-def test_bundles_and_wf_specs_are_unchanged(is_quick: bool, tmp_path: Path) -> None:
-    """`python -m tests.released.compiled.pins` shows a difference."""
-    pinned = by_workflow(line for line in PINS.read_text().splitlines() if line.startswith(QUICK) == is_quick)
-    paths = dict.fromkeys(name.partition(":")[0] for name in pinned)
-    compiled = by_workflow(dumped(copies.unpack(PROGRAMS, tmp_path), paths))
-    changed = {name: sorted(set(digests) - set(compiled.get(name, ()))) for name, digests in pinned.items()}
-    assert len(pinned) > 40
-    assert {name: parts for name, parts in changed.items() if parts and parts != CORRECTED.get(name)} == {}
+def test_bundles_and_wf_specs_change_only_on_purpose(group: str, tmp_path: Path) -> None:
+    advice = "If that is deliberate, run: python -m tests.released.compiled.pins accept NAME REASON"
+    assert pins.unexplained(group, copies.unpack(pins.PROGRAMS, tmp_path)) == {}, advice

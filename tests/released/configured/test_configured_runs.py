@@ -38,7 +38,7 @@ async def successor() -> str:
 
 @pytest.mark.parametrize("has_key", [pytest.param(False, id="no key"), pytest.param(True, id="key")])
 def test_open_runs_finish_without_a_deployment(client: Client, has_key: bool) -> None:
-    """Without a key, a worker must compile the stored digests. With a key, it has other source; 03/E-2481, E-3314."""
+    """With a key, the worker has other source; 03/E-2481, E-3314."""
     functions = scenes.functions_of(*scenes.WORKFLOWS)
     if has_key:
         for flow in scenes.WORKFLOWS:

@@ -9,6 +9,7 @@ from littlehorse.durable import workflow
 from tests.released import copies
 from tests.released.noted import program, scenes
 from tests.released.operated import settings
+from tests.released.trust import sign_with_key_file
 from tests.support.driver import ServerProcess
 
 
@@ -20,7 +21,7 @@ async def successor() -> str:
 @pytest.mark.locked
 @pytest.mark.parametrize("has_same_source", [pytest.param(True, id="no key"), pytest.param(False, id="other source")])
 def test_open_runs_finish(has_same_source: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without a key, a worker must compile the stored digest itself; 03/E-1125, E-2200."""
+    """03/E-1125, E-2200."""
     folder = copies.unpack(scenes.ARCHIVE, tmp_path)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "configuration"))
     monkeypatch.setenv(program.DATABASE_VARIABLE, str(folder / scenes.DATABASE))
@@ -34,6 +35,8 @@ def test_open_runs_finish(has_same_source: bool, tmp_path: Path, monkeypatch: py
     try:
         for name, value in settings(server.start()).items():
             monkeypatch.setenv(name, value)
+        if has_same_source:
+            sign_with_key_file()
         with Client() as client, scenes.serving(functions):
             client.run(scenes.FAILED.key).rescue()
             for scene in saved:

@@ -16,6 +16,7 @@ from tests.released.resumable import program
 from tests.released.resumable.archives import CODE_KEY, SIGNED, UNSIGNED, archive_of
 from tests.released.resumable.program import Functions, own_functions, successor_functions
 from tests.released.resumable.scenes import RELEASES_THAT_COPY_GLOBALS, SCENES, finish_runs, outcome_with_copied_global
+from tests.released.trust import sign_with_code_key, sign_with_key_file
 from tests.released.workflows import waiting
 from tests.released.workflows.scenes import Scene
 from tests.support.driver import ServerProcess
@@ -39,7 +40,7 @@ async def finish(scenes: dict[str, Scene], functions: Functions, address: str) -
     [
         pytest.param(UNSIGNED, False, own_functions, id="no key"),
         pytest.param(SIGNED, True, successor_functions, id="key and other source"),
-        pytest.param(UNSIGNED, True, own_functions, id="new key", marks=pytest.mark.slow),
+        pytest.param(UNSIGNED, True, own_functions, id="new key"),
         pytest.param(SIGNED, False, own_functions, id="lost key", marks=pytest.mark.slow),
         *(
             pytest.param(archive_of(commit, False), False, own_functions, id=f"{commit}, no key")
@@ -56,7 +57,7 @@ async def finish(scenes: dict[str, Scene], functions: Functions, address: str) -
 def test_open_runs_finish(
     archive: Path, has_key: bool, functions: Callable[[], Functions], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each run ends as its function does in Python, and no task is executed twice; 03/E-1125, E-1126."""
+    """Each run ends as its function does in Python, and no task is executed twice; 03/E-1125, E-1126, E-2481."""
     folder = copies.unpack(archive, tmp_path)
     waiting.EFFECTS.clear()
     waiting.EFFECTS.update(json.loads((folder / "effects.json").read_text()))
@@ -67,6 +68,10 @@ def test_open_runs_finish(
     try:
         for name, value in settings(server.start()).items():
             monkeypatch.setenv(name, value)
+        if not has_key:
+            sign_with_key_file()
+        elif archive.name.startswith("unsigned"):
+            sign_with_code_key()
         asyncio.run(finish(scenes_in(archive), functions(), server.address))
         assert server.terminate() == 0, server.log()
     finally:

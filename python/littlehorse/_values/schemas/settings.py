@@ -14,7 +14,7 @@ from contextvars import ContextVar
 setting_finders: list[Callable[[type], frozenset[str]]] = []
 
 stores_settings = ContextVar("stores_settings", default=False)
-"""True while a workflow is compiled in a variant that stores the settings of the deploying machine."""
+"""True while a standalone workflow is compiled, which stores the settings of the deploying machine."""
 
 
 def settings_in(cls: type) -> frozenset[str]:

@@ -6,7 +6,7 @@ constant.
 
 *Settings* are the values of constants that come from a worker's environment, such as `FEE = int(os.environ["FEE"])`.
 A run keeps its settings, so a version may be loaded several times, once for each set of settings. These loads are
-called `variants` here, and are unrelated to the variants that different releases compile from a source.
+called `variants` here.
 """
 
 from __future__ import annotations

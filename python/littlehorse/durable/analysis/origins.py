@@ -121,7 +121,7 @@ class Origins:
         self._project = project
         self._rules = rules
         self._is_strict = rules.verifies_values or not stores_settings.get()
-        """False in the variants of earlier releases, which ignore the defaults of a lambda and a reassigned `def`."""
+        """Whether the defaults of a lambda and a reassigned `def` count. They need not if all settings are stored."""
         self._visited: set[tuple[VariableKey, bool]] = set()
         self._selected: dict[VariableKey, bool] = {}
 
@@ -189,7 +189,7 @@ class Origins:
     def is_unpacked_constant(self, variable: Global) -> bool:
         """Returns whether a variable is a constant that is assigned as in `A, B = "a", "b"`.
 
-        `of` returns COMPUTED for such a variable, and must keep doing so, because released digests depend on it.
+        `of` returns COMPUTED for such a variable, so its value is stored beside the code.
         """
         match self.statements(variable):
             case [ast.Assign([ast.Tuple(targets)], ast.Tuple(values))] if len(targets) == len(values):

@@ -167,23 +167,19 @@ _parsed = functools.lru_cache(maxsize=256)(Module)
 class Project:
     """The modules that are frozen with a workflow: those of its top-level package, and all that are not installed.
 
-    The installed packages in `shared` belong to the project too. With `goes_by_folders`, the project decides as earlier
-    releases did: no package is shared, and a module counts as installed only if it is in a usual library folder.
+    The installed packages in `shared` belong to the project too.
     """
 
-    def __init__(self, package: str, shared: Collection[str] = (), goes_by_folders: bool = False) -> None:
+    def __init__(self, package: str, shared: Collection[str] = ()) -> None:
         self._package = package
         self._shared = shared
-        self.goes_by_folders = goes_by_folders
-        self.differs_from_folders = False
-        """Whether any answer so far would have been different with `goes_by_folders`."""
         self._modules: dict[str, Module | None] = {}
         self.read_modules: dict[str, Module] = {}
         """The modules whose source was requested, by name."""
 
     def copy(self) -> Project:
         """Returns an equal project, for a search whose modules must not be added to `read_modules`."""
-        return Project(self._package, self._shared, self.goes_by_folders)
+        return Project(self._package, self._shared)
 
     def _has(self, module: str, file: str | None) -> bool:
         top = module.partition(".")[0]
@@ -191,12 +187,9 @@ class Project:
             return True
         if file is None or top == "littlehorse":
             return module.startswith(LIBRARY) or module == _AGENT_WORKFLOW
-        by_folder = top == self._package or not is_in_library_folder(file)
-        if self.goes_by_folders or top == self._package:
-            return by_folder
-        is_own = top in self._shared or (by_folder and not self._is_other_distribution(top, file))
-        self.differs_from_folders |= is_own != by_folder
-        return is_own
+        if top == self._package or top in self._shared:
+            return True
+        return not is_in_library_folder(file) and not self._is_other_distribution(top, file)
 
     def _is_other_distribution(self, package: str, file: str) -> bool:
         distribution = installed_with(package, file)

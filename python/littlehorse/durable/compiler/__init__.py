@@ -4,10 +4,8 @@
 
 | Part | Job |
 |---|---|
-| `variants.py` | applies the passes as today's release does |
-| `standalone.py` | decides whether the server executes a workflow without a worker |
-| `releases.py` | applies them as earlier releases did, for the runs that those releases have started |
-| `worker_supplied_settings.py` | applies them again with the settings left to the worker |
+| `placement.py` | compiles a workflow for its workers, or for the server alone |
+| `worker_supplied_settings.py` | applies the passes again with the settings left to the worker |
 | `bundling.py` | writes the frozen code as a bundle |
 | `shortcuts/` | adds the edges by which the server continues without a worker |
 | `masking/` | finds which values derive from which, so that masks follow them |
@@ -19,13 +17,12 @@
 | `failures.py` | turns a bug of the compiler into a safe answer or a refusal |
 | `refusal.py` | the error for a workflow that cannot be deployed |
 
-What the compiler writes is declared in `format/`. A worker without a key for signed code executes only code with the
-digest that it has compiled itself, so the output for an unchanged workflow must not change: `tests/released/compiled`
-checks that.
+What the compiler writes is declared in `format/`. Other output for an unchanged workflow makes its next deployment a
+new version, so `tests/released/compiled` shows each such change.
 """
 
 from littlehorse.durable.compiler.pipeline import CompiledWorkflow
+from littlehorse.durable.compiler.placement import compile_workflow
 from littlehorse.durable.compiler.refusal import CompileError
-from littlehorse.durable.compiler.variants import compile_workflow
 
 __all__ = ["CompileError", "CompiledWorkflow", "compile_workflow"]

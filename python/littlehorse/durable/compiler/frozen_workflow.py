@@ -19,6 +19,7 @@ from littlehorse.durable.analysis.sources import Project
 from littlehorse.durable.analysis.variables import VariableKey
 from littlehorse.durable.compiler.freezing.constants import ConstantTable
 from littlehorse.durable.compiler.freezing.freezer import Freezer
+from littlehorse.durable.compiler.freezing.task_methods import indirect_tasks
 from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.refusal import Location
@@ -34,39 +35,19 @@ from littlehorse.worker.task_definition import input_name
 
 @dataclass(frozen=True)
 class FreezingChoices:
-    """The switches that select a variant. `variants.py` has today's values, and `releases.py` the earlier ones."""
+    """What one application of the passes leaves to the worker, and what it stores."""
 
+    has_worker: bool = True
+    """Whether workers supply services, and the settings in closures. If not, the compiler tries to do without them."""
+    stores_defaults: bool = False
+    """Whether the settings in defaults and classes are stored, so that the server can pass all arguments by name.
+
+    Otherwise workers supply them, and calls keep their argument binding (decision 077).
+    """
     worker_supplied_settings: frozenset[VariableKey] = frozenset()
     """The variables that a run reads from its worker, instead of from the bundle."""
-    goes_by_folders: bool = False
-    """Whether to select the project's modules by their folders alone, to reproduce a bundle of an earlier release."""
-    replaces_decorators: bool = True
-    """Whether `library/decorators` replaces the decorators and retry loops of libraries. Early releases did not."""
-    follows_worker: bool = False
-    """Whether calls keep their argument binding, and workers supply the settings in defaults and classes.
-
-    Decision 077 has the reasons.
-    """
     worker_supplied_choices: frozenset[VariableKey] = frozenset()
     """Like `worker_supplied_settings`, for the variables that `freezing/settings/choices.py` finds."""
-    has_services: bool = False
-    """Whether workers supply the settings that hold code in which a run waits (`durable/services/copies.py`)."""
-    follows_holders: bool = False
-    """Whether the records and services in closures, and registries of services, count as settings (decision 102)."""
-    reads_untyped_events: bool = False
-    """Whether a `receive` without an annotation returns the content. Up to 0.3.0, it returned None."""
-    may_stand_alone: bool = True
-    """Whether the compiler may try to make the workflow standalone."""
-    masks_secret_answers: bool = False
-    """Whether a user task is masked if its form has a secret type. That can cost the workflow its shortcuts."""
-    keeps_protocol_methods: bool = False
-    """Whether `isinstance` with a protocol sees the `async` methods that the code never names."""
-    keeps_tuple_slices: bool = False
-    """Whether the slice of a tuple stays a tuple. Up to 0.3.0, a shortcut made it a list."""
-    task_methods: tuple[AnyTask, ...] = ()
-    """The tasks that the code may read from a variable with their class. Up to 0.4.0, that failed the run."""
-    encodes_files: bool = False
-    """Whether external tasks get the files in models as base64. Up to 0.4.0, they got text."""
 
 
 @dataclass(frozen=True)
@@ -97,21 +78,26 @@ def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
 
     Raises CompileError if the function has no usable source or signature. Other refusals are recorded in the freezer.
     """
+    workflow = _freeze_packages(definition, choices, ())
+    # Which tasks the code may read from a variable is known only when all of the code is.
+    tasks = indirect_tasks(workflow.freezer)
+    return _freeze_packages(definition, choices, tasks) if tasks else workflow
+
+
+def _freeze_packages(
+    definition: AnyWorkflow, choices: FreezingChoices, task_methods: tuple[AnyTask, ...]
+) -> FrozenWorkflow:
     package = str(definition.function.__module__).partition(".")[0]
     shared = definition.options.packages
     while True:
-        project = Project(package, shared, choices.goes_by_folders)
         revisions = Revisions(
             shared_packages=set(shared),
             settings=choices.worker_supplied_settings,
             choices=choices.worker_supplied_choices,
-            has_services=choices.has_services,
-            follows_holders=choices.follows_holders,
-            keeps_protocol_methods=choices.keeps_protocol_methods,
-            task_methods=choices.task_methods,
-            replaces_decorators=choices.replaces_decorators,
+            has_worker=choices.has_worker,
+            task_methods=task_methods,
         )
-        workflow = _freeze_project(definition, project, revisions)
+        workflow = _freeze_project(definition, Project(package, shared), revisions)
         if revisions.shared_packages == shared:
             return workflow
         # The code has reached another shared package, which must be frozen too. So everything begins again.

@@ -43,6 +43,7 @@ from littlehorse._values.converter.json_schema import Schema
 from littlehorse._values.passing.annotations import has_plain_type
 from littlehorse._values.passing.conditions import has_own_code
 from littlehorse._values.schemas import schema_of
+from littlehorse._values.schemas.files import takes_files
 from littlehorse._values.schemas.settings import stores_settings
 from littlehorse.durable.compiler.bundling import shared_caches, shared_classes, store_code, stored_nodes, uses_context
 from littlehorse.durable.compiler.failures import optional_analysis
@@ -51,7 +52,6 @@ from littlehorse.durable.compiler.freezing.settings.choices import Choice, froze
 from littlehorse.durable.compiler.freezing.settings.provenance import provenance_of, replaced_globals
 from littlehorse.durable.compiler.freezing.settings.services import find_services
 from littlehorse.durable.compiler.freezing.settings.stored import Setting, stored_settings, varying_data
-from littlehorse.durable.compiler.freezing.task_methods import indirect_tasks
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.frozen_workflow import (
     FreezingChoices,
@@ -65,7 +65,6 @@ from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lo
 from littlehorse.durable.compiler.masking.budget import Derivation, declares_masks, derive
 from littlehorse.durable.compiler.masking.masked_sources import (
     MaskedSources,
-    asks_for_secret,
     find_masked_sources,
     handled_nodes,
     mark_returns,
@@ -96,7 +95,7 @@ from littlehorse.durable.compiler.spec.shown_names import unknown_names
 from littlehorse.durable.compiler.spec.signatures import require_signature
 from littlehorse.durable.compiler.spec.source_map import map_source
 from littlehorse.durable.compiler.spec.undeployed import undeployed_calls
-from littlehorse.durable.compiler.spec.untyped_events import annotate_as_any, untyped_receives
+from littlehorse.durable.compiler.spec.untyped_events import annotate_untyped_receives
 from littlehorse.durable.compiler.spec.variables import (
     input_definition,
     local_annotations,
@@ -150,16 +149,10 @@ class CompiledWorkflow:
     """Whether a shortcut may contain a value that a program can change without assigning a global."""
     written_events: frozenset[str] = frozenset()
     """The names of its events as the source has them."""
-    has_untyped_events: bool = False
-    """Whether it may use the result of a `receive` without an annotation."""
     untyped_events: Mapping[str, Location] = field(default_factory=dict)
     """The events whose contents it reads as they come, each with a line that does so."""
     is_standalone: bool = False
     """Whether the server executes it without a Python worker."""
-    differs_from_folders: bool = False
-    """Whether selecting the project's modules by their folders, as earlier releases did, gives other modules."""
-    replaced_packages: frozenset[str] = frozenset()
-    """The packages whose decorators `library/decorators` replaces in this workflow."""
     forgotten_awaits: tuple[CompileError, ...] = ()
     """Forgotten awaits, and other code that is certain to fail.
 
@@ -168,16 +161,6 @@ class CompiledWorkflow:
     warnings: tuple[str, ...] = ()
     has_exact_masks: bool = True
     """Whether the most exact analysis of masks has finished within its budget."""
-    asks_for_secrets: bool = False
-    """Whether the form of one of its user tasks has a secret type."""
-    has_protocol_methods: bool = False
-    """Whether `keeps_protocol_methods` changes its code."""
-    has_tuple_slices: bool = False
-    """Whether `keeps_tuple_slices` may change its shortcuts."""
-    indirect_tasks: tuple[AnyTask, ...] = ()
-    """The tasks that it can only await if they are among the `task_methods` of its choices."""
-    former_digest: str = ""
-    """The digest of the code that 0.4.0 compiles from the same source, without `task_methods` and `encodes_files`."""
     choices: FreezingChoices = field(default_factory=FreezingChoices)
     """The choices with which the workflow was compiled."""
 
@@ -206,8 +189,8 @@ class _ShortcutsFailed(Exception):
 
 
 def apply_passes(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
-    """Compiles one variant of a workflow. Raises CompileError for all code that a run could not execute exactly."""
-    token = stores_settings.set(not choices.follows_worker)
+    """Compiles a workflow once. Raises CompileError for all code that a run could not execute exactly."""
+    token = stores_settings.set(choices.stores_defaults)
     application_token = compiled_application.set(definition.application)
     try:
         return _compile_standalone_if_possible(definition, choices)
@@ -222,7 +205,7 @@ def apply_passes(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledW
 
 def _compile_standalone_if_possible(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
     try:
-        return _compile(definition, choices, may_expand=choices.may_stand_alone)
+        return _compile(definition, choices, may_expand=not choices.has_worker)
     except NeedsWorker as need:  # the expansion has changed the trees, so all passes begin again
         compiled = _compile(definition, choices, may_expand=False)
         return replace(compiled, worker_location=Location(location_of(definition).file, need.line))
@@ -233,10 +216,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     freezer = workflow.freezer
     refuse_unknown_syntax(freezer.own_trees(), freezer.refusals)
     mistakes = _find_mistakes(workflow)
-    indirect = indirect_tasks(freezer)
-    untyped = untyped_receives(freezer.own_trees().values())
-    if choices.reads_untyped_events:
-        annotate_as_any(untyped)
+    annotate_untyped_receives(freezer.own_trees().values())
     expansion = _expand(workflow) if may_expand and may_stand_alone(freezer) and not _masks_paths(workflow) else None
     analysis = _analyse(workflow, expansion)
     closings = tuple(early_closings(analysis.call_sites, analysis.flow))
@@ -244,16 +224,14 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     interfaces = Interfaces(freezer)
     graph = Graph(definition, analysis.call_sites.all, interfaces)
     freezer.refusals.check()
-    masks = find_masked_sources(definition, graph, analysis.derivation, choices.masks_secret_answers)
+    masks = find_masked_sources(definition, graph, analysis.derivation)
     _require_masked_names(workflow, graph, analysis.derivation)
-    shortcuts = _add_shortcuts(workflow, analysis, lowered, graph, masks, expansion, choices)
+    shortcuts = _add_shortcuts(workflow, analysis, lowered, graph, masks, expansion)
     interface = _final_interface(workflow, analysis, shortcuts)
     _complete_spec(workflow, analysis, graph, interfaces, masks, shortcuts)
     source = _source(workflow, analysis, graph, expansion)
     source.form_descriptions.update(interfaces.form_descriptions())
-    bundle = _bundle(
-        workflow, interface, analysis.call_sites, lowered, graph, interfaces, masks, shortcuts, choices.encodes_files
-    )
+    bundle = _bundle(workflow, interface, analysis.call_sites, lowered, graph, interfaces, masks, shortcuts)
     graph.finish(bundle.header)
     code = _own_code(workflow, analysis, shortcuts, bundle)
     callees = freezer.definitions.values()
@@ -270,21 +248,14 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         stored_settings=stored_settings(freezer),
         awaits_services=analysis.awaits_services,
         stored_choices=analysis.choices,
-        stored_defaults=() if choices.follows_worker else tuple(defaults),
+        stored_defaults=tuple(defaults) if choices.stores_defaults else (),
         embeds_mutable=shortcuts.embeds_mutable,
         written_events=code.event_names,
-        has_untyped_events=bool(untyped),
         untyped_events=interfaces.untyped,
         is_standalone=expansion is not None,
-        differs_from_folders=freezer.project.differs_from_folders,
-        replaced_packages=frozenset(freezer.replaced_packages),
         forgotten_awaits=mistakes,
         warnings=(*closings, *_mask_warnings(workflow, analysis, graph, masks)),
         has_exact_masks=analysis.derivation.is_exact,
-        asks_for_secrets=any(map(asks_for_secret, graph.steps)),
-        has_protocol_methods=bool(freezer.protocol_methods),
-        has_tuple_slices=shortcuts.has_tuple_slices,
-        indirect_tasks=indirect,
         choices=choices,
     )
 
@@ -444,7 +415,6 @@ def _add_shortcuts(
     graph: Graph,
     masks: MaskedSources,
     expansion: Expansion | None,
-    choices: FreezingChoices,
 ) -> ShortcutsResult:
     """Adds the shortcuts unless the workflow cannot have any. Raises NeedsWorker and _ShortcutsFailed."""
     needs_worker = workflow.is_wrapped or masks.spares_result or _starts_in_worker(workflow.definition)
@@ -463,7 +433,6 @@ def _add_shortcuts(
                 analysis.variables,
                 analysis.annotations,
                 only_corrects,
-                choices.keeps_tuple_slices,
             )
         # This line is reached only if `optional_analysis` has caught an error of the search.
         raise _ShortcutsFailed
@@ -576,7 +545,6 @@ def _bundle(
     interfaces: Interfaces,
     masks: MaskedSources,
     shortcuts: ShortcutsResult,
-    encodes_files: bool,
 ) -> Bundle:
     freezer = workflow.freezer
     if workflow.tree in lowered:
@@ -609,7 +577,7 @@ def _bundle(
         code["machine"] = runtime.VERSION
     if exceptions and any(callee.is_external and callee not in tasks for callee in freezer.definitions.values()):
         code["declares_children"] = True
-    if encodes_files:
+    if any(task.is_external and takes_files(task.signature) for task in tasks):
         code["encodes_files"] = True
     if interfaces.unchecked:
         code["unchecked_events"] = sorted(interfaces.unchecked)

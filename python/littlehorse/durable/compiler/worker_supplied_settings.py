@@ -17,19 +17,7 @@ from dataclasses import replace
 from littlehorse.durable.analysis.variables import VariableKey
 from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
 from littlehorse.durable.compiler.refusal import CompileError
-from littlehorse.durable.definitions import AnyWorkflow, TaskDefinition
-
-
-def has_worker(definition: AnyWorkflow, compiled: CompiledWorkflow) -> bool:
-    """Returns whether a Python worker can be expected to serve a workflow, and thus to supply its settings."""
-    if not compiled.is_standalone:
-        return True
-    if compiled.tasks:  # they are all external
-        return False
-    # A workflow without tasks is served by the workers of the tasks in its module, or in those of its children.
-    modules = (getattr(workflow.function, "__globals__", {}) for workflow in (definition, *compiled.children))
-    values = (value for module in modules for value in module.values())
-    return any(issubclass(type(value), TaskDefinition) and not value.is_external for value in values)
+from littlehorse.durable.definitions import AnyWorkflow
 
 
 def with_worker_supplied_settings(definition: AnyWorkflow, storing: CompiledWorkflow) -> CompiledWorkflow:
@@ -41,7 +29,7 @@ def with_worker_supplied_settings(definition: AnyWorkflow, storing: CompiledWork
     chosen = [
         choice.key
         for choice in storing.stored_choices
-        if choice.can_be_worker_supplied and storing.choices.follows_worker
+        if choice.can_be_worker_supplied and not storing.choices.stores_defaults
     ]
 
     def with_worker_supplied(compiled: CompiledWorkflow, keys: list[VariableKey]) -> CompiledWorkflow:

@@ -211,7 +211,7 @@ class Deployment:
 
     @property
     def own_codes(self) -> dict[str, OwnCode]:
-        """The frozen code of each workflow with the variants of earlier releases, by workflow name."""
+        """The frozen code of each workflow, with the objects that cannot be stored, by workflow name."""
         return {name: code for name, workflow in self._workflows.items() if (code := workflow.compiled.code)}
 
     @property

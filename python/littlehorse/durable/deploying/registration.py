@@ -40,7 +40,6 @@ from littlehorse.durable.deploying.check.names import words_of_bundle
 from littlehorse.durable.deploying.stored_code import (
     ExpectedWorkers,
     has_code,
-    has_source,
     put_with_code,
     put_without_code,
 )
@@ -207,7 +206,7 @@ class Registration(Workflow):
             return
         first, *others = self.compiled.forgotten_awaits
         stored = self._stored(call)
-        if stored is None or not has_source(stored, self.compiled):
+        if stored is None or self.compiled.code is None or not has_code(stored, self.compiled.code.bundle):
             raise CompileError(first.reason, Location(first.file, first.line), others=others)
         for error in self.compiled.forgotten_awaits:
             self.warn(f"Workflow {self.name}: {error}")
@@ -263,7 +262,7 @@ class Registration(Workflow):
         stored = None
         with ignoring(PERMISSION_DENIED):
             stored = self._stored(call)
-        if stored is None or not has_source(stored, self.compiled):
+        if stored is None or self.compiled.code is None or not has_code(stored, self.compiled.code.bundle):
             return None
         return int(schemas_of(stored).get(COMPILER_KEY, _UNRECORDED_COMPILER))
 

@@ -15,7 +15,6 @@ states of a version's runs may be trusted, although no worker with that key has 
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
 
 from littlehorse._connection.admin.client import calls_on, rpc_on
 from littlehorse._connection.admin.key_proofs import key_proofs
@@ -35,9 +34,6 @@ from littlehorse.config import LHConfig
 from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.model import PutWfSpecRequest, WfSpec, WfSpecId
-
-if TYPE_CHECKING:
-    from littlehorse.durable.compiler import CompiledWorkflow
 
 ListedVersion = ListWfSpecCodeResponse.Version
 
@@ -79,13 +75,6 @@ def put_without_code(request: PutWfSpecRequest, config: LHConfig, timeout: float
 def has_code(version: WfSpec, bundle: Bundle) -> bool:
     """Returns whether a stored version has the code of a bundle. Their computed constants may differ."""
     return is_resumable(version) and digests_in(activation_header(version))[0] == bundle.code_digest
-
-
-def has_source(version: WfSpec, workflow: CompiledWorkflow) -> bool:
-    """Returns whether a stored version has the code of a workflow, as this release or 0.4.0 compiles it."""
-    if workflow.code is None or not is_resumable(version):
-        return False
-    return digests_in(activation_header(version))[0] in (workflow.code.bundle.code_digest, workflow.former_digest)
 
 
 def is_far_from_workers(config: LHConfig) -> bool:

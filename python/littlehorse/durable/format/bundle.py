@@ -31,7 +31,7 @@ RELIED_ON: Final = "relied_on"
 WORKER_SUPPLIED_PARAMETERS: Final = "live_parameters"
 
 COMPILER: Final = 2
-"""The version of the compiler. It grows whenever a release compiles an unchanged workflow to different code."""
+"""The version of the compiler. It grows whenever new versions get rules that the runs of stored ones must not get."""
 
 _FIRST_STRICT_COMPILER = 2
 """The compiler from which lost calls, unknown context managers and passed deadlines follow their present rules."""
@@ -189,12 +189,6 @@ class Bundle:
     def header(self) -> str:
         """The JSON text with both digests, which is the first input of each activation of the version."""
         return json.dumps({"code": self.code_digest, "data": self.data_digest})
-
-    @property
-    def has_earlier_compiler(self) -> bool:
-        """Whether an earlier compiler has made this bundle, so that this release may compile its source differently."""
-        provenance = self.lines.get("provenance")
-        return provenance is None or provenance.get("compiler", 0) < COMPILER
 
     @property
     def has_earlier_rules(self) -> bool:

@@ -1,44 +1,13 @@
-"""Defines what the compiler hands to the worker in its own process: a bundle, and objects that cannot be stored.
-
-An unchanged source may compile differently in a later release of littlehorse. So that a worker still recognises a
-version that an earlier release has deployed as its own code, it can also compile the earlier *variants*.
-"""
+"""Defines what the compiler hands to the worker in its own process: a bundle, and objects that cannot be stored."""
 
 from __future__ import annotations
 
 import decimal
-import threading
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from littlehorse.durable.format.bundle import Bundle, Provenance
 from littlehorse.durable.format.units import Entry
-
-_compiling = threading.Lock()
-"""Held while earlier variants are compiled: the compiler has shared caches, and several threads may load versions."""
-
-
-class EarlierVariants:
-    """The code that earlier releases would compile from the same source (03/E-2481). It is compiled on first use."""
-
-    def __init__(self, compile_all: Callable[[], list[OwnCode]] = list) -> None:
-        self._compile_all = compile_all
-        self._variants: list[OwnCode] | None = None
-
-    def get(self) -> list[OwnCode]:
-        """Returns the variants, the newest first."""
-        with _compiling:
-            if self._variants is None:
-                self._variants = self._compile_all()
-            return self._variants
-
-    def with_newest(self, code: OwnCode) -> EarlierVariants:
-        """Returns the same variants, preceded by a newer one that is already compiled."""
-
-        def differs(variant: OwnCode) -> bool:
-            return variant.bundle.header != code.bundle.header
-
-        return EarlierVariants(lambda: [code, *filter(differs, self._compile_all())])
 
 
 @dataclass(frozen=True)
@@ -53,7 +22,6 @@ class OwnCode:
     definitions: Mapping[tuple[str, str], object] = field(default_factory=dict)
     """The tasks and workflows that it calls, by their kinds and names."""
     decimal_context: decimal.Context = field(default_factory=lambda: decimal.getcontext().copy())
-    earlier_variants: EarlierVariants = field(default_factory=EarlierVariants)
     caches: Mapping[Entry, object] = field(default_factory=dict)
     """The functions under `lru_cache` that need no frozen copy."""
     provenance: Provenance | None = None
@@ -67,30 +35,3 @@ class OwnCode:
     """The names of the workflow's events, as they are written in the source."""
     reading_lines: Mapping[str, str] = field(default_factory=dict)
     """A `FILE:LINE` that reads each variable, by `MODULE.NAME`."""
-
-    @property
-    def variants(self) -> list[OwnCode]:
-        """This variant, followed by the earlier variants that differ from it."""
-        return [
-            self,
-            *(variant for variant in self.earlier_variants.get() if variant.bundle.header != self.bundle.header),
-        ]
-
-    @property
-    def earlier(self) -> OwnCode | None:
-        """The newest earlier variant, whose own `variants` continue the list, or None if there is none."""
-        _, *others = self.variants
-        return replace(others[0], earlier_variants=EarlierVariants(others[1:].copy)) if others else None
-
-    def variant_of(self, stored: Bundle | None, code_digest: str) -> OwnCode:
-        """Returns the earlier variant whose code has a stored version's digest, or else this variant.
-
-        `stored` is the version's bundle, if it is readable. If the current compiler has made that bundle, no earlier
-        variant can match, so none is compiled.
-        """
-        if code_digest == self.bundle.code_digest or not (stored is None or stored.has_earlier_compiler):
-            return self
-        variant = next((variant for variant in self.variants if variant.bundle.code_digest == code_digest), self)
-        # Copy the keys that only this bundle has: what a deployment records about exceptions holds for every variant.
-        variant.bundle.lines.update({**self.bundle.lines, **variant.bundle.lines})
-        return variant

@@ -40,25 +40,21 @@ def other_values(stored: Bundle, own: OwnCode) -> Iterator[OtherValue]:
     if not stored.data:
         return
     theirs = _entries_by_name(stored)
-    variant = own.variant_of(stored, stored.code_digest)
-    if variant.bundle.code_digest == stored.code_digest:
+    if own.bundle.code_digest == stored.code_digest:
         names = {entry: name for name, entries in theirs.items() for entry in entries}
-        for entry in variant.stored_data:
-            if json.dumps(stored.data.get(entry)) != json.dumps(variant.bundle.data[entry]):
-                yield OtherValue(entry, names.get(entry, "an attribute or an option"), variant.bundle.data[entry])
+        for entry in own.stored_data:
+            if json.dumps(stored.data.get(entry)) != json.dumps(own.bundle.data[entry]):
+                yield OtherValue(entry, names.get(entry, "an attribute or an option"), own.bundle.data[entry])
         return
-    variants = own.variants if stored.has_earlier_compiler else [own]
-    ours = {
-        name: (variant, entries) for variant in variants for name, entries in _entries_by_name(variant.bundle).items()
-    }
+    ours = _entries_by_name(own.bundle)
     for name in sorted(theirs.keys() & ours.keys()):
-        variant, own_entries = ours[name]
-        texts = [_comparable(variant.bundle.data[entry]) for entry in own_entries]
+        own_entries = ours[name]
+        texts = [_comparable(own.bundle.data[entry]) for entry in own_entries]
         for entry in theirs[name]:
-            if own_entries[0] in variant.stored_data and _comparable(stored.data[entry]) not in texts:
-                rows = variant.bundle.data[own_entries[0]]
+            if own_entries[0] in own.stored_data and _comparable(stored.data[entry]) not in texts:
+                rows = own.bundle.data[own_entries[0]]
                 is_usable = len(own_entries) == len(theirs[name]) == 1 and not _ENTRY.search(json.dumps(rows))
-                names_event = any(json.dumps(event) in json.dumps(rows) for event in variant.event_names)
+                names_event = any(json.dumps(event) in json.dumps(rows) for event in own.event_names)
                 yield OtherValue(entry, name, rows if is_usable else None, names_event)
 
 

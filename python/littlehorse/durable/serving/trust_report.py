@@ -6,7 +6,6 @@ the workers' keys can notice that they would refuse the versions of open runs.
 
 from __future__ import annotations
 
-import asyncio
 import logging
 
 import grpc
@@ -41,9 +40,6 @@ async def report_trust(config: LHConfig, own: OwnCode) -> None:
         _log.debug("Workflow %s: the server was not told which code this worker trusts: %s", workflow, error.details())
         return
     for version in latest.versions:
-        # Earlier variants are needless only if the latest version is 0.0, and is exactly this worker's own version.
-        if version.id != WfSpecId(name=workflow) or version.header != own.bundle.header:
-            await _prepare_earlier_variants(config, own)
         refusal = trust.refusal(version.header, version.code)
         if version.header != own.bundle.header:
             await _report_difference(config, own, version.id, request, is_trusted=not refusal)
@@ -55,22 +51,6 @@ async def report_trust(config: LHConfig, own: OwnCode) -> None:
                 version.id.revision,
                 refusal,
             )
-
-
-async def _prepare_earlier_variants(config: LHConfig, own: OwnCode) -> None:
-    """Compiles the variants of earlier releases now, if such a release has deployed the workflow's first version.
-
-    Compiling them on demand could be too late, because the source files may have changed by then.
-    """
-    first = WfSpecId(name=own.bundle.code["workflow"])
-    get = rpc_on(config.channel(name=HEARTBEAT_CHANNEL, async_channel=True), RPC.GetWfSpecCode)
-    try:
-        code = await get(first, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
-        stored = Bundle.from_bytes(code.bundle)
-    except (grpc.RpcError, ValueError) as error:  # the variants are then compiled when a run first needs them
-        _log.debug("Workflow %s: its first version was not read: %s", first.name, error)
-        return
-    await asyncio.to_thread(own.variant_of, stored, stored.code_digest)
 
 
 async def _report_difference(
@@ -90,7 +70,7 @@ async def _report_difference(
             _log.error("Workflow %s: this worker begins no run, because %s", id.name, describe_difference(names, own))
             request.trust.difference = ", ".join(sorted(names))
             await rpc_on(channel, RPC.PutWorkerTrust)(request, timeout=timeout)
-        elif await asyncio.to_thread(_has_other_code, own, stored):
+        elif stored.code_digest != own.bundle.code_digest:
             _log.warning(
                 "Workflow %s: this worker's code differs from the latest version %s.%s. %s If you have edited the "
                 "workflow, run `lh deploy`",
@@ -99,7 +79,3 @@ async def _report_difference(
             )
     except (grpc.RpcError, ValueError) as error:  # the first run of the version compares it again
         _log.debug("Workflow %s: its latest version was not compared: %s", id.name, error)
-
-
-def _has_other_code(own: OwnCode, stored: Bundle) -> bool:
-    return own.variant_of(stored, stored.code_digest).bundle.code_digest != stored.code_digest

@@ -115,30 +115,29 @@ class Versions:
         number = f"version {id.major_version}.{id.revision} of {workflow}"
         digests = digests_in(header)
         code = None if digests == digests_in(self.own_header) else call.rpc(RPC.GetWfSpecCode, id)
-        variant = self._own.variant_of(_readable(code), digests[0])
-        own = variant.bundle
-        if digests == digests_in(own.header):
-            code = None
+        own = self._own.bundle
         with self._loading:
             if key in self._versions:
                 return self._versions[key]
             try:
-                program = Program(own if code is None else self._bundle(trust, header, code, own), variant)
+                program = Program(own if code is None else self._bundle(trust, header, code, own), self._own)
             except CannotExecute as error:
                 raise CannotExecute(f"This worker cannot execute {number}: {error}", is_of_version=True) from error
             now = time.monotonic()
             version = Version(program, trust, program.bundle.code_digest == own.code_digest, header, now)
             if workflow == self.workflow:
-                self._apply_own_settings(version, number, variant, is_stored=code is not None)
+                self._apply_own_settings(version, number, is_stored=code is not None)
             recent = [item for item in self._versions.items() if item[1].last_used > now - UNUSED_SECONDS]
             recent.sort(key=lambda item: item[1].last_used, reverse=True)
             self._versions = dict(recent[: VERSIONS_MAX - 1]) | {key: version}  # other threads read it without the lock
             return version
 
-    def _apply_own_settings(self, version: Version, number: str, variant: OwnCode, is_stored: bool) -> None:
+    def _apply_own_settings(self, version: Version, number: str, is_stored: bool) -> None:
         """Gives new runs the data of this process, which may also have changed since it has compiled the workflow."""
         bundle = version.program.bundle
-        found = compare(version.program, bundle.lines.get("provenance") if is_stored else variant.provenance, self._own)
+        found = compare(
+            version.program, bundle.lines.get("provenance") if is_stored else self._own.provenance, self._own
+        )
         if found.irreplaceable and is_stored:
             reason = describe_difference(found.irreplaceable, self._own)
             version.refusal = f"This worker cannot begin a run of {number}: {reason}"

@@ -95,8 +95,8 @@ def test_only_a_new_version_sends_files_as_base64(encodes_files: bool, content: 
     assert json.loads(VariableValue.FromString(written).json_obj) == {"content": content}
 
 
-def test_a_worker_still_compiles_the_version_that_sends_files_as_text(tmp_path: Path) -> None:
-    """03/E-2481, E-6303. A worker without a key continues an open run only with code of the same digest."""
+def test_a_version_records_that_it_sends_files_as_base64(tmp_path: Path) -> None:
+    """03/E-6303."""
     source = """
 from littlehorse.durable import external_task
 class Scan(BaseModel):
@@ -107,9 +107,7 @@ async def archive(scan: Scan) -> str: ...
     module = module_of(source + main_with("return await archive(Scan(content=b'hello'))"), tmp_path)
     code = compile_workflow(module.main).code
     assert code is not None
-    present, *earlier = (variant.bundle.code for variant in code.variants)
-    assert "encodes_files" in present
-    assert {key: part for key, part in present.items() if key != "encodes_files"} in earlier
+    assert "encodes_files" in code.bundle.code
 
 
 FILES = r"""

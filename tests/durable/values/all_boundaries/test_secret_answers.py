@@ -8,9 +8,6 @@ import pytest
 
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
-from littlehorse.durable.compiler.pipeline import apply_passes
-from littlehorse.durable.compiler.variants import compile_workflow
 from littlehorse.durable.values.prefill import prefilled_results
 from littlehorse.model import ListUserTaskRunRequest, WfRunId
 from littlehorse.testing import Server, World, until
@@ -84,12 +81,3 @@ def test_a_secret_is_not_prefilled(case: tuple[str, ...], flows: ModuleType) -> 
     results = prefilled_results(getattr(flows, case[0]), flows.ANSWER)
     assert results["name"].str == "ada"
     assert case[1].partition("[")[0] not in results
-
-
-def test_a_worker_keeps_the_code_of_runs_that_began_without_the_mask(tmp_path: Path) -> None:
-    main = module_of(source_for(*ANSWERS[0]), tmp_path).main
-    code = compile_workflow(main).code
-    earlier = apply_passes(main, FreezingChoices()).code
-    assert code is not None
-    assert earlier is not None
-    assert [variant.bundle.code_digest for variant in code.variants[1:]] == [earlier.bundle.code_digest]

@@ -96,7 +96,7 @@ def sign(connection: Connection, arguments: argparse.Namespace) -> CommandResult
 
 
 def _digests_of(source: str) -> Collection[str]:
-    """Returns the digests of the code that this release and earlier ones compile from a source."""
+    """Returns the digests of the code that this release compiles from a source."""
     from littlehorse._cli.commands.deployed.deploy import decorated_among
     from littlehorse._cli.program import import_program
     from littlehorse._cli.user_code import output_to_stderr
@@ -104,7 +104,7 @@ def _digests_of(source: str) -> Collection[str]:
     with output_to_stderr():
         module = import_program(source)
         deployment = decorated_among(vars(module).values(), module, source)
-    return {variant.bundle.code_digest for code in deployment.own_codes.values() for variant in code.variants}
+    return {bundle.code_digest for bundle in deployment.bundles.values()}
 
 
 def _versions_in_use(connection: Connection, workflow: str) -> list[Version]:

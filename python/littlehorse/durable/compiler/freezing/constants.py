@@ -81,8 +81,7 @@ def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
 
 
 def call_rules(definition: AnyDefinition) -> CallRules:
-    """Returns the rules for calling a task or a workflow in the variant that is being compiled."""
-    # The variants that store settings are older than call rules, and must keep their bundles.
+    """Returns the rules for calling a task or a workflow in the version that is being compiled."""
     rules = PLAIN_CALLS if stores_settings.get() else definition.call_rules
     is_imported = definition.application and compiled_application.get() not in (None, definition.application)
     if definition.is_external or not is_imported:

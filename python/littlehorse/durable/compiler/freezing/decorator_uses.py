@@ -81,7 +81,7 @@ class DecoratorUses(Checks):
         context_package = self._context_package(node) if isinstance(parent, ast.AsyncFunctionDef) else None
         is_loop_class = decorators.is_member(value, "tenacity", "AsyncRetrying")
         package = context_package or ("tenacity" if is_loop_class else package_of(value))
-        if package not in decorators.REWRITTEN_PACKAGES or not decorators.can_replace(package, self._table):
+        if package not in decorators.REWRITTEN_PACKAGES or self._table.project.has_module(package):
             return None
         module = partial(decorators.add_replacement, package, self._table, self._unit)
         if self._makes_loop(node, value, parent):

@@ -53,14 +53,8 @@ def is_member(value: object, package: str, name: str) -> bool:
     return value is not None and value is attribute(sys.modules.get(package), name)
 
 
-def can_replace(package: str, table: UnitTable) -> bool:
-    """Returns whether this compilation replaces the decorators of a package."""
-    return table.revisions.replaces_decorators and not table.project.has_module(package)
-
-
 def add_replacement(package: str, table: UnitTable, user: Unit) -> ModuleType:
     """Adds the units that the policies of a package need in a run, and returns the module that executes them."""
-    table.replaced_packages.add(package)
     table.entry_of(sys.modules[package], None, user)
     table.entry_of(LibraryFunction, None, user)
     return importlib.import_module(f"{LIBRARY}decorators.{'tenacity' if package == 'stamina' else package}")

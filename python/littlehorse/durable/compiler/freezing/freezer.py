@@ -120,8 +120,6 @@ class Freezer(UnitTable):
         self._below_decorators = inspect.unwrap(function) if has_call_with_binding else None
         self.packages: set[str] = set()
         """The installed packages that the workflow uses."""
-        self.protocol_methods: set[str] = set()
-        """The `async` methods that the code never names, but that a runtime protocol requires."""
         self._namespace_numbers: dict[int, int] = {}
         self._postponed: list[Unit] = []
         self._depth = 0
@@ -135,10 +133,9 @@ class Freezer(UnitTable):
         while self._postponed or self.methods.freeze_named() or self._add_subclasses():
             if self._postponed:
                 self._rewrite(self._postponed.pop())
-        self.protocol_methods = self.methods.required_by_protocols(unit.value for unit in self.units)
-        self.methods.finish(self.protocol_methods if self.revisions.keeps_protocol_methods else ())
+        self.methods.finish(unit.value for unit in self.units)
         self.packages = review(self)
-        if self.revisions.has_services:
+        if self.revisions.has_worker:
             self.revisions.services.update(find_services(self))
 
     def entry_of(
@@ -292,7 +289,7 @@ class Freezer(UnitTable):
     def _policy_of(self, wrapper: object) -> Policy | None:
         """Returns the policy of a wrapper that `library/decorators` replaces."""
         policy = policy_of_wrapper(wrapper)
-        return policy if policy and decorators.can_replace(package_of(wrapper), self) else None
+        return policy if policy and not self.project.has_module(package_of(wrapper)) else None
 
     def _replace_wrapper(self, unit: Unit, wrapped: FunctionType, policy: Policy) -> Unit:
         """Stores a decorated function as its policy and the inner function, unless either cannot be frozen."""

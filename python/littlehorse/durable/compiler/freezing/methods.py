@@ -12,7 +12,7 @@ name.
 from __future__ import annotations
 
 import ast
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple, cast
 
 ANY_METHOD = "*"
@@ -53,7 +53,7 @@ class Methods:
             method.freeze()
         return bool(due)
 
-    def required_by_protocols(self, values: Iterable[object]) -> set[str]:
+    def _required_by_protocols(self, values: Iterable[object]) -> set[str]:
         """Returns the deferred methods that `isinstance` looks for, given the runtime protocols among `values`."""
         classes = [cast(type, value) for value in values if issubclass(type(value), type)]
         protocols = [
@@ -62,12 +62,13 @@ class Methods:
         members = {name for protocol in protocols for base in protocol.__mro__ for name in vars(base)}
         return members.intersection(method.tree.name for method in self.deferred)
 
-    def finish(self, kept_names: Collection[str]) -> None:
+    def finish(self, values: Iterable[object]) -> None:
         """Removes the methods that are still deferred from their classes, and records the errors that count.
 
-        A method with one of the `kept_names` leaves a placeholder. No frozen code calls it, but `isinstance` with a
-        runtime protocol must still find a member of that name.
+        A method that a runtime protocol among the frozen `values` requires leaves a placeholder. No frozen code calls
+        it, but `isinstance` must still find a member of that name.
         """
+        kept_names = self._required_by_protocols(values)
         for owner, tree, _ in self.deferred:
             remaining = [statement for statement in owner.body if statement is not tree]
             if tree.name in kept_names:

@@ -18,7 +18,7 @@ def shared_package_of(value: object, project: Project) -> str | None:
     The result is None unless the package uses `littlehorse.durable`. The coroutines of any other package are assumed to
     need a real event loop.
     """
-    if project.goes_by_folders or issubclass(type(value), (ModuleType, *DEFINITION_CLASSES)):
+    if issubclass(type(value), (ModuleType, *DEFINITION_CLASSES)):
         return None
     code = value if issubclass(type(value), (type, FunctionType)) else type(value)
     module = str(getattr(code, "__module__", ""))

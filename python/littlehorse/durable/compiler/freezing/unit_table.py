@@ -50,16 +50,10 @@ class Revisions:
     """The variables that stay worker-supplied whatever they hold, by their `lasting_key`."""
     services: set[VariableKey] = field(default_factory=set)
     """The settings of which only the code is frozen, by their `lasting_key`."""
-    has_services: bool = False
-    """As in `FreezingChoices`."""
-    follows_holders: bool = False
-    """As in `FreezingChoices`."""
-    keeps_protocol_methods: bool = False
+    has_worker: bool = True
     """As in `FreezingChoices`."""
     task_methods: tuple[AnyTask, ...] = ()
-    """As in `FreezingChoices`."""
-    replaces_decorators: bool = True
-    """As in `FreezingChoices`."""
+    """The tasks that the code may read from a variable with their class (`task_methods.py`)."""
 
     def count(self) -> int:
         """Returns a number that grows with each revision."""
@@ -85,10 +79,8 @@ class UnitTable(abc.ABC):
         """The globals with records of which only single fields are frozen, by the id of each record's `__dict__`."""
         self.service_code: dict[str, list[str]] = {}
         """The names of the frozen code in which a run may wait, by the `MODULE.NAME` of each service."""
-        self.replaced_packages: set[str] = set()
-        """The packages whose decorators `library/decorators` replaces in this workflow."""
         self.policies: list[Unit] = []
-        """The constants with the options of these decorators."""
+        """The constants with the options of the decorators that `library/decorators` replaces."""
         self.policy_expressions: set[ast.AST] = set()
         """The expressions in frozen code that create such a decorator or retry loop during a run."""
         self.read_variables: dict[VariableKey, tuple[Global, Entry]] = {}

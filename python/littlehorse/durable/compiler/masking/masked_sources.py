@@ -57,15 +57,12 @@ class MaskedSources:
                 thread.nodes[name].failure_handlers.add(specific_failure=MASKED)
 
 
-def find_masked_sources(
-    workflow: AnyWorkflow, graph: Graph, derivation: Derivation, masks_secret_answers: bool
-) -> MaskedSources:
+def find_masked_sources(workflow: AnyWorkflow, graph: Graph, derivation: Derivation) -> MaskedSources:
     """Returns the operations to mask."""
     flows = derivation.flows
     masked = workflow.options.masked
     steps = _steps_to_mask(masked, graph.steps, flows)
-    if masks_secret_answers:
-        steps.extend(filter(asks_for_secret, graph.steps))
+    steps.extend(filter(_asks_for_secret, graph.steps))
     nodes = frozenset(step.name for step in steps).union(*(handled_nodes(name, graph, derivation) for name in masked))
     sources = set(map(_source_of, steps))
     is_computed = any(masked.isdisjoint(used) and not sources.isdisjoint(used) for used in flows["results"].values())
@@ -79,7 +76,7 @@ def find_masked_sources(
     return MaskedSources(nodes, {**flows, "results": results, "partly_masked": sorted(sources)})
 
 
-def asks_for_secret(step: Step) -> bool:
+def _asks_for_secret(step: Step) -> bool:
     """Returns whether a step is a user task whose form has a secret type in it (03/E-3112)."""
     return step.kind == ASK and has_secrets(step.target)
 

@@ -272,10 +272,8 @@ class Expressions(Conversions, abc.ABC):
             case ast.Call():
                 return self._constructed(node)
             case ast.Subscript(holder, ast.Slice(step=None) as bounds):
-                if self._is_tuple(holder):
-                    self.variables.has_tuple_slices = True
-                    if self.variables.keeps_tuple_slices:
-                        raise Unsupported
+                if self._is_tuple(holder):  # the server would make its slice a list
+                    raise Unsupported
                 return self._slice(holder, bounds)
             case ast.IfExp():
                 return self._choice(node, expected)

@@ -60,10 +60,6 @@ class Locals:
     """The globals whose values a shortcut may contain."""
     embeds_mutable: bool = False
     """Whether a shortcut may contain a value that a program can change without assigning a global."""
-    keeps_tuple_slices: bool = False
-    """Whether a worker computes the slices of tuples, which would become lists in a shortcut."""
-    has_tuple_slices: bool = False
-    """Whether a path uses the slice of a tuple as a value, instead of only reading its items."""
 
     def annotation_of(self, name: str) -> Annotation:
         """Returns the annotation by which a worker reads a variable."""

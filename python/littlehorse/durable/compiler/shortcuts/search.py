@@ -67,10 +67,9 @@ class ShortcutsResult(NamedTuple):
     stored: StoredShortcuts
     annotations: Mapping[str, Annotation]
     """The annotations of all variables, including hidden variables and the types that the search has inferred."""
-    # These three are as in `Locals`.
+    # These two are as in `Locals`.
     embedded: frozenset[str] = frozenset()
     embeds_mutable: bool = False
-    has_tuple_slices: bool = False
 
 
 def may_stand_alone(table: UnitTable) -> bool:
@@ -102,7 +101,6 @@ def add_shortcuts(
     variable_names: Mapping[str, str],
     annotations: Mapping[str, Annotation],
     only_corrects: bool,
-    keeps_tuple_slices: bool,
 ) -> ShortcutsResult:
     """Adds the shortcuts and the inputs for corrections to the WfSpec.
 
@@ -112,7 +110,6 @@ def add_shortcuts(
     function = lowered[workflow.tree]
     first_block = _split_off_definitions(function)
     variables = _locals(workflow, survey, expansion, function, variable_names, annotations)
-    variables.keeps_tuple_slices = keeps_tuple_slices
     plan = Plan(workflow.definition, survey, graph, function, variables)
     _PointFinder(plan, function, graph, survey).find_all(first_block)
     has_shortcuts = shortcuts.IS_ENABLED and not only_corrects
@@ -128,7 +125,7 @@ def add_shortcuts(
         name: annotation for name, annotation in variables.annotations.items() if name not in variables.parameters
     }
     if not has_shortcuts:
-        return ShortcutsResult({}, found, has_tuple_slices=variables.has_tuple_slices)
+        return ShortcutsResult({}, found)
     hidden = plan.edges.apply()
     if variables.is_standalone:
         hidden |= {EXCEPTION, CANCELLING}
@@ -139,7 +136,7 @@ def add_shortcuts(
         has_definitions=first_block != 0,
     )
     embedded = frozenset(variables.embedded)
-    return ShortcutsResult(stored, found, embedded, variables.embeds_mutable, variables.has_tuple_slices)
+    return ShortcutsResult(stored, found, embedded, variables.embeds_mutable)
 
 
 def _split_off_definitions(function: Blocks) -> int:

@@ -1,8 +1,7 @@
 """Lets a `receive` without an annotation return the content of its event (03/E-5310).
 
-The frozen `receive` ignores the content if it gets no annotation, and its code is part of the digest of every released
-workflow with an event. So the calls whose result may be used get the annotation `object` instead. A plain
-`await receive("go")` stays as it is, and keeps its digest and its shortcuts.
+The frozen `receive` ignores the content if it gets no annotation. So the calls whose result may be used get the
+annotation `object`. A plain `await receive("go")` stays as it is, and keeps its shortcuts.
 """
 
 from __future__ import annotations
@@ -20,18 +19,14 @@ from littlehorse.durable.primitives import receive
 _PASSING_RESULTS_ON = (asyncio.wait_for, asyncio.gather, asyncio.shield)
 
 
-def untyped_receives(trees: Iterable[ast.AST]) -> list[ast.Call]:
-    """Returns the calls of `receive` that have no annotation, and whose result may be used."""
+def annotate_untyped_receives(trees: Iterable[ast.AST]) -> None:
+    """Lets each `receive` without an annotation accept and return any value, if its result may be used."""
     nodes = [node for tree in trees for node in walk(tree)]
     calls = [node for node in nodes if isinstance(node, ast.Call) and static_callee(node) is receive]
     discarded = {part for node in nodes if isinstance(node, ast.Expr) for part in _discarded_parts(node.value)}
-    return [call for call in calls if len(call.args) == 1 and call not in discarded]
-
-
-def annotate_as_any(calls: Iterable[ast.Call]) -> None:
-    """Makes these calls of `receive` accept and return any value."""
     for call in calls:
-        call.args.append(expression(ANY_CONTENT, call))
+        if len(call.args) == 1 and call not in discarded:
+            call.args.append(expression(ANY_CONTENT, call))
 
 
 def _discarded_parts(discarded: ast.expr) -> Iterator[ast.expr]:

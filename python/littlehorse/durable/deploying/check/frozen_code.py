@@ -69,7 +69,7 @@ class CodeCheck:
             return
         code_digest, _ = digests_in(activation_header(version.spec))
         own_code = self._own_codes.get(version.workflow)
-        own = own_code.variant_of(self.readable_bundle(version), code_digest).bundle if own_code else None
+        own = own_code.bundle if own_code else None
         try:
             yield from self._trust_problems(version, own)
             # Even unchanged code may receive changed exception classes, because no digest covers a class that only

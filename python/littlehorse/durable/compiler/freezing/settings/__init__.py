@@ -7,7 +7,7 @@
 | `closures.py` | closures that were made from settings | `create_workflow(config)` |
 | `choices.py` | the variables of those two kinds, and code that a setting selects | `Rules = A if IS_LIVE else B` |
 | `services.py` | settings that hold code in which a run waits | `bank = Bank(KEY)` |
-| `stored.py` | the settings that a variant still stores, so that `variants.py` can make them worker-supplied | |
+| `stored.py` | the settings that are still stored, so that the next compilation can make them worker-supplied | |
 | `provenance.py` | digests by which workers notice a setting that this analysis has missed | |
 
 After the compiler, settings are the subject of these modules in `durable/`:

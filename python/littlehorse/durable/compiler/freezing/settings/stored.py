@@ -27,7 +27,7 @@ class Setting(NamedTuple):
     key: VariableKey
     name: str
     is_constant: bool = False
-    """Whether the variable is a constant such as `A, B = "a", "b"`, which earlier releases took for a setting."""
+    """Whether the variable is really a constant, but assigned as in `A, B = "a", "b"`."""
 
 
 def stored_settings(table: UnitTable) -> tuple[Setting, ...]:
@@ -40,7 +40,7 @@ def stored_settings(table: UnitTable) -> tuple[Setting, ...]:
             is_computed_global = variable.module and origins.of(variable) is not Origin.LITERAL
             if is_computed_global or is_settings(type(variable.value)):
                 settings[variable.key] = Setting(variable.key, variable.name, origins.is_unpacked_constant(variable))
-    return tuple(found for found in settings.values() if not (found.is_constant and table.revisions.follows_holders))
+    return tuple(found for found in settings.values() if not (found.is_constant and table.revisions.has_worker))
 
 
 def _outermost(variable: Global, table: UnitTable) -> Global:
