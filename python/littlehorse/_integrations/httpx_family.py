@@ -22,7 +22,7 @@ from littlehorse._values.notes.responses import (
     url_text,
 )
 from littlehorse._values.notes.stand_ins import refuse_withheld, withheld
-from littlehorse._values.registry.encodings import TypeEncoding, add_encoding, add_later_encoding, add_state_encoding
+from littlehorse._values.registry.encodings import TypeEncoding, add_encoding, add_state_encoding
 
 _URL_PARTS = (
     "path", "raw_path", "query", "params", "fragment", "userinfo", "username", "password", "raw", "join", "copy_with",
@@ -145,8 +145,17 @@ def _request_data(request: Any) -> list[str]:
 def add_encodings(httpx: ModuleType) -> None:
     """Registers the responses of a package, and the parts of them that a run may hold."""
     name = httpx.__name__
-    add_later_encoding(f"{name}.Response", httpx.Response, _response_data, partial(_response, httpx), dict[str, Any])
-    add_later_encoding(f"{name}.URL", httpx.URL, format, partial(_url, httpx), str)
+    add_encoding(
+        TypeEncoding(
+            f"{name}.Response",
+            httpx.Response,
+            _response_data,
+            partial(_response, httpx),
+            dict[str, Any],
+            is_working_object=True,
+        )
+    )
+    add_encoding(TypeEncoding(f"{name}.URL", httpx.URL, format, partial(_url, httpx), str, is_working_object=True))
     add_state_encoding(f"{name}.Request", httpx.Request, _request_data, partial(_request, httpx))
     build = partial(_headers, httpx)
     retained = TypeEncoding(f"{name}.Headers", httpx.Headers, lambda headers: headers.raw, build, is_passed=False)
@@ -160,6 +169,6 @@ def add_encodings(httpx: ModuleType) -> None:
             dict[str, Any],
             _repeated_headers,
             retained_as=retained,
-            is_later_addition=True,
+            is_working_object=True,
         )
     )

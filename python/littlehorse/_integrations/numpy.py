@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy
 
-from littlehorse._values.registry.encodings import TypeEncoding, add_encoding, add_later_encoding
+from littlehorse._values.registry.encodings import TypeEncoding, add_encoding
 
 _ITEM_BYTES_MAX = 1 << 20
 _ARRAY_BYTES_MAX = 256 << 20
@@ -51,7 +51,7 @@ def _array_details(array: Any) -> list[Any]:
 
 
 add_encoding(TypeEncoding("numpy.ndarray", numpy.ndarray, _items, _array, list, _array_details))
-add_later_encoding("numpy.dtype", numpy.dtype, str, _dtype, str)
+add_encoding(TypeEncoding("numpy.dtype", numpy.dtype, str, _dtype, str, is_working_object=True))
 for _cls, _annotation in (
     (numpy.generic, Any),
     (numpy.integer, int),

@@ -8,7 +8,7 @@ from typing import Any
 
 import pandas
 
-from littlehorse._values.registry.encodings import TypeEncoding, add_encoding, add_later_encoding
+from littlehorse._values.registry.encodings import TypeEncoding, add_encoding
 
 _DTYPE = re.compile(
     r"(?i:u?int|float|complex)\d{1,3}|bool(ean)?|object|str(ing)?|(datetime|timedelta)64\[[\w/+, :-]{1,60}\]"
@@ -127,11 +127,24 @@ add_encoding(
 )
 add_encoding(TypeEncoding("pandas.NaT", type(pandas.NaT), lambda _: None, lambda _: pandas.NaT))
 add_encoding(TypeEncoding("pandas.NA", type(pandas.NA), lambda _: None, lambda _: pandas.NA))
-add_later_encoding("pandas.Index", pandas.Index, lambda index: index.tolist(), _passed_index, list, _index_details)
-add_later_encoding(
-    "pandas.dtype",
-    pandas.api.extensions.ExtensionDtype,
-    _dtype_data,
-    lambda data: pandas.api.types.pandas_dtype(_dtype(data)),
-    Any,
+add_encoding(
+    TypeEncoding(
+        "pandas.Index",
+        pandas.Index,
+        lambda index: index.tolist(),
+        _passed_index,
+        list,
+        _index_details,
+        is_working_object=True,
+    )
+)
+add_encoding(
+    TypeEncoding(
+        "pandas.dtype",
+        pandas.api.extensions.ExtensionDtype,
+        _dtype_data,
+        lambda data: pandas.api.types.pandas_dtype(_dtype(data)),
+        Any,
+        is_working_object=True,
+    )
 )

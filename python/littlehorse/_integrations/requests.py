@@ -20,7 +20,7 @@ from littlehorse._values.notes.responses import (
     url_text,
 )
 from littlehorse._values.notes.stand_ins import withheld
-from littlehorse._values.registry.encodings import add_later_encoding, add_state_encoding
+from littlehorse._values.registry.encodings import TypeEncoding, add_encoding, add_state_encoding
 
 
 class _PartialHeaders(CaseInsensitiveDict):  # type: ignore[type-arg]
@@ -99,6 +99,19 @@ def _request(data: list[str | None]) -> requests.PreparedRequest:
     return request
 
 
-add_later_encoding("requests.Response", requests.Response, _response_data, _response, dict[str, Any])
+add_encoding(
+    TypeEncoding(
+        "requests.Response", requests.Response, _response_data, _response, dict[str, Any], is_working_object=True
+    )
+)
 add_state_encoding("requests.PreparedRequest", requests.PreparedRequest, _request_data, _request)
-add_later_encoding("requests.CaseInsensitiveDict", CaseInsensitiveDict, _header_data, _headers, dict[str, Any])
+add_encoding(
+    TypeEncoding(
+        "requests.CaseInsensitiveDict",
+        CaseInsensitiveDict,
+        _header_data,
+        _headers,
+        dict[str, Any],
+        is_working_object=True,
+    )
+)

@@ -2,7 +2,9 @@
 
 from sqlite3 import Row
 
-from littlehorse._values.registry.encodings import add_later_encoding
+from littlehorse._values.registry.encodings import TypeEncoding, add_encoding
 from littlehorse._values.registry.result_rows import ResultRow
 
-add_later_encoding("sqlite3.Row", Row, lambda row: ResultRow(row, row.keys()), None, tuple)
+add_encoding(
+    TypeEncoding("sqlite3.Row", Row, lambda row: ResultRow(row, row.keys()), None, tuple, is_working_object=True)
+)

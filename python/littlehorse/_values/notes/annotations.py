@@ -213,7 +213,7 @@ class _Builder(CodecBuilder):
                 errors.append(error)
         if not members:
             raise errors[0]
-        return ANYTHING if ANYTHING in members else _union_with_released_type(members)
+        return ANYTHING if ANYTHING in members else _union_of(members)
 
     def _container(self, container: Container) -> TypeCodec:
         if container.cls is not dict:
@@ -339,24 +339,23 @@ class _Builder(CodecBuilder):
             return ANYTHING
 
 
-def _is_later_addition(codec: TypeCodec) -> bool:
-    """Returns whether a codec is for values that earlier releases could not pass."""
+def _has_working_objects(codec: TypeCodec) -> bool:
+    """Returns whether a codec is for objects that a program works with, rather than for plain values."""
     if isinstance(codec, EncodingCodec):
-        return codec.encoding.is_later_addition
+        return codec.encoding.is_working_object
     if isinstance(codec, ObjectCodec):
         return is_declarative_class(codec.kind) or records.is_plain_standard_class(codec.kind)
-    return not isinstance(codec, UnionCodec) and any(map(_is_later_addition, codec.parts()))
+    return not isinstance(codec, UnionCodec) and any(map(_has_working_objects, codec.parts()))
 
 
-def _union_with_released_type(members: list[TypeCodec]) -> UnionCodec:
-    """Returns the codec of a union, with the type in the contract that earlier releases have given it.
+def _union_of(members: list[TypeCodec]) -> UnionCodec:
+    """Returns the codec of a union, whose type in the contract follows from its plain values alone.
 
-    Those releases left out the members that they could not pass. If such a member would change the union's type now, it
-    is still left out, so that the stored definitions keep fitting.
+    A working object is left out if it would change that type. It then travels with its type notes.
     """
     whole = UnionCodec(members)
-    released = UnionCodec([member for member in members if not _is_later_addition(member)] or members)
-    return whole if (whole.definition, whole.stands_alone) == (released.definition, released.stands_alone) else released
+    plain = UnionCodec([member for member in members if not _has_working_objects(member)] or members)
+    return whole if (whole.definition, whole.stands_alone) == (plain.definition, plain.stands_alone) else plain
 
 
 def _alias_in(annotation: object) -> Any:

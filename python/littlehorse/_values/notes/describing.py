@@ -341,7 +341,7 @@ class Describer:
         # A registered container may be converted to another declared container, such as a deque to a `list[int]`.
         is_container = isinstance(value, (dict, abc.MutableSequence)) and type(part.current) in (dict, list)
         is_container |= (
-            encoding.is_later_addition and isinstance(value, tuple) and not isinstance(part.codec, EncodingCodec)
+            encoding.is_working_object and isinstance(value, tuple) and not isinstance(part.codec, EncodingCodec)
         )
         if is_container and not part.is_any and type(value) not in part.codec.classes():  # it is converted
             return self.describe(simpler_value(encoding, value), part)

@@ -46,7 +46,7 @@ def _is_data(value: Any, depth: int = 0) -> bool:
     else:
         encoding = encoding_of(cls)
         # The name of a library's encoding has a dot. Of these, only HTTP responses pass, which leave credentials out.
-        is_standard = encoding is not None and "." not in encoding.name and not encoding.is_later_addition
+        is_standard = encoding is not None and "." not in encoding.name and not encoding.is_working_object
         return encoding is not None and encoding.is_passed and (is_standard or encoding.name.endswith(".Response"))
     return depth < _DEPTH_MAX and all(_is_data(part, depth + 1) for part in parts)
 
@@ -102,6 +102,6 @@ def _exception(data: dict[str, Any], details: list[Any] | None = None) -> BaseEx
 
 
 EXCEPTION_ENCODING = TypeEncoding(
-    "exception", BaseException, _data, _exception, dict[str, Any], _details, is_later_addition=True
+    "exception", BaseException, _data, _exception, dict[str, Any], _details, is_working_object=True
 )
 add_encoding(EXCEPTION_ENCODING)

@@ -308,7 +308,7 @@ class _Writer:
         if (
             encoding is not None
             and encoding.is_passed
-            and not encoding.is_later_addition
+            and not encoding.is_working_object
             and encoding.serves_exceptions
             and not encoding.name.startswith("pydantic")  # its URLs may have passwords
         ):

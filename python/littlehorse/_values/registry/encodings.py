@@ -37,10 +37,11 @@ class TypeEncoding:
     """False if the encoding only serves the state of a run."""
     retained_as: TypeEncoding | None = None
     """The encoding for the state of a run, if that keeps more than is passed."""
-    is_later_addition: bool = False
-    """Whether earlier releases ran without this encoding.
+    is_working_object: bool = False
+    """Whether the class is one that a program works with, such as a response, a row or a buffer, and no plain value.
 
-    For compatibility, it then changes neither the type of a union nor the attributes that an exception reveals.
+    Such a member does not decide the type of a union, and the attributes of an exception do not use the encoding,
+    because the object may hold more than its owner wants to reveal.
     """
     serves_exceptions: bool = True
     """False if the attributes of a raised exception must not use it."""
@@ -65,18 +66,6 @@ def add_encoding(encoding: TypeEncoding) -> None:
     _BY_CLASS[encoding.cls] = encoding
     _BY_NAME[encoding.name] = encoding
     _nearest_encoding.cache_clear()
-
-
-def add_later_encoding(
-    name: str,
-    cls: type,
-    to_data: Callable[[Any], Any],
-    from_data: Callable[..., Any] | None,
-    data_annotation: object,
-    details_of: Callable[[Any], Any] | None = None,
-) -> None:
-    """Registers an encoding that `is_later_addition`. Every new encoding of the SDK must be registered this way."""
-    add_encoding(TypeEncoding(name, cls, to_data, from_data, data_annotation, details_of, is_later_addition=True))
 
 
 def add_state_encoding(name: str, cls: type, to_data: Callable[[Any], Any], from_data: Callable[[Any], Any]) -> None:

@@ -28,7 +28,7 @@ def message_encoding(annotated: type[Message] = Message) -> TypeEncoding:
     is_object = annotated is not Message and annotated.DESCRIPTOR.file.package != "google.protobuf"
     simpler = dict[str, Any] if is_object else Any
     return TypeEncoding(
-        "protobuf", annotated, json_format.MessageToDict, build, simpler, _full_name, is_later_addition=True
+        "protobuf", annotated, json_format.MessageToDict, build, simpler, _full_name, is_working_object=True
     )
 
 

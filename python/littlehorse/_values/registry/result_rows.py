@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Self
 
-from littlehorse._values.registry.encodings import add_later_encoding
+from littlehorse._values.registry.encodings import TypeEncoding, add_encoding
 
 
 class ResultRow(tuple[Any, ...]):
@@ -36,4 +36,4 @@ class ResultRow(tuple[Any, ...]):
         return self._asdict()[key] if isinstance(key, str) else super().__getitem__(key)
 
 
-add_later_encoding("littlehorse.row", ResultRow, list, ResultRow, list, ResultRow.keys)
+add_encoding(TypeEncoding("littlehorse.row", ResultRow, list, ResultRow, list, ResultRow.keys, is_working_object=True))

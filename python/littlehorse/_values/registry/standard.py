@@ -20,7 +20,7 @@ from uuid import UUID
 from zoneinfo import ZoneInfo
 
 from littlehorse._values.converter.json_values import base64_text, duration_of, duration_text
-from littlehorse._values.registry.encodings import TypeEncoding, add_encoding, add_later_encoding
+from littlehorse._values.registry.encodings import TypeEncoding, add_encoding
 
 DICT_SUBCLASSES = (collections.Counter, collections.defaultdict, collections.OrderedDict)
 """The subclasses that keep their class where `dict` is declared, because they look up or compare differently."""
@@ -194,10 +194,28 @@ def _named_only_fields(value: Any) -> dict[str, Any]:
     return dict(value.__reduce__()[1][1])
 
 
-add_later_encoding(
-    "bytes-buffer", io.BytesIO, lambda buffer: base64_text(buffer.getvalue()), _bytes_buffer, str, io.BytesIO.tell
+add_encoding(
+    TypeEncoding(
+        "bytes-buffer",
+        io.BytesIO,
+        lambda buffer: base64_text(buffer.getvalue()),
+        _bytes_buffer,
+        str,
+        io.BytesIO.tell,
+        is_working_object=True,
+    )
 )
-add_later_encoding("text-buffer", io.StringIO, io.StringIO.getvalue, _text_buffer, str, io.StringIO.tell)
-add_later_encoding("memoryview", memoryview, bytes, None, bytes)
-add_later_encoding("time.struct_time", struct_time, list, struct_time, list, _named_only_fields)
-add_later_encoding("os.stat_result", os.stat_result, list, os.stat_result, list, _named_only_fields)
+add_encoding(
+    TypeEncoding(
+        "text-buffer", io.StringIO, io.StringIO.getvalue, _text_buffer, str, io.StringIO.tell, is_working_object=True
+    )
+)
+add_encoding(TypeEncoding("memoryview", memoryview, bytes, None, bytes, is_working_object=True))
+add_encoding(
+    TypeEncoding("time.struct_time", struct_time, list, struct_time, list, _named_only_fields, is_working_object=True)
+)
+add_encoding(
+    TypeEncoding(
+        "os.stat_result", os.stat_result, list, os.stat_result, list, _named_only_fields, is_working_object=True
+    )
+)
