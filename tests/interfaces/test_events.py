@@ -31,12 +31,6 @@ async def payout():
 
 
 @workflow
-async def only_waits() -> None:
-    await receive("go")
-    await asyncio.wait_for(receive("go"), 3600)
-
-
-@workflow
 async def by_keys(number: int, id: UUID) -> list[str]:
     return [await receive("paid", str, key=number), await receive("paid", str, key=id)]
 

@@ -34,7 +34,7 @@ ALLOWED = {
     "first = reason.partition": "only decides whether a sentence can begin with a capital",
     "_OF_SENDERS": "the stored code of earlier releases passes nothing but this label",
     "cli/parser.py": "argparse reports only text",
-    "pydantic_ai/compat/agent_steps.py": "so does Pydantic AI",
+    "pydantic_ai/task_per_call/agent_steps.py": "so does Pydantic AI",
 }
 """Parts of the lines that may match a text, with their file, and the reasons. None reads what a user has written."""
 

@@ -47,7 +47,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "migration",
         "memory",
         "compiler activation",
-        "compat library state",
+        "first_compiler library state",
         "machine",
         "mocks external_workflows",
         "discovery services",
@@ -63,8 +63,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "policies",
     ),
     "durable.compiler.": (
-        "variants",
-        "releases standalone",
+        "placement",
         "worker_supplied_settings",
         "pipeline",
         "bundling shortcuts masking",
@@ -108,7 +107,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "arguments fallback",
     ),
     "_values.": (
-        "compat raised",
+        "raised",
         "compiled",
         "readers",
         "schemas",

@@ -184,6 +184,11 @@ def new_failure(cls: type, text: str = "", name: str = "TASK_FAILURE") -> dict[s
     return {"name": name, "classes": class_names(cls), "text": text, "fields": {}}
 
 
+def task_of_workflow(workflow: str) -> str:
+    """Returns the name of the TaskDef by which workers execute the code of a Python workflow."""
+    return f"{workflow}-{COMPUTING_TASK}"
+
+
 def step_queue(workflow: str) -> str:
     """Returns the name of the queue and of the worker group for the built-in steps of a workflow (04/TW-79, TW-81)."""
     return f"{COMPUTING_TASK}/{workflow}"

@@ -21,5 +21,4 @@ Results, events, checkpoints and progress take the same path. The answers to a f
 | `raised/` | writes a raised exception into the report of a failure |
 | `schemas/` | describes values for the server and for forms |
 | `readers/` | parses the text that people type |
-| `compat/` | serves the data and the programs of earlier releases |
 """

@@ -36,7 +36,7 @@
 | `replay/` | executes a fixed version against the recorded steps of a run |
 | `format/` | declares what is stored. Its `README.md` follows a workflow through all of it: begin there |
 | `values/` | builds the assignments, failures and user tasks that WfSpecs and runs store |
-| `compat/` | executes the steps of WfSpecs that earlier releases have compiled |
+| `first_compiler/` | executes the steps of WfSpecs that earlier releases have compiled |
 """
 
 from importlib import import_module

@@ -11,6 +11,7 @@ of open runs do.
 | `inner_agents` | records the agents that tools run |
 | `recorded_requests` | keeps past requests as the model has read them |
 | `run_changes`, `compaction_requests` | convert what a tool changes in its run to JSON |
+| `task_per_call/` | continues the runs of WfSpecs that have a task for each request and each tool call |
 
 Only programs with durable agents import this package, since it needs the extra `pydantic-ai`.
 """

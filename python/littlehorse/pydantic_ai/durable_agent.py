@@ -23,8 +23,8 @@ from littlehorse.agents.definition import AgentDefinition, require_name
 from littlehorse.agents.dependencies import Dependencies
 from littlehorse.pydantic_ai.agent_function import agent_function
 from littlehorse.pydantic_ai.agent_tasks import AgentPass, AgentSettings
-from littlehorse.pydantic_ai.compat.agent_steps import AgentSteps
 from littlehorse.pydantic_ai.inner_agents import wrap_agents
+from littlehorse.pydantic_ai.task_per_call.tasks import CallTasks
 
 wrap_agents()
 
@@ -89,7 +89,7 @@ class DurableAgent(AgentDefinition):
         agent.root_capability.apply(_refuse_unsupported)
         options, dependencies = AgentOptions(model, tool, tools or {}), Dependencies(agent.deps_type, deps)
         settings = AgentSettings(workflow_name, options, dependencies, agent, usage_limits, streams)
-        self._earlier_tasks = AgentSteps(settings).tasks(known)
+        self._earlier_tasks = CallTasks(settings).by_name(known)
         tasks = AgentTasks(settings, partial(AgentPass, settings))
         super().__init__(agent_function(settings), settings, tasks, approvers)
         # The models of tests often cannot stream.

@@ -39,12 +39,12 @@ from littlehorse._values.classes import (
     is_record_type,
     record_fields,
 )
-from littlehorse._values.compat.contents import caught_content
 from littlehorse._values.errors import LINKS, RECEIVED, TEXT, has_text, new_exception, run_enders, set_attributes
 from littlehorse._values.libraries import LIBRARIES
 from littlehorse._values.notes.exceptions import exception_builders
 from littlehorse._values.notes.responses import WITHHELD_PATH, url_text
 from littlehorse._values.notes.stand_ins import BASES, stand_in
+from littlehorse._values.raised.caught_content import caught_content
 from littlehorse._values.raised.library_objects import RESPONSE_MARK
 from littlehorse._values.raised.writer import CONTAINERS, MISSING, SELF, TEXT_ENCODINGS
 from littlehorse._values.registry import encoding_named

@@ -22,11 +22,10 @@ import grpc
 from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.trouble import is_connection_failure
-from littlehorse._definitions.spec_extensions import PYTHON_RULES
+from littlehorse._definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES
 from littlehorse._definitions.workflow_release import release_of_environment
 from littlehorse._text.definition_names import event_name
 from littlehorse.config import LHConfig
-from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import (
     AnyDefinition,
@@ -51,6 +50,7 @@ from littlehorse.durable.deploying.schedules import DeclaredSchedules
 from littlehorse.durable.deploying.stored_code import is_far_from_workers
 from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.task_schemas import is_unchanged, put_with_schemas
+from littlehorse.durable.first_compiler.tasks import BUILT_IN_STEPS
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.mocks.replacements import as_mocked
@@ -320,9 +320,9 @@ class Deployment:
         compiled = [
             name for name, workflow in self._workflows.items() if PYTHON_RULES in workflow.compiled.request.thread_specs
         ]
-        served = [] if BUILT_IN_TASK in tasks else compiled
+        served = [] if COMPUTING_TASK in tasks else compiled
         built_in = BUILT_IN_STEPS if served else {}  # for the open runs of earlier releases
-        return TaskFunctions(built_in | self._steps | tasks, dict.fromkeys(served, BUILT_IN_STEPS[BUILT_IN_TASK]))
+        return TaskFunctions(built_in | self._steps | tasks, dict.fromkeys(served, BUILT_IN_STEPS[COMPUTING_TASK]))
 
     def register(self, config: LHConfig, replaced: Collection[str] = (), *, stores_schedules: bool = True) -> Plan:
         """Registers everything. Unchanged definitions get no new version.

@@ -16,7 +16,12 @@ from littlehorse._connection.reads import PERMISSION_DENIED, Call, find, ignorin
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.event_types import EVENT_TYPES, EventTypes
 from littlehorse._definitions.retention import set_failed_retention
-from littlehorse._definitions.spec_extensions import activation_header, is_resumable, needs_worker
+from littlehorse._definitions.spec_extensions import (
+    activation_header,
+    is_resumable,
+    needs_worker,
+    task_of_workflow,
+)
 from littlehorse._definitions.spec_schemas import COMPILER_KEY, schemas_of, set_schemas
 from littlehorse._definitions.workflow_release import set_release
 from littlehorse._definitions.workflow_source import shown_path
@@ -29,7 +34,6 @@ from littlehorse.config import LHConfig
 from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.applications import application_of
-from littlehorse.durable.compat import task_of_workflow
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import AnyWorkflow

@@ -16,13 +16,14 @@ from typing import TYPE_CHECKING, Any
 
 from littlehorse._connection.admin.worker_views_pb2 import DeliveredTask, TaskPreview
 from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
+from littlehorse._definitions.spec_extensions import task_of_workflow
 from littlehorse._values.passing.conditions import has_own_code
-from littlehorse.durable import compat
 from littlehorse.durable.activation.execution import ProgramChanged, activate_in_stages
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds, MustHold
 from littlehorse.durable.activation.log import WorkflowLogger
 from littlehorse.durable.activation.outcomes import MustReorder
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.first_compiler.tasks import step_function
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.migration.parent_result import parent_refusal
 from littlehorse.durable.migration.rows import migrate, refusal
@@ -155,8 +156,8 @@ class Activations:
 
 def step_functions(definition: WorkflowDefinition[..., Any], own: OwnCode) -> dict[str, Callable[..., Any]]:
     """Returns the task function of a workflow by the name of its TaskDef. It also serves runs of earlier releases."""
-    function = compat.step_function(definition)
+    function = step_function(definition)
     validated = list(filter(has_own_code, definition.signature.parameters.values()))
     package = str(definition.function.__module__).partition(".")[0]
     set_traits(function, TaskTraits(activations=Activations(own, validated, package)))
-    return {compat.task_of_workflow(definition.name): function}
+    return {task_of_workflow(definition.name): function}

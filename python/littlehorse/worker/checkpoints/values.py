@@ -12,10 +12,9 @@ from functools import partial
 from typing import Any, get_type_hints
 
 from littlehorse._values.boundaries import Boundary
-from littlehorse._values.compat.checkpoint_labels import restore_by_label
 from littlehorse._values.compiled import converter_for
 from littlehorse._values.compiled.checks import is_plain_json
-from littlehorse._values.converter.type_hints import json_value
+from littlehorse._values.converter.type_hints import from_typed_value, json_value
 from littlehorse._values.notes.describing import is_kept
 from littlehorse._values.notes.format import Kind, notes_of, with_notes
 from littlehorse._values.passing.sending import Sender
@@ -79,7 +78,7 @@ def _written(result: object, annotation: object) -> tuple[VariableValue, Label]:
 def _label(result: object, value: VariableValue, annotation: object, read_by: str) -> Label:
     """Returns the label that says how to read a value; an empty one if workers of all releases read it unchanged."""
     with suppress(Exception):  # only its notes make it readable
-        if is_kept(result, restore_by_label({}, value, annotation)):
+        if is_kept(result, from_typed_value(value, annotation)):
             return {}
     label: Label = {"by": read_by, "changed": _FOR_EARLIER_WORKERS}
     if notes := notes_of(value):
@@ -90,7 +89,11 @@ def _label(result: object, value: VariableValue, annotation: object, read_by: st
 
 def restore(label: Label, value: VariableValue, annotation: object) -> Any:
     """Returns the result of an earlier attempt. Raises RuntimeError or SerdeException if it would be another one."""
+    if not label:
+        return from_typed_value(value, annotation)
     if "by" not in label:
+        from littlehorse.worker.checkpoints.conversion_labels import restore_by_label
+
         return restore_by_label(label, value, annotation)
     if "notes" in label and not notes_of(value):
         if not label["notes"]:

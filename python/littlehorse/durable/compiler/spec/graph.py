@@ -21,7 +21,7 @@ from types import NoneType
 
 from littlehorse._definitions import spec_extensions as names
 from littlehorse._definitions.calls import BINDING_INPUT, PLAIN_CALLS, USUAL_BINDING
-from littlehorse.durable.compat import task_of_workflow
+from littlehorse._definitions.spec_extensions import task_of_workflow
 from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.spec.call_sites import CallSite, Target
 from littlehorse.durable.compiler.spec.flow import ENTRY_NODE, Stop

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
+from littlehorse._definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.durable import workflow
-from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK, step_function
+from littlehorse.durable.first_compiler.tasks import BUILT_IN_STEPS, step_function
 
 STR, INT, UUID = ["str", None], ["int", None], ["text", ":UUID"]
 ANY = ["any", None]
@@ -53,7 +54,7 @@ def test_a_format_reads_public_attributes_and_keeps_its_errors() -> None:
 
 @pytest.mark.parametrize("name", ["object.__getattribute__", "NoneType.__new__"])
 def test_a_step_without_code_of_the_user_finds_no_function(name: str) -> None:
-    assert f"has no {name}" in output_of(["code", name], [], step=BUILT_IN_STEPS[BUILT_IN_TASK])["failure"]["message"]
+    assert f"has no {name}" in output_of(["code", name], [], step=BUILT_IN_STEPS[COMPUTING_TASK])["failure"]["message"]
 
 
 @pytest.mark.parametrize(

@@ -24,49 +24,24 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from littlehorse._definitions.spec_extensions import COMPUTING_TASK
 from littlehorse._values.converter import UnsupportedAnnotation
 from littlehorse._values.converter.json_values import json_text
 from littlehorse._values.passing.annotations import type_of
 from littlehorse._values.passing.losses import Unstorable
 from littlehorse._values.passing.types import Kind
-from littlehorse.durable.compat.attributes import require_public, require_public_fields
-from littlehorse.durable.compat.encoding import ContentReader, Encoding, only_one
-from littlehorse.durable.compat.operations import OPERATIONS
-from littlehorse.durable.compat.user_code import UserCode
-from littlehorse.durable.definitions import WorkflowDefinition
+from littlehorse.durable.first_compiler.attributes import require_public, require_public_fields
+from littlehorse.durable.first_compiler.encoding import ContentReader, Encoding, only_one
+from littlehorse.durable.first_compiler.operations import OPERATIONS
+from littlehorse.durable.first_compiler.user_code import UserCode
 from littlehorse.durable.values.failures import failure_of
 
-BUILT_IN_TASK = COMPUTING_TASK
-"""Name of the TaskDef for operations that need nothing but the standard library."""
-
-
-def task_of_workflow(workflow: str) -> str:
-    """Returns the name of the TaskDef for operations that need the functions or classes of a workflow."""
-    return f"{workflow}-{BUILT_IN_TASK}"
-
-
-def step_function(definition: WorkflowDefinition[..., Any]) -> Callable[[str, list[Any]], dict[str, Any]]:
-    """Returns the function of the TaskDef `task_of_workflow`. It reads the source only when a step needs a name."""
-    code = UserCode(inspect.unwrap(definition.function))
-
-    def python_step(operation: str, values: list[Any]) -> dict[str, Any]:
-        return execute(_parse(operation), values, code)
-
-    return python_step
-
-
-def python_step(operation: str, values: list[Any]) -> dict[str, Any]:
-    # Defined in the module, so that another process can import it. A docstring would change the TaskDef.
-    return execute(_parse(operation), values, _NO_CODE)
-
-
-_NO_CODE = UserCode(None)
-
-BUILT_IN_STEPS: dict[str, Callable[..., Any]] = {BUILT_IN_TASK: python_step}
-"""The task functions that need no code of the user, by the names of their TaskDefs."""
-
 _parse = functools.lru_cache(maxsize=4096)(json.loads)
+
+
+def executor_for(workflow: Callable[..., Any] | None) -> Callable[[str, list[Any]], dict[str, Any]]:
+    """Returns a function that executes steps. It reads the workflow's source only when a step needs a name."""
+    code = UserCode(workflow)
+    return lambda operation, values: execute(_parse(operation), values, code)
 
 
 def execute(operation: dict[str, Any], data: list[Any], code: UserCode) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from functools import cached_property
 from logging import Logger, LoggerAdapter
 from typing import Any
 
-from littlehorse.durable.compat.reach import Reach
+from littlehorse.durable.first_compiler.reach import Reach
 
 
 class UserCode:

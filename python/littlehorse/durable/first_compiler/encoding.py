@@ -19,7 +19,6 @@ from zoneinfo import ZoneInfo
 
 from littlehorse._definitions.spec_extensions import TYPE_TAG
 from littlehorse._values.classes import is_pydantic_model
-from littlehorse._values.compat.losses import lost_in_text, not_json
 from littlehorse._values.converter import UnsupportedAnnotation, codec_for
 from littlehorse._values.converter.json_values import to_json_value
 from littlehorse._values.passing.annotations import (
@@ -34,7 +33,8 @@ from littlehorse._values.passing.contents import read_data
 from littlehorse._values.passing.differences import differences
 from littlehorse._values.passing.losses import Unstorable
 from littlehorse._values.passing.types import ANY, JSON, NUMBERS, SETS, Kind, Type
-from littlehorse.durable.compat.checks import checked_json
+from littlehorse.durable.first_compiler.checks import checked_json
+from littlehorse.durable.first_compiler.losses import lost_in_text, not_json
 from littlehorse.exceptions import SerdeException
 
 TAG = TYPE_TAG

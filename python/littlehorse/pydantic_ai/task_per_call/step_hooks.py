@@ -17,7 +17,7 @@ from pydantic_ai import (
 from pydantic_ai.capabilities import AbstractCapability
 from pydantic_ai.models import ModelRequestContext
 
-from littlehorse.pydantic_ai.compat.tool_results import ToolOutcome, to_result
+from littlehorse.pydantic_ai.task_per_call.tool_results import ToolOutcome, to_result
 from littlehorse.worker import CheckpointContext, WorkerContext
 
 

@@ -24,10 +24,10 @@ from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from littlehorse._values.compat.losses import lost_in_timestamp
 from littlehorse._values.converter.json_values import to_json_value
 from littlehorse._values.passing.losses import Unstorable
-from littlehorse.durable.compat.checks import passed
+from littlehorse.durable.first_compiler.checks import passed
+from littlehorse.durable.first_compiler.losses import lost_in_timestamp
 from littlehorse.durable.values.failures import failure_of_class
 
 Function = Callable[..., Any]

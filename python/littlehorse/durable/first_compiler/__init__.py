@@ -6,13 +6,10 @@ name of an operation and its arguments, never code.
 
 | File | Contents |
 |---|---|
-| `execution.py` | the task |
+| `tasks.py` | the task functions, which load the other files when they get their first step |
+| `execution.py` | executes a step |
 | `operations.py`, `attributes.py` | the operations of the standard library; the limits on attributes and methods |
-| `encoding.py`, `checks.py` | the stored form of values; the checks that storing loses nothing |
+| `encoding.py`, `checks.py`, `losses.py` | the stored form of values; the checks that storing loses nothing |
 | `user_code.py` | the user's functions and classes by their names |
 | `reach.py`, `scopes.py` | the search for them in a workflow |
 """
-
-from littlehorse.durable.compat.execution import BUILT_IN_STEPS, BUILT_IN_TASK, step_function, task_of_workflow
-
-__all__ = ["BUILT_IN_STEPS", "BUILT_IN_TASK", "step_function", "task_of_workflow"]

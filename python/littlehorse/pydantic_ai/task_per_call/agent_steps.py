@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Iterable
 from typing import Any, TypedDict
 
 from pydantic_ai import (
@@ -20,8 +18,9 @@ from pydantic_core import to_jsonable_python
 
 from littlehorse.agents.step_context import current_context
 from littlehorse.pydantic_ai.agent_tasks import AgentSettings
-from littlehorse.pydantic_ai.compat.step_hooks import ModelStepHooks, ToolStepHooks
-from littlehorse.pydantic_ai.compat.tool_results import (
+from littlehorse.pydantic_ai.durability import Streaming
+from littlehorse.pydantic_ai.task_per_call.step_hooks import ModelStepHooks, ToolStepHooks
+from littlehorse.pydantic_ai.task_per_call.tool_results import (
     ToolCall,
     approval_metadata,
     approved_results,
@@ -30,11 +29,7 @@ from littlehorse.pydantic_ai.compat.tool_results import (
     to_deferred_results,
     tool_calls,
 )
-from littlehorse.pydantic_ai.durability import Streaming
 from littlehorse.worker import WorkerContext
-
-_NOT_IN_NAMES = re.compile("[^A-Za-z0-9]+")
-"""Characters of tool names that names of TaskDefs cannot have. Tools whose names then agree share a TaskDef."""
 
 
 class ModelTurn(TypedDict):
@@ -52,13 +47,6 @@ class AgentSteps:
     def __init__(self, settings: AgentSettings) -> None:
         self._settings = settings
         self._agent = settings.agent
-
-    def tasks(self, tools: Iterable[str]) -> dict[str, Callable[..., Any]]:
-        """Returns the task functions by the names of their TaskDefs. `NAME-tool` calls tools without a task."""
-        other = f"{self._settings.name}-tool"
-        names = {other, *(f"{other}-{_NOT_IN_NAMES.sub('-', tool).strip('-')}" for tool in tools)}
-        calls: dict[str, Callable[..., Any]] = dict.fromkeys(sorted(names), self.call_tool)
-        return {f"{self._settings.name}-model": self.request_model, **calls}
 
     async def request_model(
         self, prompt: str, conversation: dict[str, Any], calls: list[Any], deps: dict[str, Any], context: WorkerContext

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from littlehorse.durable import ask, on, receive, task, workflow
-from littlehorse.durable.compat import step_function
+from littlehorse.durable.first_compiler.tasks import step_function
 from tests.released.workflows import tariffs
 from tests.released.workflows.tariffs import postage as shipping_cost
 

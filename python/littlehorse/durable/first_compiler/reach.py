@@ -33,9 +33,9 @@ from littlehorse._values.passing.annotations import known_fields, type_of
 from littlehorse._values.passing.contents import form_name
 from littlehorse._values.passing.types import JSON, Kind, Type
 from littlehorse.durable import primitives
-from littlehorse.durable.compat.encoding import ContentReader
-from littlehorse.durable.compat.scopes import Scope
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.first_compiler.encoding import ContentReader
+from littlehorse.durable.first_compiler.scopes import Scope
 from littlehorse.worker.task_definition import resolved_signature
 
 _LIBRARIES = tuple(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))

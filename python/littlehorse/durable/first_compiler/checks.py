@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import Any, cast
 
-from littlehorse._values.compat.losses import require_no_loss
 from littlehorse._values.converter import codec_for
 from littlehorse._values.converter.codec import item_from_json
 from littlehorse._values.converter.json_values import is_record, to_json_value
@@ -18,6 +17,7 @@ from littlehorse._values.passing.annotations import known_fields
 from littlehorse._values.passing.losses import Unstorable
 from littlehorse._values.passing.passage import classes_with_validators
 from littlehorse._values.passing.types import ANY
+from littlehorse.durable.first_compiler.losses import require_no_loss
 
 _CONTAINERS = (list, tuple, set, frozenset)
 

@@ -1,7 +1,7 @@
 """Gives a workflow the content of a business exception as Python data (03/E-3131).
 
-Workflows for earlier releases read the content as a `VariableValue`, as in `error.content.json_obj`, and must keep
-working. So a `dict`, for example, arrives as a subclass of `dict` that also has the attributes of that message.
+In a direct call, the content is a `VariableValue`, as the published SDK defines it, and code reads
+`error.content.json_obj`. So a `dict`, for example, arrives as a subclass of `dict` with the attributes of that message.
 """
 
 from __future__ import annotations
