@@ -47,20 +47,22 @@ LAYERS: dict[str, Sequence[str]] = {
         "migration",
         "memory",
         "compiler activation",
-        "first_compiler library state",
-        "machine",
+        "first_compiler state",
         "mocks external_workflows",
         "discovery services",
-        "definitions primitives",
+        "definitions+compiled primitives",
+        "library",
         "decorated decorator_arguments",
         "task_defaults",
+        "direct",
+        "machine",
         "declarations applications",
-        "options direct policy_settings",
+        "options policy_settings",
         "limit schedule values format awaited_calls signatures debugging",
         "wrappers",
         "written_values declared_keys",
         "analysis",
-        "policies",
+        "policies refusal",
     ),
     "durable.compiler.": (
         "placement",
@@ -71,7 +73,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "spec",
         "freezing lowering",
         "failures",
-        "syntax refusal",
+        "syntax",
     ),
     "worker.": (
         "workers lifecycle",
@@ -164,13 +166,6 @@ LAYERS: dict[str, Sequence[str]] = {
 PROGRAMS = ("_web.dashboard.__main__",)
 # Packages whose `__init__.py` exports names of their parts.
 FACADES = ("durable.__init__", "durable.compiler.__init__", "worker.__init__")
-# Imports that may point up. `WorkflowDefinition.compile` names its result only for type checkers, and direct calls
-# share some modules with frozen code. Neither closes a cycle at run time.
-UPWARD = {
-    "durable.definitions": {"durable.compiler.__init__"},
-    "durable.primitives": {"durable.library.primitives", "durable.library._timed_waits"},
-    "durable.direct": {"durable.machine.scope"},
-}
 
 _FOR_TYPES = re.compile(r"^if TYPE_CHECKING:\n(?:(?:    .*)?\n)+", re.MULTILINE)
 
@@ -205,7 +200,7 @@ def package_imports(*, with_types: bool = True) -> Imports:
 
 def ordered_imports() -> Imports:
     """Returns the imports that must point down."""
-    imports = {module: others - UPWARD.get(module, set()) for module, others in package_imports().items()}
+    imports = {module: set(others) for module, others in package_imports().items()}
     for facade in FACADES:
         folder = facade.removesuffix("__init__")
         imports[facade] = {other for other in imports[facade] if not other.startswith(folder)}
@@ -243,7 +238,6 @@ def test_python_imports_point_down() -> None:
     assert "_server.rpc.table" in imports["_server.server"]
     assert "_connection.admin.__init__" in imports["_runs.story.run_data"]
     assert list(violations(ordered_imports(), LAYERS)) == []
-    assert all(others <= imports[module] for module, others in UPWARD.items()), "an exception is needless"
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ _PACKAGE = "littlehorse."
 
 _WRITTEN = {
     "converter": "_values.converter",
+    "durable.compiler.refusal": "durable.refusal",
     "durable.values.passing": "_values.passing.passage",
     "durable.values.losses": "_values.passing.losses",
     "values": "_values",

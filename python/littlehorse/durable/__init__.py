@@ -26,6 +26,7 @@
 | `direct.py` | runs a workflow as plain Python, for unit tests |
 | `deploying/` | registers a workflow with everything that it uses, and checks what that does to open runs |
 | `compiler/` | freezes a function with the code that it reaches, and builds its WfSpec |
+| `compiled.py`, `refusal.py` | the compiler's result, and its error |
 | `serving/` | gets the code and the state of a run on a worker, and returns the result of its activation |
 | `activation/` | executes frozen code for a run |
 | `memory/` | keeps a run in memory in place of the server |

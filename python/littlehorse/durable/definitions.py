@@ -91,7 +91,7 @@ from littlehorse.worker.task_definition import (
 
 if TYPE_CHECKING:
     from littlehorse.config import LHConfig
-    from littlehorse.durable.compiler import CompiledWorkflow
+    from littlehorse.durable.compiled import CompiledWorkflow
 
 P = ParamSpec("P")
 R = TypeVar("R", covariant=True)

@@ -5,9 +5,9 @@ import json
 import pytest
 
 from littlehorse.durable import deploy
+from littlehorse.durable.compiled import FreezingChoices
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.freezing.settings import provenance
-from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
 from littlehorse.durable.compiler.pipeline import apply_passes
 from tests.durable.changes.company import Company, Edits, result_of
 

@@ -182,12 +182,18 @@ def test_a_direct_call_does_not_change_the_version(program: str, load: Load) -> 
         "class Bank:\n    @retry(reraise=True)\n    def fee(self): ...\nasync def run(n): return Bank().fee()",
         "async def run(n): return retry(reraise=True)(note)(n)",
         "async def run(n):\n    with logger.catch(), tracer.start_as_current_span('a'): note()",
-        "@retry\nasync def get(): await asyncio.open_connection()\nALL = {1: get}\nasync def run(n): return n in ALL",
     ],
 )
-def test_a_workflow_that_awaits_no_decorated_function_keeps_its_digest(source: str, load: Load) -> None:
-    module = load(source)
-    assert module.main.compile().code.bundle.code_digest == earlier_digest(module)
+def test_a_workflow_that_awaits_no_decorated_function_freezes_no_replacement(source: str, load: Load) -> None:
+    namespaces = load(source).main.compile().code.bundle.code["namespaces"]
+    assert [space["module"] for space in namespaces if ".library.decorators" in space["module"]] == []
+
+
+@pytest.mark.parametrize("decorator", ["", "@retry\n"])
+def test_a_function_in_a_table_is_checked_with_or_without_a_decorator(decorator: str, load: Load) -> None:
+    source = "async def get(): await asyncio.open_connection()\nALL = {1: get}\nasync def run(n): return n in ALL"
+    with pytest.raises(CompileError, match="open_connection"):
+        load(decorator + source).main.compile()
 
 
 def test_a_mistake_in_a_decorated_helper_is_named(load: Load) -> None:

@@ -34,7 +34,7 @@ from tests.released.resumable.archives import CONTENTS
 RELEASED = json.loads(CONTENTS.read_text())
 PAGE = Path(format.__file__).with_name("README.md").read_text()
 RECURSIVE = dict.fromkeys(("Part", "Outline", "TreeData", "_Field"), object)
-LIBRARY = [path for path in Path(library.__file__).parent.rglob("*.py") if path.name != "substitutes.py"]
+LIBRARY = list(Path(library.__file__).parent.rglob("*.py"))
 
 
 def mismatches(value: object, annotation: object, path: str) -> Iterator[str]:

@@ -22,7 +22,7 @@ from google.protobuf.json_format import MessageToDict
 from littlehorse.durable import CompileError, WorkflowDefinition
 
 if TYPE_CHECKING:
-    from littlehorse.durable.compiler.pipeline import CompiledWorkflow
+    from littlehorse.durable.compiler import CompiledWorkflow
 
 
 def parts_of(compiled: "CompiledWorkflow") -> dict[str, object]:

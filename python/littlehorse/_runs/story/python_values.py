@@ -71,7 +71,7 @@ def _plain(data: Any) -> Any:
 
 
 def _untagged(tagged: Any) -> Any:
-    """Returns what `durable.first_compiler.encoding` has stored with its type; None for data that only has the same key."""
+    """Returns what the first compiler's steps have stored with its type; None for data that only has the same key."""
     match tagged:
         case ["dict", [*pairs]] if all(isinstance(pair, list) and len(pair) == 2 for pair in pairs):
             return {key if isinstance(key, str) else json.dumps(key): item for key, item in _plain(pairs)}

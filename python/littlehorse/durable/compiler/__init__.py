@@ -15,14 +15,13 @@
 | `freezing/` | collects what the workflow reaches, and decides what stays the worker's own |
 | `syntax/` | builds syntax trees, and rewrites them scope by scope |
 | `failures.py` | turns a bug of the compiler into a safe answer or a refusal |
-| `refusal.py` | the error for a workflow that cannot be deployed |
 
 What the compiler writes is declared in `format/`. Other output for an unchanged workflow makes its next deployment a
 new version, so `tests/released/compiled` shows each such change.
 """
 
-from littlehorse.durable.compiler.pipeline import CompiledWorkflow
+from littlehorse.durable.compiled import CompiledWorkflow
 from littlehorse.durable.compiler.placement import compile_workflow
-from littlehorse.durable.compiler.refusal import CompileError
+from littlehorse.durable.refusal import CompileError
 
 __all__ = ["CompileError", "CompiledWorkflow", "compile_workflow"]

@@ -9,7 +9,7 @@ import contextlib
 import logging
 from collections.abc import Iterator
 
-from littlehorse.durable.compiler.refusal import CompileError, Location
+from littlehorse.durable.refusal import CompileError, Location
 
 _log = logging.getLogger("littlehorse.workflow")
 

@@ -16,13 +16,12 @@ from dataclasses import dataclass
 from littlehorse._values.passing.annotations import is_optional
 from littlehorse.durable.analysis.names import NamedFunction
 from littlehorse.durable.analysis.sources import Project
-from littlehorse.durable.analysis.variables import VariableKey
+from littlehorse.durable.compiled import FreezingChoices
 from littlehorse.durable.compiler.freezing.constants import ConstantTable
 from littlehorse.durable.compiler.freezing.freezer import Freezer
 from littlehorse.durable.compiler.freezing.task_methods import indirect_tasks
 from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.refusal import Location
 from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults
 from littlehorse.durable.compiler.spec.signatures import require_signature
@@ -30,24 +29,8 @@ from littlehorse.durable.compiler.spec.variables import assigned_results, local_
 from littlehorse.durable.definitions import AnyTask, AnyWorkflow
 from littlehorse.durable.format.bundle import Interface
 from littlehorse.durable.format.rows import ConstantRows
+from littlehorse.durable.refusal import Location
 from littlehorse.worker.task_definition import input_name
-
-
-@dataclass(frozen=True)
-class FreezingChoices:
-    """What one application of the passes leaves to the worker, and what it stores."""
-
-    has_worker: bool = True
-    """Whether workers supply services, and the settings in closures. If not, the compiler tries to do without them."""
-    stores_defaults: bool = False
-    """Whether the settings in defaults and classes are stored, so that the server can pass all arguments by name.
-
-    Otherwise workers supply them, and calls keep their argument binding (decision 077).
-    """
-    worker_supplied_settings: frozenset[VariableKey] = frozenset()
-    """The variables that a run reads from its worker, instead of from the bundle."""
-    worker_supplied_choices: frozenset[VariableKey] = frozenset()
-    """Like `worker_supplied_settings`, for the variables that `freezing/settings/choices.py` finds."""
 
 
 @dataclass(frozen=True)

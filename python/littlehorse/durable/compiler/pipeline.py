@@ -31,8 +31,8 @@ from __future__ import annotations
 import ast
 import contextvars
 import inspect
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from decimal import Decimal
 
 from littlehorse._connection.admin.admin_pb2 import WfSpecSource
@@ -45,21 +45,16 @@ from littlehorse._values.passing.conditions import has_own_code
 from littlehorse._values.schemas import schema_of
 from littlehorse._values.schemas.files import takes_files
 from littlehorse._values.schemas.settings import stores_settings
+from littlehorse.durable.compiled import Choice, CompiledWorkflow, FreezingChoices
 from littlehorse.durable.compiler.bundling import shared_caches, shared_classes, store_code, stored_nodes, uses_context
 from littlehorse.durable.compiler.failures import optional_analysis
 from littlehorse.durable.compiler.freezing.constants import call_rules, compiled_application
-from littlehorse.durable.compiler.freezing.settings.choices import Choice, frozen_choices, settings_in_definitions
+from littlehorse.durable.compiler.freezing.settings.choices import frozen_choices, settings_in_definitions
 from littlehorse.durable.compiler.freezing.settings.provenance import provenance_of, replaced_globals
 from littlehorse.durable.compiler.freezing.settings.services import find_services
-from littlehorse.durable.compiler.freezing.settings.stored import Setting, stored_settings, varying_data
+from littlehorse.durable.compiler.freezing.settings.stored import stored_settings, varying_data
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.frozen_workflow import (
-    FreezingChoices,
-    FrozenWorkflow,
-    freeze,
-    location_of,
-    stored_types,
-)
+from littlehorse.durable.compiler.frozen_workflow import FrozenWorkflow, freeze, location_of, stored_types
 from littlehorse.durable.compiler.lowering.blocks import LoweringOptions
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lower_functions
 from littlehorse.durable.compiler.masking.budget import Derivation, declares_masks, derive
@@ -70,7 +65,6 @@ from littlehorse.durable.compiler.masking.masked_sources import (
     mark_returns,
     readable_events,
 )
-from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.compiler.shortcuts.annotations import executes_code
 from littlehorse.durable.compiler.shortcuts.expansion import Expansion, expand
 from littlehorse.durable.compiler.shortcuts.search import NeedsWorker, ShortcutsResult, add_shortcuts, may_stand_alone
@@ -82,7 +76,7 @@ from littlehorse.durable.compiler.spec.first_attempts import first_attempts
 from littlehorse.durable.compiler.spec.flow import Stop, find_flow
 from littlehorse.durable.compiler.spec.graph import Graph
 from littlehorse.durable.compiler.spec.guessed_types import guess_types
-from littlehorse.durable.compiler.spec.interfaces import DefinitionRequest, Interfaces
+from littlehorse.durable.compiler.spec.interfaces import Interfaces
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults, without_defaults
 from littlehorse.durable.compiler.spec.mistakes import (
     forgotten_awaits,
@@ -106,7 +100,6 @@ from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
 from littlehorse.durable.debugging import omits_shortcuts
 from littlehorse.durable.definitions import (
     DEFINITION_CLASSES,
-    AnyTask,
     AnyWorkflow,
     TaskDefinition,
     WorkflowDefinition,
@@ -117,52 +110,7 @@ from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.format.units import Entry
 from littlehorse.durable.machine import runtime
 from littlehorse.durable.options import RESULT
-from littlehorse.model.service_pb2 import PutWfSpecRequest
-
-
-@dataclass(frozen=True)
-class CompiledWorkflow:
-    """A WfSpec with everything that it needs."""
-
-    request: PutWfSpecRequest
-    source: WfSpecSource | None
-    tasks: list[AnyTask]
-    steps: dict[str, Callable[..., object]]
-    """The task functions that execute the workflow, by TaskDef name. `WorkflowDefinition.compile` adds them."""
-    children: list[AnyWorkflow]
-    definitions: list[DefinitionRequest]
-    """Requests that register its events and forms."""
-    code: OwnCode | None = None
-    """Its frozen code."""
-    worker_location: Location | None = None
-    """If all tasks are external: the first line for which the workflow needs a Python worker nevertheless."""
-    exceptions: tuple[type, ...] = ()
-    """The exception classes of the project that it names."""
-    stored_settings: tuple[Setting, ...] = ()
-    """The variables whose values it stores, although they may differ between machines."""
-    awaits_services: bool = False
-    """Whether the workflow waits inside the code of a setting. Such a setting is a service (`durable/services/`)."""
-    stored_choices: tuple[Choice, ...] = ()
-    stored_defaults: tuple[str, ...] = ()
-    """The defaults and enum values that it stores, although they may differ between machines."""
-    embeds_mutable: bool = False
-    """Whether a shortcut may contain a value that a program can change without assigning a global."""
-    written_events: frozenset[str] = frozenset()
-    """The names of its events as the source has them."""
-    untyped_events: Mapping[str, Location] = field(default_factory=dict)
-    """The events whose contents it reads as they come, each with a line that does so."""
-    is_standalone: bool = False
-    """Whether the server executes it without a Python worker."""
-    forgotten_awaits: tuple[CompileError, ...] = ()
-    """Forgotten awaits, and other code that is certain to fail.
-
-    These errors refuse a new version, but workers still serve a version that is already deployed.
-    """
-    warnings: tuple[str, ...] = ()
-    has_exact_masks: bool = True
-    """Whether the most exact analysis of masks has finished within its budget."""
-    choices: FreezingChoices = field(default_factory=FreezingChoices)
-    """The choices with which the workflow was compiled."""
+from littlehorse.durable.refusal import CompileError, Location
 
 
 @dataclass(frozen=True)

@@ -17,12 +17,13 @@ from __future__ import annotations
 import contextlib
 from dataclasses import replace
 
+from littlehorse.durable.compiled import CompiledWorkflow, FreezingChoices
 from littlehorse.durable.compiler.failures import refusing_on_failure
-from littlehorse.durable.compiler.frozen_workflow import FreezingChoices, location_of
-from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
-from littlehorse.durable.compiler.refusal import CompileError
+from littlehorse.durable.compiler.frozen_workflow import location_of
+from littlehorse.durable.compiler.pipeline import apply_passes
 from littlehorse.durable.compiler.worker_supplied_settings import with_worker_supplied_settings
 from littlehorse.durable.definitions import AnyWorkflow, TaskDefinition
+from littlehorse.durable.refusal import CompileError
 
 
 def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:

@@ -15,9 +15,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from littlehorse.durable.analysis.variables import VariableKey
-from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
-from littlehorse.durable.compiler.refusal import CompileError
+from littlehorse.durable.compiled import CompiledWorkflow
+from littlehorse.durable.compiler.pipeline import apply_passes
 from littlehorse.durable.definitions import AnyWorkflow
+from littlehorse.durable.refusal import CompileError
 
 
 def with_worker_supplied_settings(definition: AnyWorkflow, storing: CompiledWorkflow) -> CompiledWorkflow:

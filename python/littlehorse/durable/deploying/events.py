@@ -15,7 +15,7 @@ from littlehorse._definitions.event_types import EventTypes, event_types, own_ev
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._definitions.workflow_source import shown_path
 from littlehorse._runs.versions import Version
-from littlehorse.durable.deploying.stored_code import has_source
+from littlehorse.durable.deploying.stored_code import has_code
 from littlehorse.model import (
     ExternalEventDef,
     ExternalEventDefId,
@@ -58,7 +58,7 @@ def choose_event_types(call: Call, workflow: CompiledWorkflow, warn: Callable[[s
     name = workflow.request.name
     latest: WfSpec | None = find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name), PERMISSION_DENIED)
     has_shared_types = latest is not None and own_event_types(latest) is None
-    is_unchanged = latest is not None and has_source(latest, workflow)
+    is_unchanged = latest is not None and workflow.code is not None and has_code(latest, workflow.code.bundle)
     keeps_shared_types = has_shared_types and is_unchanged
     keyed = {request.name for request in requests if request.HasField("correlated_event_config")}
     for event, place in workflow.untyped_events.items():

@@ -35,7 +35,6 @@ from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.applications import application_of
 from littlehorse.durable.compiler import CompiledWorkflow
-from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.callees import Binding
@@ -49,6 +48,7 @@ from littlehorse.durable.deploying.stored_code import (
 )
 from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS, has_task_def
+from littlehorse.durable.refusal import CompileError, Location
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_registration import ExplainedRefusal

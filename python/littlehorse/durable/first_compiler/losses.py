@@ -1,6 +1,6 @@
 """Refuses a value that would lose something when it is stored as plain JSON, for the WfSpecs of earlier releases.
 
-These WfSpecs have no type notes. To find out whether a value survives, `durable/first_compiler/` writes it, reads it back by
+These WfSpecs have no type notes. To find out whether a value survives, `checks.py` writes it, reads it back by
 its annotation, and passes the original and the copy to `require_no_loss`. Each difference between them is either a
 *conversion* that the annotation asks for, or a *loss*:
 

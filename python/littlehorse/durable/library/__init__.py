@@ -6,5 +6,5 @@ their code changes the digest of every workflow that reaches it, but docstrings 
 use the machine only through what `format/host.py` declares.
 
 A parameter `_place_` gets the number of the call in the workflow's source, by which an operation finds its node.
-`substitutes.py` says what replaces what.
+`compiler/syntax/substitutes.py` says what replaces what.
 """

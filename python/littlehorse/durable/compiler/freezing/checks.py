@@ -28,7 +28,7 @@ from littlehorse.durable.compiler.freezing.classes import is_async_function
 from littlehorse.durable.compiler.freezing.lookup import Binding, CannotFreeze, Lookup
 from littlehorse.durable.compiler.freezing.methods import ANY_METHOD
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
-from littlehorse.durable.library.substitutes import substitute
+from littlehorse.durable.compiler.syntax.substitutes import substitute
 from littlehorse.durable.machine.statements import affects_process
 
 CONTEXT_METHODS = ("__aenter__", "__aexit__")

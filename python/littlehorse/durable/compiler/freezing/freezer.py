@@ -66,7 +66,7 @@ from littlehorse.durable.compiler.freezing.units import (
     name_defaults,
     renew_defaults,
 )
-from littlehorse.durable.compiler.refusal import Location
+from littlehorse.durable.compiler.syntax.substitutes import substitute
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.units import (
     ClassUnit,
@@ -80,8 +80,8 @@ from littlehorse.durable.format.units import (
     TypeUnit,
     ValueUnit,
 )
-from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.policies import Policy, package_of, policy_of_wrapper
+from littlehorse.durable.refusal import Location
 from littlehorse.durable.state.table import runtime_name
 
 _DEPTH_MAX = 8

@@ -36,10 +36,10 @@ from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit, lasting_key
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
 from littlehorse.durable.compiler.syntax.scopes import ScopedTransformer
+from littlehorse.durable.compiler.syntax.substitutes import substitute
 from littlehorse.durable.definitions import DEFINITION_CLASSES, TaskMethod
 from littlehorse.durable.discovery import with_decorators
 from littlehorse.durable.format.units import Entry
-from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.mocks.replacements import task_behind, task_behind_fake
 
 Import = ast.Import | ast.ImportFrom

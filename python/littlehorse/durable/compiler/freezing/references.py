@@ -30,10 +30,10 @@ from littlehorse.durable.compiler.freezing.lookup import Binding, CannotFreeze, 
 from littlehorse.durable.compiler.freezing.methods import DeferredMethod
 from littlehorse.durable.compiler.freezing.task_methods import tasks_behind
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, keep_annotation, resolve
+from littlehorse.durable.compiler.syntax.substitutes import substitute_with_timeout
 from littlehorse.durable.compiler.syntax.templates import expression
 from littlehorse.durable.format.units import Entry
 from littlehorse.durable.library._task_methods import is_task
-from littlehorse.durable.library.substitutes import substitute_with_timeout
 
 _READERS_OF_ANNOTATIONS = ("__annotations__", "annotation", "get_annotations", "get_type_hints", "return_annotation")
 

@@ -20,7 +20,6 @@ from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.analysis.variables import Global, VariableKey
 from littlehorse.durable.compiler.freezing.methods import Methods
 from littlehorse.durable.compiler.freezing.units import Cells, Unit
-from littlehorse.durable.compiler.refusal import Location, Refusals
 from littlehorse.durable.definitions import AnyDefinition, AnyTask
 from littlehorse.durable.format.units import (
     UNIT_PREFIX,
@@ -30,6 +29,7 @@ from littlehorse.durable.format.units import (
     unit_entry,
     unit_index,
 )
+from littlehorse.durable.refusal import Location, Refusals
 
 
 @dataclass

@@ -16,10 +16,10 @@ from littlehorse.durable.analysis.origins import Origin, Origins
 from littlehorse.durable.analysis.sources import LIBRARY, Module, Namespace, Project, attribute
 from littlehorse.durable.analysis.variables import Global, VariableKey
 from littlehorse.durable.compiler.freezing.classes import ClassStatement
-from littlehorse.durable.compiler.refusal import Location
 from littlehorse.durable.compiler.syntax.templates import statement
 from littlehorse.durable.format.rows import ConstantRows
 from littlehorse.durable.format.units import Entry, StoredUnit, ValueUnit
+from littlehorse.durable.refusal import Location
 from littlehorse.worker.task_definition import written_signature
 
 _WRAPPER_MODULES = ("functools", "typing", "typing_extensions")

@@ -43,9 +43,9 @@ from littlehorse.durable.compiler.lowering.blocks import LoweringOptions, OpenLo
 from littlehorse.durable.compiler.lowering.expressions import Expressions
 from littlehorse.durable.compiler.lowering.repetition import is_repeatable
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee
+from littlehorse.durable.compiler.syntax.substitutes import substitute
 from littlehorse.durable.compiler.syntax.templates import Filling, expression, statement, statements
 from littlehorse.durable.format.functions import FrameKind, Handler
-from littlehorse.durable.library.substitutes import substitute
 
 _AWAIT_FIRST = "assign the result of this `await` to a variable first"
 _BRANCHING = (ast.If, ast.For, ast.While, ast.Try)

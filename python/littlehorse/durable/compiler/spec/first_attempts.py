@@ -11,11 +11,11 @@ from littlehorse.durable.analysis.names import NamedFunction
 from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.freezer import Freezer
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.compiler.syntax.resolution import static_callee, static_value
 from littlehorse.durable.declarations import TASK_START, stray_handlers
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.primitives import on, on_request
+from littlehorse.durable.refusal import CompileError, Location
 
 
 def first_attempts(freezer: Freezer) -> Iterator[CompileError]:

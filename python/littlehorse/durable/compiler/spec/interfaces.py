@@ -21,10 +21,10 @@ from littlehorse._values.readers.schema_values import field_type, json_types
 from littlehorse._values.schemas import any_schema, attributes_of_structs, function_schemas, record_schema_of, schema_of
 from littlehorse.durable.analysis.names import NamedFunction
 from littlehorse.durable.analysis.trees import walk
+from littlehorse.durable.compiled import DefinitionRequest
 from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.refusal import Location
 from littlehorse.durable.compiler.spec.annotations import Annotation, evaluated, passed_type
 from littlehorse.durable.compiler.spec.call_sites import CallSite
 from littlehorse.durable.compiler.spec.masked_defaults import masked_defaults
@@ -34,6 +34,7 @@ from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
 from littlehorse.durable.definitions import AnyDefinition, AnyWorkflow, TaskDefinition
 from littlehorse.durable.format.nodes import HANDLE, RECEIVE
 from littlehorse.durable.primitives import on_request
+from littlehorse.durable.refusal import Location
 from littlehorse.model import (
     PutExternalEventDefRequest,
     PutUserTaskDefRequest,
@@ -41,8 +42,6 @@ from littlehorse.model import (
     VariableType,
 )
 from littlehorse.worker.task_definition import input_name
-
-DefinitionRequest = PutExternalEventDefRequest | PutWorkflowEventDefRequest | PutUserTaskDefRequest
 
 _EVENT_TYPES = SCALAR_TYPES | {Kind.RECORD: VariableType.JSON_OBJ}
 """The types that the contract can declare for the content of an event."""

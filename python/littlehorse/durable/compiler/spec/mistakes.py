@@ -11,11 +11,11 @@ from littlehorse.durable.analysis.names import NamedFunction
 from littlehorse.durable.analysis.trees import line_of, walk, without_call
 from littlehorse.durable.compiler.freezing.checks import has_await
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.refusal import CompileError, Location, Refusals
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition, external_task, task, workflow
 from littlehorse.durable.external_workflows import external_workflow
 from littlehorse.durable.machine.statements import belongs_to_thread
+from littlehorse.durable.refusal import CompileError, Location, Refusals
 
 _KNOWN_CLASSES = frozenset("""
     Add And AnnAssign Assert Assign AsyncFor AsyncFunctionDef AsyncWith Attribute AugAssign Await BinOp BitAnd BitOr

@@ -6,9 +6,9 @@ from typing import Any
 
 from littlehorse._values.converter import UnsupportedAnnotation
 from littlehorse._values.notes.annotations import full_codec_for
-from littlehorse.durable.compiler.refusal import Location, Refusals
 from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.definitions import AnyDefinition
+from littlehorse.durable.refusal import Location, Refusals
 
 
 def require_type(annotation: Annotation, what: str, location: Location, refusals: Refusals) -> bool:

@@ -15,9 +15,9 @@ from collections.abc import Iterator
 
 from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
-from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee
 from littlehorse.durable.machine.operations import Definition
+from littlehorse.durable.refusal import CompileError, Location
 from littlehorse.durable.services.copies import attributes_in
 
 _IMPORTERS = ("__import__", "import_module", "import_string", "locate", "resolve_name")

@@ -28,11 +28,11 @@ from littlehorse._values.passing.types import Kind
 from littlehorse.durable.analysis.names import NamedFunction, local_names, own_nodes, targets_of
 from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.refusal import Location, Refusals
 from littlehorse.durable.compiler.spec.annotations import Annotation, evaluated, passed_type
 from littlehorse.durable.compiler.spec.masked_defaults import is_marked_masked
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_callee, static_value, written_annotation
 from littlehorse.durable.definitions import DEFINITION_CLASSES, TaskDefinition
+from littlehorse.durable.refusal import Location, Refusals
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import ThreadVarDef, VariableType, WfRunVariableAccessLevel
 from littlehorse.worker.task_definition import input_name

@@ -5,4 +5,5 @@
 | `templates.py` | builds trees from text with holes |
 | `scopes.py` | rewrites a tree, and knows the scopes around each node |
 | `resolution.py` | says which object a global name stands for |
+| `substitutes.py` | says which objects frozen code gets in place of those that its source names |
 """

@@ -56,7 +56,7 @@ from littlehorse.durable.deploying.check.retention import extended_runs
 from littlehorse.durable.deploying.check.shared_events import check_receivers, new_receivers
 from littlehorse.durable.deploying.check.task_defs import TaskDefCheck
 from littlehorse.durable.deploying.plan import Plan
-from littlehorse.durable.deploying.stored_code import has_source
+from littlehorse.durable.deploying.stored_code import has_code
 from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.task_schemas import function_id, keeps_text_bytes
 from littlehorse.model import (
@@ -302,7 +302,7 @@ class DeploymentCheck:
         if latest.id.name not in self._deployment.bundles or has_present_rules(schemas_of(latest)):
             return False
         compiled = next(each.compiled for each in self._deployment.registrations if each.name == latest.id.name)
-        return not has_source(latest, compiled)
+        return compiled.code is None or not has_code(latest, compiled.code.bundle)
 
     def _replaced(self, name: str) -> WfSpec | None:
         """Returns the stored version that this deployment replaces, which is the latest version of the workflow.

@@ -13,12 +13,12 @@ created it may depend on the environment (`closures.py`).
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from littlehorse.durable.analysis.names import is_lowered
 from littlehorse.durable.analysis.origins import VERIFIED, Origins
 from littlehorse.durable.analysis.trees import walk
-from littlehorse.durable.analysis.variables import VariableKey, is_table
+from littlehorse.durable.analysis.variables import is_table
+from littlehorse.durable.compiled import Choice
 from littlehorse.durable.compiler.freezing.constants import holds_coroutines, is_atom
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit, lasting_key
@@ -26,14 +26,6 @@ from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format.units import UNIT_PREFIX
 from littlehorse.durable.written_values import class_settings, setting_defaults
 from littlehorse.worker.task_definition import written_signature
-
-
-class Choice(NamedTuple):
-    """A variable that is frozen, although its object may differ between machines."""
-
-    key: VariableKey
-    name: str
-    can_be_worker_supplied: bool
 
 
 def frozen_choices(table: UnitTable) -> Iterator[Choice]:

@@ -9,25 +9,16 @@ from __future__ import annotations
 import inspect
 from collections.abc import Iterator
 from types import FunctionType
-from typing import NamedTuple
 
 from littlehorse._text.class_names import stable_module_name
 from littlehorse.durable.analysis.origins import IN_DATA, OF_DECORATORS, Origin, Origins
 from littlehorse.durable.analysis.sources import Path
-from littlehorse.durable.analysis.variables import Global, VariableKey, is_settings
+from littlehorse.durable.analysis.variables import Global, is_settings
+from littlehorse.durable.compiled import Setting
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit
 from littlehorse.durable.format.units import Entry
 from littlehorse.durable.policy_settings import OptionsPath, apply_with_settings, with_settings
-
-
-class Setting(NamedTuple):
-    """A variable whose value may differ between machines."""
-
-    key: VariableKey
-    name: str
-    is_constant: bool = False
-    """Whether the variable is really a constant, but assigned as in `A, B = "a", "b"`."""
 
 
 def stored_settings(table: UnitTable) -> tuple[Setting, ...]:

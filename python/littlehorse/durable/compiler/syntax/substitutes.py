@@ -12,6 +12,7 @@ import time
 from typing import Any
 
 from littlehorse.durable import primitives as direct
+from littlehorse.durable.analysis.sources import LIBRARY
 from littlehorse.durable.library import (
     _timed_waits,
     contexts,
@@ -30,7 +31,7 @@ from littlehorse.durable.machine import runtime
 def _by_name(original: Any, *modules: Any) -> list[tuple[Any, Any]]:
     """Pairs each public function and class of `modules` with the object of the same name in the module `original`."""
     members = ((name, value) for module in modules for name, value in vars(module).items())
-    own = ((name, value) for name, value in members if getattr(value, "__module__", "").startswith(__package__ or ""))
+    own = ((name, value) for name, value in members if getattr(value, "__module__", "").startswith(LIBRARY))
     return [(getattr(original, name), value) for name, value in own if name[0] != "_" and hasattr(original, name)]
 
 
