@@ -23,6 +23,7 @@ HELPERS = """
 import logging, selectors, sqlite3
 from littlehorse.durable import receive
 connection = sqlite3.connect(":memory:", check_same_thread=False)
+atexit.register(connection.close)
 connection.execute("create table orders (number)")
 harmless = selectors.SelectSelector()  # a manager that is on no list
 @task

@@ -13,6 +13,7 @@ compared here. The *provenance* of a version has the digests of its sources and 
 
 from __future__ import annotations
 
+import json
 import logging
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -28,7 +29,7 @@ from littlehorse.durable.format.bundle import Bundle, FrozenGlobal, Provenance
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.format.rows import ConstantRows
 from littlehorse.durable.format.units import unit_index
-from littlehorse.durable.serving.stored_values import other_values
+from littlehorse.durable.serving.stored_values import other_values, supplied_values
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.shapes import NotStorable
 from littlehorse.durable.state.table import Table
@@ -56,6 +57,10 @@ def compare(program: Program, provenance: Provenance | None, own: OwnCode) -> Co
         rows = _OwnRows(program).rows(value) if _is_data(frozen, program.bundle) else None
         key = f"{frozen['entry']}.{frozen['attribute']}".rstrip(".")
         found[key] = _label(frozen), rows
+    for entry, name, value in supplied_values(program.bundle, own):
+        rows = _OwnRows(program).rows(value)
+        if rows is not None and json.dumps(rows) != json.dumps(program.bundle.data[entry]):
+            found[entry] = name, rows
     # In `found`, rows of None mean that the global is irreplaceable.
     for other in other_values(program.bundle, own):
         if not other.names_event:

@@ -10,6 +10,8 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import reduce
 from typing import NamedTuple
 
 from littlehorse.durable.format.bundle import Bundle
@@ -56,6 +58,23 @@ def other_values(stored: Bundle, own: OwnCode) -> Iterator[OtherValue]:
                 is_usable = len(own_entries) == len(theirs[name]) == 1 and not _ENTRY.search(json.dumps(rows))
                 names_event = any(json.dumps(event) in json.dumps(rows) for event in own.event_names)
                 yield OtherValue(entry, name, rows if is_usable else None, names_event)
+
+
+def supplied_values(stored: Bundle, own: OwnCode) -> Iterator[tuple[Entry, str, object]]:
+    """Yields the entry, the name and the worker's value of each stored constant that is a setting in this program.
+
+    Only the versions of early releases have such constants, because they have stored the deployer's settings.
+    """
+    supplied = {(id(namespace), name) for namespace, name in own.variables.values()}
+    for space in stored.code["namespaces"] if stored.has_earlier_rules else ():
+        for frozen_name, entry in space["names"].items():
+            path = frozen_name.split("__")
+            for length in range(1, len(path) + 1) if entry in stored.data else ():
+                namespace, name = own.global_names.get((space["module"], "__".join(path[:length])), ({}, ""))
+                if (id(namespace), name) in supplied:
+                    with suppress(LookupError, AttributeError):  # the source has changed, and lacks it
+                        value = reduce(getattr, path[length:], namespace[name])
+                        yield entry, ".".join((space["module"], *path)), value
 
 
 def _comparable(rows: ConstantRows) -> str:

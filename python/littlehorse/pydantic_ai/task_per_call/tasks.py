@@ -33,7 +33,8 @@ class CallTasks:
         """Returns the task functions by the names of their TaskDefs. `NAME-tool` calls tools without a task."""
         other = f"{self._settings.name}-tool"
         names = {other, *(f"{other}-{_NOT_IN_NAMES.sub('-', tool).strip('-')}" for tool in tools)}
-        return {f"{self._settings.name}-model": self.request_model, **{name: self.call_tool for name in sorted(names)}}
+        tasks: dict[str, Callable[..., Any]] = {f"{self._settings.name}-model": self.request_model}
+        return tasks | dict.fromkeys(sorted(names), self.call_tool)
 
     async def request_model(
         self, prompt: str, conversation: dict[str, Any], calls: list[Any], deps: dict[str, Any], context: WorkerContext
