@@ -6,6 +6,7 @@ import sys
 
 from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.admin.workflow_code_pb2 import ListWfSpecCodeRequest, SignWfSpecCodeRequest
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.config import LHConfig
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.model import SearchWfSpecRequest
@@ -17,10 +18,10 @@ def sign_with_key_file() -> None:
     with LHConfig() as config:
         call = calls_on(config.channel(), DEADLINE_SECONDS)
         for name in {id.name for id in config.stub().SearchWfSpec(SearchWfSpecRequest(limit=1000)).results}:
-            for version in call("ListWfSpecCode", ListWfSpecCodeRequest(name=name)).versions:
+            for version in call(RPC.ListWfSpecCode, ListWfSpecCodeRequest(name=name)).versions:
                 if version.HasField("code"):
                     signature = Trust.of(config, name).sign_code(version.header)
-                    call("SignWfSpecCode", SignWfSpecCodeRequest(wf_spec_id=version.id, signature=signature))
+                    call(RPC.SignWfSpecCode, SignWfSpecCodeRequest(wf_spec_id=version.id, signature=signature))
 
 
 def sign_with_code_key() -> None:

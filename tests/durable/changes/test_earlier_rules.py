@@ -20,7 +20,7 @@ from littlehorse.worker.calling.activations import ActivationCall, CallFailed
 from tests.durable.values.modules import SECONDS, main_with, module_of
 
 HELPERS = """
-import logging, selectors, sqlite3
+import atexit, logging, selectors, sqlite3
 from littlehorse.durable import receive
 connection = sqlite3.connect(":memory:", check_same_thread=False)
 atexit.register(connection.close)

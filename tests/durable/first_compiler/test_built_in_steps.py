@@ -16,7 +16,7 @@ from littlehorse._connection.admin.admin_pb2 import Limit
 from littlehorse._connection.admin.client import rpc_on
 from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.durable import DeploymentError, deploy, task, workflow
+from littlehorse.durable import deploy, task, workflow
 from littlehorse.durable.first_compiler.tasks import BUILT_IN_STEPS
 from littlehorse.model import (
     CountTaskRunRequest,
