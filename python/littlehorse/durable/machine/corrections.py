@@ -14,6 +14,7 @@ from types import CoroutineType
 from typing import Any
 
 from littlehorse._text.forgotten_awaits import explanation
+from littlehorse.durable.machine.catchers import QUESTION as QUESTION  # patched handlers read it here
 from littlehorse.durable.machine.frames import Coroutine
 from littlehorse.durable.machine.futures import Future
 from littlehorse.durable.machine.operations import Call
