@@ -19,9 +19,10 @@ def is_row(value: object) -> bool:
 
 
 def is_django_row(kind: type) -> bool:
-    """Returns whether a class is a model of Django, or the part of a row that has its related rows."""
+    """Returns whether a class is a model of Django, or a part of a row: its related rows, or how it fetches them."""
     module = sys.modules.get("django.db.models.base")
-    return issubclass(kind, (getattr(module, "Model", ()), getattr(module, "ModelState", ())))
+    fetch_mode = getattr(sys.modules.get("django.db.models.fetch_modes"), "FetchMode", ())
+    return issubclass(kind, (getattr(module, "Model", ()), getattr(module, "ModelState", ()), fetch_mode))
 
 
 def is_query_set(kind: type) -> bool:

@@ -22,6 +22,7 @@ from typing import Any
 from pydantic import BaseModel, PydanticUserError, Secret, SecretBytes, SecretStr, TypeAdapter, ValidationError
 from pydantic_core import PydanticCustomError, PydanticSerializationError, to_json, to_jsonable_python
 
+from littlehorse._text.stored_modules import present_module
 from littlehorse._values.classes import declared_fields, former_names
 from littlehorse.agents.renamed_fields import require_same_fields
 
@@ -139,7 +140,7 @@ def _name_of(kind: type[Any]) -> str:
 
 def _class_named(name: str) -> type[Any] | None:
     module, _, path = name.partition(":")
-    found: Any = sys.modules.get(module)
+    found: Any = sys.modules.get(present_module(module))
     for attribute in path.split("."):
         found = getattr(found, attribute, None)
     return found if isinstance(found, type) else None
