@@ -4,6 +4,7 @@ import sys
 import tomllib
 
 from tests.released import copies, names
+from tests.released.agent_state import make as agent_state
 from tests.released.authenticated import make as authenticated
 from tests.released.compiled import make as compiled
 from tests.released.configured import make as configured
@@ -39,6 +40,7 @@ def main() -> None:
         long_texts.ARCHIVES,
         inner_steps.ARCHIVES,
         waits.ARCHIVES,
+        agent_state.ARCHIVES,
     ):
         archives.save(commit)
     compiled.save()

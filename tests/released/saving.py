@@ -71,12 +71,11 @@ class Archives:
     def names(self) -> list[str]:
         """Returns the archives to test: those of the releases, and of any other commit that has changed the format.
 
-        Until the first release is pinned, this build stands in for it.
+        Until there is any, this build stands in for it.
         """
-        commits = copies.releases_since(self.first_release) or [_UNRELEASED]
-        names = [f"{end}-{commit}" for commit in commits for end in _ENDS]
+        names = [f"{end}-{commit}" for commit in copies.releases_since(self.first_release) for end in _ENDS]
         saved = {path.name.removesuffix(".tar.xz") for end in _ENDS for path in self.folder.glob(f"{end}-*.tar.xz")}
-        return names + sorted(saved.difference(names))
+        return names + sorted(saved.difference(names)) or [f"{end}-{_UNRELEASED}" for end in _ENDS]
 
     def provide(self, name: str, scratch: Path) -> Path:
         """Returns the path of an archive. An archive of this build is first written to the folder `scratch`."""

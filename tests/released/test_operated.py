@@ -40,9 +40,10 @@ async def _has_status(run: AsyncRun, status: str) -> bool:
 
 
 @pytest.mark.parametrize("source", variants(["server", "backup", "archive"], quick=["server"]))
-def test_operated_runs_continue(source: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("commit", ["e77f76b9", "de473a9c"])
+def test_operated_runs_continue(commit: str, source: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """04/L-7, L-10, TW-15a, 03/E-752, E-755."""
-    data_dir = copies.unpack(packed("e77f76b9"), tmp_path) / source
+    data_dir = copies.unpack(packed(commit), tmp_path) / source
     if source != "server":
         until = ("--until", (data_dir.parent / "moment").read_text()) if source == "archive" else ()
         lh("restore", data_dir, data_dir := tmp_path / "restored", *until)

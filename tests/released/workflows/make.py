@@ -33,7 +33,7 @@ from tests.support.driver import ServerProcess
 FAILING = ("retry", "failed-task", "failed-step")
 
 
-def relative_frame(_stack: StackSummary, frame: FrameSummary) -> str:
+def relative_frame(_stack: StackSummary, frame: FrameSummary, **_options: object) -> str:
     """Formats a frame without its folder. The server stores tracebacks, which must not name this machine's paths."""
     return f'  File "{Path(frame.filename).name}", line {frame.lineno}, in {frame.name}\n    {frame.line}\n'
 
