@@ -393,8 +393,7 @@ $(STAMPS)/release: $(RUST) Cargo.toml Cargo.lock pyproject.toml $(STAMPS)/model
 	@$(DEVELOP) --release
 	@touch $(STAMPS)/quick $@
 
-$(PROFILE): $(RUST) Cargo.lock requirements/pgo.txt $(STAMPS)/model $(STAMPS)/load
-	@$(PY) -m pip install --quiet --disable-pip-version-check -r requirements/pgo.txt
+$(PROFILE): $(RUST) Cargo.lock $(STAMPS)/model $(STAMPS)/load
 	@echo "== extension with counters, then a load on it"
 	@$(PY) -m tools.pgo $@
 

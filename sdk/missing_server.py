@@ -6,6 +6,6 @@ _HOW = "install a wheel with the server, or the same git URL or checkout without
 if sys.platform == "win32":
     _HOW = "it does not run on Windows, so use its container image, or install the whole package in WSL"
 elif sys.version_info >= (3, 15):
-    _HOW = f"with Python 3.11 to 3.14, {_HOW}"
+    _HOW = f"with Python 3.14, {_HOW}"
 
 raise ImportError(f"This needs the server, but only the SDK of littlehorse-engine is installed: {_HOW}.", name=__name__)

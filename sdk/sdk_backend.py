@@ -12,9 +12,8 @@ import base64
 import hashlib
 import re
 import runpy
-import sys
 import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -25,11 +24,6 @@ ROOT = HERE.parent
 PACKAGE = ROOT / "python" / "littlehorse"
 # What a checkout may contain besides the source.
 BUILT = ("*.pyc", "*.so", "*_pb2*.py*", "synchronous/*", ".*")
-# Generated code refuses a runtime that is older than its generator: package -> a file, and the version in it.
-RUNTIMES = {
-    "grpcio": ("littlehorse/model/service_pb2_grpc.py", rb"GRPC_GENERATED_VERSION = '([\d.]+)'"),
-    "protobuf": ("littlehorse/model/service_pb2.py", rb"Protobuf Python Version: ([\d.]+)"),
-}
 
 Table = dict[str, Any]
 Files = dict[str, bytes]
@@ -53,12 +47,9 @@ def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata
     version = project["version"]
     stem = f"{project['name'].replace('-', '_')}-{version}"
     files = _modules(sdk["omitted-folders"])
-    # Installers cache a wheel for all Pythons that its tag allows, but older ones may have older runtimes.
-    unconditional = [each for each in project["dependencies"] if ";" not in each]
-    is_ordinary = all(_is_stated(bound, unconditional) for bound in _runtime_bounds(files))
-    tag = "py3-none-any" if is_ordinary else f"py3{sys.version_info.minor}-none-any"
+    tag = "py3-none-any"
     information = {
-        "METADATA": _metadata(project, files).encode(),
+        "METADATA": _metadata(project).encode(),
         "WHEEL": f"Wheel-Version: 1.0\nGenerator: sdk_backend\nRoot-Is-Purelib: true\nTag: {tag}\n".encode(),
         "entry_points.txt": _entry_points(project).encode(),
     } | {f"licenses/{name}": (ROOT / name).read_bytes() for name in project["license-files"]}
@@ -105,7 +96,7 @@ def _without_server(project: Table, sdk: Table) -> Table:
     }
 
 
-def _metadata(project: Table, files: Files) -> str:
+def _metadata(project: Table) -> str:
     """Returns the core metadata, with the README as its description."""
     extras = project["optional-dependencies"]
     fields = {
@@ -121,7 +112,7 @@ def _metadata(project: Table, files: Files) -> str:
         "Project-URL": [f"{label}, {url}" for label, url in project["urls"].items()],
         "Requires-Python": [project["requires-python"]],
         "Requires-Dist": [
-            *_dependencies(project["dependencies"], files),
+            *project["dependencies"],
             *(_for_extra(requirement, name) for name, requirements in extras.items() for requirement in requirements),
         ],
         "Provides-Extra": list(extras),
@@ -129,25 +120,6 @@ def _metadata(project: Table, files: Files) -> str:
     }
     header = "".join(f"{name}: {value}\n" for name, values in fields.items() for value in values)
     return f"{header}\n{(ROOT / project['readme']).read_text('utf-8')}"
-
-
-def _dependencies(stated: list[str], files: Files) -> Iterator[str]:
-    """Yields the requirements. Installers reuse them for other versions of Python, so they hold for older ones too."""
-    yield from stated
-    for bound in _runtime_bounds(files):
-        if not _is_stated(bound, stated):
-            yield f"{bound}; python_version >= '3.{sys.version_info.minor}'"
-
-
-def _runtime_bounds(files: Files) -> Iterator[str]:
-    """Yields what the generated code demands, such as `grpcio>=1.75.1`."""
-    for name, (path, pattern) in RUNTIMES.items():
-        (lowest,) = re.findall(pattern, files[path])
-        yield f"{name}>={lowest.decode()}"
-
-
-def _is_stated(bound: str, requirements: list[str]) -> bool:
-    return any(re.split("[,;]", requirement)[0] == bound for requirement in requirements)
 
 
 def _for_extra(requirement: str, extra: str) -> str:

@@ -1,21 +1,21 @@
 #!/bin/sh
-# Checks for Python 3.11 to 3.14 (with venv), Rust (rust-version in Cargo.toml) and a C compiler: all that the build needs.
+# Checks for Python 3.14 (with venv), Rust (rust-version in Cargo.toml) and a C compiler: all that the build needs.
 # Usage: tools/prerequisites.sh [python]   prints the path of the Python, or a list of what is missing and exits with 1.
-# Python candidates, in this order: the argument, $PYTHON, python3, python3.14 ... python3.11.
+# Python candidates, in this order: the argument, $PYTHON, python3, python3.14.
 # Unless a Python is named, an optimised build of the same minor version is preferred, wherever it is on the PATH.
 missing=""
 say() { missing="$missing
   - $1"; }
 
-fits='import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))'
+fits='import sys; sys.exit(sys.version_info[:2] != (3, 14))'
 python=""
-for candidate in "$1" "$PYTHON" python3 python3.14 python3.13 python3.12 python3.11; do
+for candidate in "$1" "$PYTHON" python3 python3.14; do
   [ -n "$candidate" ] || continue
   if "$candidate" -c "$fits" >/dev/null 2>&1; then python=$candidate; break; fi
 done
 if [ -z "$python" ]; then
   found=$(python3 --version 2>/dev/null || echo "none")
-  say "Python 3.11 to 3.14 (found: $found). Install it, or name one: make PYTHON=/path/to/python3.11"
+  say "Python 3.14 (found: $found). Install it, or name one: make PYTHON=/path/to/python3.14"
 elif ! "$python" -c 'import ensurepip, venv' >/dev/null 2>&1; then
   say "the venv module of $python (on Debian and Ubuntu: apt-get install python3-venv)"
 fi
@@ -34,7 +34,7 @@ if [ -n "$python" ] && [ -z "$1$PYTHON" ] && ! "$python" -c "$optimised" >/dev/n
 fi
 
 rust=$(awk -F '"' '/^rust-version/ { print $2 }' "$(dirname "$0")/../Cargo.toml")
-# Converts a version like "1.95.0" to a number like "1095", for comparisons.
+# Converts a version like "1.100.0" to a number like "1100", for comparisons.
 number() { awk '{ split($1, part, "."); print part[1] * 1000 + part[2] }'; }
 for tool in rustc cargo; do
   found=$("$tool" --version 2>/dev/null | head -n 1)

@@ -11,7 +11,7 @@ permissions:
 
 env:
   # Warnings are errors, and the runners get each new Rust with its new lints.
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 
 concurrency:
   group: ci-${{ github.ref }}
@@ -46,7 +46,7 @@ jobs:
       fail-fast: false
       matrix:
         runner: [macos-15, windows-2025]
-        python: ["3.11", "3.15"]
+        python: ["3.14", "3.15"]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 10
     defaults:
@@ -72,7 +72,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.14"
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: Swatinem/rust-cache@v2
         with:

@@ -15,7 +15,7 @@ permissions:
 
 env:
   # The same as in ci.yml.
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
   # Each night draws other rows, because some faults need three things at once.
   LH_CONFORMANCE_SEED: ${{ github.run_number }}
 

@@ -11,8 +11,7 @@ permissions:
   contents: read
 
 env:
-  # Its LLVM must have the major version of the tools in requirements/pgo.txt.
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 
 jobs:
   nightly:
@@ -25,10 +24,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      # Built with Python 3.15, the SDK would require the newest grpcio and protobuf.
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.14"
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: pipx run build --sdist --outdir dist .
       - run: python -m pip wheel --no-deps --wheel-dir dist --config-settings for-index=true ./sdk
@@ -59,15 +57,15 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+          python-version: "3.14"
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
       - name: Build in the manylinux image that cibuildwheel pins, with the Rust of the runner
         if: runner.os == 'Linux'
         run: |
           python -m pip install --no-deps --target "$RUNNER_TEMP/pins" cibuildwheel==4.4.0
           image=$(grep --only-matching "[^ ]*/manylinux_2_28_$(uname -m)[:@][^ ]*" "$RUNNER_TEMP/pins/cibuildwheel/resources/pinned_docker_images.cfg" | head -n 1)
           docker run --rm --volume "$PWD:/source" --workdir /source --volume "$(rustc --print sysroot):/rust:ro" "$image" \
-            sh -c 'export PATH="/rust/bin:$PATH" && make wheel PYTHON=python3.11 && auditwheel show dist/*.whl'
+            sh -c 'export PATH="/rust/bin:$PATH" && make wheel PYTHON=python3.14 && auditwheel show dist/*.whl'
       # The tools for a profile do not exist for all Macs.
       - name: Build for macOS
         if: runner.os == 'macOS'

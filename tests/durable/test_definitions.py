@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import sys
 from dataclasses import dataclass
 from datetime import timedelta
 from decimal import Decimal
@@ -194,7 +193,6 @@ def test_a_wrong_start_says_what_to_do(lh_server: Server) -> None:
             client.start(buy, {"name": "tea"})
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="earlier versions evaluate annotations at once")
 def test_an_annotation_may_name_a_later_class_without_quotes() -> None:
     namespace: dict[str, Any] = {"task": task}
     exec("@task\ndef charge(order: Order) -> int: ...\nclass Order: ...", namespace)

@@ -62,7 +62,6 @@ def wheel(sdist: Path, repository: Path, outside: dict[str, str], tmp_path_facto
     """The wheel that pip builds from the sdist."""
     folder = tmp_path_factory.mktemp("wheel")
     with tarfile.open(sdist) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python has filters since 3.11.4
         archive.extractall(folder)
     (source,) = folder.iterdir()
     copy_times(repository, source)

@@ -1,7 +1,7 @@
 """Builds and runs the image of a Containerfile without a container engine: with debootstrap, chroot and namespaces.
 
-Two things differ from `docker build`. Every stage begins with a minimal Debian of its release, and the sources are
-replaced by a wheel, so nothing is compiled. It needs the rights of root.
+Two things differ from `docker build`. Every stage begins with a minimal Debian of its release and a copy of
+this Python, and the sources are replaced by a wheel, so nothing is compiled. It needs the rights of root.
 """
 
 from __future__ import annotations
@@ -99,6 +99,8 @@ def build(containerfile: Path, wheel: Path, folder: Path) -> Image:
                 )
             case "RUN", _:
                 image.run(text)
+            case "COPY", [compiler, _, _] if compiler.startswith("--from=rust:"):
+                pass
             case "COPY", [stage, source, destination] if stage.startswith("--from="):
                 origin = stages[stage.removeprefix("--from=")].root
                 _host("cp", "--archive", f"{origin}{source}", f"{image.root}{destination}")
@@ -118,10 +120,12 @@ def build(containerfile: Path, wheel: Path, folder: Path) -> Image:
 
 def _copy_debian(base: str, folder: Path, name: str) -> Path:
     """Returns a new minimal Debian of the release that the name of a base image has."""
-    (release,) = set(re.split("[:-]", base)[1:]) - {"1", "slim"}
+    (release,) = set(re.split("[:-]", base)[1:]) - {"3.14", "slim"}
     debian = folder / release
     if not debian.exists():
         _host("unshare", "--mount", "debootstrap", "--variant=minbase", release, str(debian))
+        assert sys.base_prefix != "/usr", "this needs a Python in a folder of its own, such as conda-forge's"
+        _host("cp", "--archive", f"{sys.base_prefix}/.", str(debian / "usr/local"))
         shutil.copy("/etc/hosts", debian / "etc")
         (debian / "etc/dpkg/dpkg.cfg.d/quick").write_text("force-unsafe-io\n", "utf-8")
     _host("cp", "--archive", str(debian), str(folder / name))

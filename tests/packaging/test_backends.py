@@ -1,6 +1,7 @@
 """The build backends give installers metadata that they may cache, and say what to do without Rust."""
 
 import importlib
+import re
 import subprocess
 import sys
 from email import message_from_bytes
@@ -19,29 +20,17 @@ def requirements_of(wheel: Path) -> set[str]:
         return set(message_from_bytes(archive.read(name)).get_all("Requires-Dist", []))
 
 
-@pytest.mark.parametrize(
-    ("grpcio", "protobuf", "added"),
-    [("1.86.0", "7.35.1", []), ("1.99.0", "7.99.0", ["grpcio>=1.99.0", "protobuf>=7.99.0"])],
-)
-def test_a_newer_generator_does_not_affect_older_pythons(
-    repository: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, grpcio: str, protobuf: str, added: list[str]
+def test_the_sdk_requires_what_its_generated_code_demands(
+    repository: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An installer that has cached the build of one Python takes its requirements, and maybe its wheel, for others."""
+    """Generated code refuses a runtime that is older than its generator."""
     monkeypatch.syspath_prepend(repository / "sdk")
-    backend = importlib.import_module("sdk_backend")
-    ordinary = tmp_path / backend.build_wheel(str(tmp_path))
-    assert ordinary.name.endswith("-py3-none-any.whl")
-
-    generated = {
-        "littlehorse/model/service_pb2_grpc.py": f"GRPC_GENERATED_VERSION = '{grpcio}'".encode(),
-        "littlehorse/model/service_pb2.py": f"# Protobuf Python Version: {protobuf}".encode(),
-    }
-    monkeypatch.setattr(backend, "_modules", lambda omitted: generated)
-    newer = tmp_path / backend.build_wheel(str(tmp_path))
-    minor = sys.version_info.minor
-    assert newer.name.endswith(f"-py3{minor}-none-any.whl")
-    only_here = {f"{bound}; python_version >= '3.{minor}'" for bound in added}
-    assert requirements_of(newer) == requirements_of(ordinary) | only_here
+    wheel = tmp_path / importlib.import_module("sdk_backend").build_wheel(str(tmp_path))
+    with ZipFile(wheel) as archive:
+        service, messages = (archive.read(f"littlehorse/model/service_pb2{it}.py").decode() for it in ("_grpc", ""))
+    (grpcio,) = re.findall(r"GRPC_GENERATED_VERSION = '(.+)'", service)
+    (protobuf,) = re.findall(r"Protobuf Python Version: (.+)", messages)
+    assert {f"grpcio>={grpcio}", f"protobuf>={protobuf}"} <= {it.split(",")[0] for it in requirements_of(wheel)}
 
 
 @pytest.mark.parametrize("hook", ["prepare_metadata_for_build_wheel", "build_wheel"])

@@ -133,7 +133,7 @@ def test_a_release_has_one_version_and_one_set_of_requirements(wheel: Path, inde
         sdk.requires_python,
         set(sdk.provides_extra or ()),
     )
-    for python, system, extra in product(("3.11", "3.15"), ("linux", "darwin", "win32"), ("", "s3", "dev")):
+    for python, system, extra in product(("3.14", "3.15"), ("linux", "darwin", "win32"), ("", "s3", "dev")):
         environment = {
             "python_version": python,
             "python_full_version": f"{python}.0",
@@ -141,7 +141,7 @@ def test_a_release_has_one_version_and_one_set_of_requirements(wheel: Path, inde
             "extra": extra,
         }
         assert _needed(whole, environment) == _needed(sdk, environment)
-        assert ("rocksdict" in _needed(sdk, environment)) == (python == "3.11" and system != "win32")
+        assert ("rocksdict" in _needed(sdk, environment)) == (python == "3.14" and system != "win32")
 
 
 def _needed(metadata: Metadata, environment: dict[str, str]) -> dict[str, str]:

@@ -45,6 +45,5 @@ def pack(data_dir: Path, to: Path) -> None:
 def unpack(packed: Path, into: Path) -> Path:
     """Unpacks an archive; returns the data directory."""
     with tarfile.open(packed) as files:
-        files.extraction_filter = getattr(tarfile, "data_filter", None)  # Python has filters since 3.11.4
         files.extractall(into)
     return into / "data"

@@ -11,7 +11,7 @@ from tests.tidy.source import relative, text, tracked
 FALLBACK = ("python/littlehorse/_runs/fallback/", "rust/lh_machine/src/node/error_text.rs")
 """The machine needs a line of the traceback of other SDKs for the contract's message of a failure."""
 ALLOWED = {
-    "connection/trouble.py": "gRPC's library reports the reason of a failed connection only as text",
+    "_connection/trouble.py": "gRPC's library reports the reason of a failed connection only as text",
     "NOT_SENT": "the same, for a call that was never sent",
     "shard/store_errors.py": "so does RocksDB, whose errors this module converts to classes",
     "shard/table_check.py": "the same, for the log of its repair",
@@ -28,12 +28,12 @@ ALLOWED = {
     "node_name.split_once('-')": "`title_of`, the machine's only reader of the names that SDKs generate",
     "node_name.starts_with('@')": "03/E-1101 defines these names",
     "worker/hand_back.py": "a worker recognises its own reports by a constant: an attempt has no other field for that",
-    "definitions/spec_schemas.py": "09/PY-60b defines the name `task-NAME`, and a variable confirms it",
+    "_definitions/spec_schemas.py": "09/PY-60b defines the name `task-NAME`, and a variable confirms it",
     "reason.removeprefix(f": "only keeps our own `not a valid Order` from being said twice",
     'removeprefix(f"not a valid': "the same",
     "first = reason.partition": "only decides whether a sentence can begin with a capital",
     "_OF_SENDERS": "the stored code of earlier releases passes nothing but this label",
-    "cli/parser.py": "argparse reports only text",
+    "_cli/parser.py": "argparse reports only text",
     "pydantic_ai/task_per_call/agent_steps.py": "so does Pydantic AI",
 }
 """Parts of the lines that may match a text, with their file, and the reasons. None reads what a user has written."""

@@ -1,4 +1,4 @@
-"""Only `integrations/` names a library in its code. Comments may give one as an example."""
+"""Only `_integrations/` names a library in its code. Comments may give one as an example."""
 
 import ast
 import re
@@ -14,15 +14,25 @@ NAMES = {*LIBRARIES, "sqlmodel", "sa"} - {"pydantic", "pydantic_core"}
 # These count only in an import, or in a text that begins with their package.
 ORDINARY_WORDS = {"backoff", "requests"}
 # The parts that pass values and execute users' functions. Others use libraries themselves, or are packages for them.
-CORE = ("client/", "definitions/", "durable/", "runs/", "text/", "values/", "worker/", "workflow/", "outbox/writer.py")
+CORE = (
+    "client/",
+    "_definitions/",
+    "durable/",
+    "_runs/",
+    "_text/",
+    "_values/",
+    "worker/",
+    "workflow/",
+    "outbox/writer.py",
+)
 FROZEN = (
+    "_values/libraries.py",  # the table of libraries
     # Stored versions have this code, or import its names.
     "durable/library/",
     "durable/format/host.py",
     "durable/policies.py",
     # These choose that code, and their answers are in digests.
     "durable/analysis/origins.py",
-    "durable/compiler/releases.py",
     "durable/compiler/freezing/decorator_uses.py",
     "durable/compiler/freezing/decorators.py",
 )
@@ -44,7 +54,7 @@ def libraries_in(source: str) -> Iterator[str]:
 def test_the_core_names_no_library() -> None:
     paths = {relative(path).removeprefix(FOLDER): path for path in tracked(".py")}
     checked = [name for name in paths if name.startswith(CORE) and not name.startswith(FROZEN)]
-    assert "values/notes/records.py" in checked
+    assert "_values/notes/records.py" in checked
     assert {name: found for name in checked if (found := set(libraries_in(text(paths[name]))))} == {}
 
 
@@ -57,5 +67,5 @@ def test_only_one_module_of_values_reads_the_fields_of_a_class() -> None:
     tables = re.compile(
         r"model_fields\b|_pydantic_fields__|_attrs_attrs__|_field_defaults|_required_keys__|dataclasses\.fields\("
     )
-    paths = [path for path in tracked(".py") if relative(path).startswith((f"{FOLDER}values/", f"{FOLDER}worker/"))]
-    assert [relative(path) for path in paths if tables.search(text(path))] == [f"{FOLDER}values/classes.py"]
+    paths = [path for path in tracked(".py") if relative(path).startswith((f"{FOLDER}_values/", f"{FOLDER}worker/"))]
+    assert [relative(path) for path in paths if tables.search(text(path))] == [f"{FOLDER}_values/classes.py"]

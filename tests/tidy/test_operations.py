@@ -7,7 +7,7 @@ import pytest
 from littlehorse._web.dashboard.writes import FORWARDED_RPCS
 from tests.tidy.source import relative, text, tracked
 
-INTERFACES = tuple(f"python/littlehorse/{name}/" for name in ("cli", "client", "django", "mcp_server", "web"))
+INTERFACES = tuple(f"python/littlehorse/{name}/" for name in ("_cli", "client", "django", "_mcp", "_web"))
 WRITING_RPCS = frozenset([
     "ApplyWorkflowMigrationPlan", "AssignUserTaskRun", "CancelUserTaskRun", "CancelWfRun", "ChangeInboxTask",
     "ChangeRepair", "ChangeSchedule", "CompleteUserTaskRun", "CreateRepair", "DeleteCorrelatedEvent",

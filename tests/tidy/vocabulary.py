@@ -63,7 +63,7 @@ _OTHER_NAME = re.compile(rf"(?<!\w)(?:{'|'.join(f'(?P<{name}>{it})' for name, it
 USER_TEXTS = (
     "README.md", "docs/", "examples/",
     *(f"rust/lh_machine/src/operations/{it}" for it in ("cancel/mod.rs", "correct/mod.rs", "gate/", "rerun/mod.rs")),
-    *(f"python/littlehorse/{it}/" for it in ("cli", "client", "mcp_server", "runs", "server/rpc", "web")),
+    *(f"python/littlehorse/{it}/" for it in ("_cli", "client", "_mcp", "_runs", "_server/rpc", "_web")),
 )  # fmt: skip
 NOT_USER_TEXTS = ("docs/contributing/glossary.md", "docs/decisions/", "docs/spec/")
 

@@ -37,7 +37,7 @@ def test_everything_that_is_missing_is_named(repository: Path, tools: Path) -> N
     """Python, Rust and a C compiler, each with instructions."""
     done = check(repository, tools)
     assert done.returncode == 1
-    for needed in ("Python 3.11", "rustc 1.", "cargo 1.", "a C compiler"):
+    for needed in ("Python 3.14", "rustc 1.", "cargo 1.", "a C compiler"):
         assert needed in done.stderr
 
 
@@ -56,7 +56,7 @@ def test_a_toolchain_that_is_too_old(repository: Path, tools: Path) -> None:
 
 def test_a_machine_that_has_everything(repository: Path, tools: Path) -> None:
     """The check prints only the Python to build with."""
-    pretend(tools, "rustc", "rustc 1.99.0 (17067e9ac 2027-01-01)")
+    pretend(tools, "rustc", "rustc 1.100.0 (17067e9ac 2027-01-01)")
     pretend(tools, "cargo", "cargo 2.0.0 (17067e9ac 2030-05-09)")
     pretend(tools, "cc", "")
     done = check(repository, tools, PYTHON=sys.executable)
@@ -65,10 +65,10 @@ def test_a_machine_that_has_everything(repository: Path, tools: Path) -> None:
 
 def test_an_optimised_python_is_preferred_unless_another_is_named(repository: Path, tools: Path) -> None:
     """It must have the same minor version as the first Python on the PATH."""
-    pretend(tools, "rustc", "rustc 1.99.0 (17067e9ac 2027-01-01)")
+    pretend(tools, "rustc", "rustc 1.100.0 (17067e9ac 2027-01-01)")
     pretend(tools, "cargo", "cargo 2.0.0 (17067e9ac 2030-05-09)")
     pretend(tools, "cc", "")
-    pretend(tools, "python3", "python3.12")
+    pretend(tools, "python3", "python3.14")
     with (tools / "python3").open("a") as script:
         script.write('case "$2" in *enable-optimizations*) exit 1; esac\n')
     later = tools / "later folder"
@@ -76,6 +76,6 @@ def test_an_optimised_python_is_preferred_unless_another_is_named(repository: Pa
     path = f"{tools}:{later}"
     pretend(later, "python3.13", "")
     assert check(repository, tools, PATH=path).stdout == "python3\n"
-    pretend(later, "python3.12", "")
-    assert check(repository, tools, PATH=path).stdout == f"{later}/python3.12\n"
+    pretend(later, "python3.14", "")
+    assert check(repository, tools, PATH=path).stdout == f"{later}/python3.14\n"
     assert check(repository, tools, PATH=path, PYTHON="python3").stdout == "python3\n"

@@ -39,7 +39,7 @@ PYTHON_TESTS = (
     "tests/client/starts/test_jobs.py",
     "tests/durable",
     "tests/workflow/mistakes/test_building.py",
-    "tests/released/test_modules.py",
+    "tests/released/test_stored_names.py",
     "tests/values",
     "tests/worker/calling/test_processes.py",
     "tests/worker/operating/test_work_command.py",
@@ -73,7 +73,7 @@ SERVER_TESTS = (
 )
 # `make test` runs them with the lock file, which has the lowest versions of the extras.
 EXTRAS_TESTS = ("tests/mcp", "tests/pydantic_ai")
-# The lock file has neither the oldest SQLAlchemy nor Django 6, which needs a newer Python.
+# The lock file has neither the oldest SQLAlchemy nor the oldest Django.
 APPLICATION_TESTS = ("tests/applications", "tests/examples/test_django_billing.py")
 # What the modules in `integrations/` do.
 INTEGRATION_TESTS = (

@@ -12,7 +12,7 @@ runs:
   steps:
     - uses: actions/setup-python@v6
       with:
-        python-version: "3.11"
+        python-version: "3.14"
         cache: pip
         cache-dependency-path: requirements/*.txt
     - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
