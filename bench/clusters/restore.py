@@ -18,10 +18,10 @@ def restore_members(source: Server, size: int, folder: Path, lh: Path | None) ->
     backup, plan = folder / "backup", folder / "plan"
 
     def restore(*arguments: object) -> None:
-        command = [lh or Path(sys.executable).with_name("lh"), "restore", backup, *map(str, arguments)]
+        command = [lh or Path(sys.executable).with_name("lh"), "backups", "restore", backup, *map(str, arguments)]
         result = subprocess.run(command, capture_output=True, text=True, check=False)
         if result.returncode:
-            raise BenchError(f"lh restore failed: {result.stderr.strip()}")
+            raise BenchError(f"lh backups restore failed: {result.stderr.strip()}")
 
     with grpc.insecure_channel(source.address) as channel:
         AdminClient(channel).call("Backup", BackupRequest(directory=str(backup.absolute())), TIMEOUT_S)

@@ -84,7 +84,7 @@ def test_a_file_is_deployed_with_its_tasks(accepting: CannedServer, lh: Lh, prog
     assert [request.name for request in accepting.requests("PutWfSpec")] == ["order", "refund"]
     assert calls.index("PutTaskDef") < calls.index("PutWfSpec")
     rows = [line.split() for line in result.out.splitlines()[1:4]]
-    assert rows == [["task-def", "charge-card"], ["wf-spec", "order", "0.3"], ["wf-spec", "refund", "0.3"]]
+    assert rows == [["task", "charge-card"], ["workflow", "order", "0.3"], ["workflow", "refund", "0.3"]]
     assert "lh runs start order" in result.out
 
 

@@ -73,12 +73,12 @@ def test_an_event_from_before_the_start_has_a_negative_time(described: CannedSer
     )
     waits = ExternalEventNodeRun(external_event_def_id=paid, external_event_id=taken, event_time=before)
     described.replies["ListNodeRuns"].results.append(node(0, 1, "1-paid", external_event=waits))
-    result = lh("describe wf-run r1")
+    result = lh("runs describe r1")
     assert result.exit_code == 0, result.err
     assert result.out.split("\n\n", 1)[1].splitlines() == [
-        "thread 0 entrypoint  RUNNING  +0 ms",
-        "├─ [0] 0-entrypoint  RUNNING  +0 ms",
-        "└─ [1] 1-paid  RUNNING  +0 ms",
+        "thread 0 entrypoint  running  +0 ms",
+        "├─ [0] 0-entrypoint  running  +0 ms",
+        "└─ [1] 1-paid  running  +0 ms",
         "   └─ event paid taken  -1 min 9 s  -",
         "",
         "events that no step has taken yet",
@@ -109,10 +109,10 @@ def test_the_newest_archived_threads_are_shown(described: CannedServer, lh: Lh) 
         return numbers, result.out.rstrip().split("\n\n")[-1]
 
     left_out = "older archived threads are not shown; --archived 103 shows all of them"
-    assert describe("describe wf-run r1") == (list(range(4, 104)), f"3 {left_out}")
-    assert describe("describe wf-run r1 --archived 2") == ([102, 103], f"101 {left_out}")
-    assert describe("describe wf-run r1 --archived 0")[0] == []
-    numbers, end = describe("describe wf-run r1 --archived 103")
+    assert describe("runs describe r1") == (list(range(4, 104)), f"3 {left_out}")
+    assert describe("runs describe r1 --archived 2") == ([102, 103], f"101 {left_out}")
+    assert describe("runs describe r1 --archived 0")[0] == []
+    numbers, end = describe("runs describe r1 --archived 103")
     assert (numbers, "left out" in end) == (list(range(1, 104)), False)
-    assert describe("describe wf-run r1 --output json")[0] == []
-    assert "not a number of threads" in lh("describe wf-run r1 --archived all").err
+    assert describe("runs describe r1 --output json")[0] == []
+    assert "not a number of threads" in lh("runs describe r1 --archived all").err

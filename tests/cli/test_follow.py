@@ -51,7 +51,7 @@ def test_text_continues_on_its_line() -> None:
         step("RUNNING"), report("once "), report("upon\x1b[2J"), report("other", task="read", position=2),
         report({"page": 1}), step("ERROR", error="no\nink"),
     )  # fmt: skip
-    expected = 'RUNNING write\nwrite once upon\\x1b[2J\nread other\nwrite {"page": 1}\nERROR write  no ink\n'
+    expected = 'running write\nwrite once upon\\x1b[2J\nread other\nwrite {"page": 1}\nfailed write  no ink\n'
     assert shown(io.StringIO(), *news).getvalue() == expected
 
 
@@ -70,5 +70,5 @@ def test_progress_bars(monkeypatch: Any) -> None:
     terminal = Terminal()
     shown(terminal, *news)
     assert "write ██████████────────── 50%   write ██" in terminal.getvalue()
-    assert terminal.lines() == ["RUNNING write", ""]
+    assert terminal.lines() == ["running write", ""]
     assert shown(io.StringIO(), *news).getvalue().count("%") == 7

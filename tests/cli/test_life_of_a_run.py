@@ -96,7 +96,7 @@ def test_an_event_resumes_a_waiting_run(client: Client, real_lh: Lh) -> None:
     event = client.name("answer")
     check_refused(real_lh(f"post event {run.id.id} {event} soon"), "'soon' is not a value of type INT for event")
     check_refused(real_lh(f"post event {run.id.id} {event} 1 --type STR"), "declares INT, not STR")
-    check_refused(real_lh(f"post event {run.id.id} nothing 1"), "NOT_FOUND")
+    check_refused(real_lh(f"post event {run.id.id} nothing 1"), "There is no ")
     # A run with this id may be started later (05/E-19).
     assert "There is no run later. The event waits" in done(real_lh(f"post event later {event} 7"))
     check_refused(real_lh(f"post event {run.id.id} {event} 1 --node 1"), "--node needs --thread", exit_code=2)
@@ -107,12 +107,12 @@ def test_an_event_resumes_a_waiting_run(client: Client, real_lh: Lh) -> None:
     assert "42" in taken
     assert taken.endswith(f"\n\nNext: lh runs describe {run.id.id}\n")
     client.wait(run)
-    assert "has ended (COMPLETED), so no step will take the event." in done(
+    assert "has ended (completed), so no step will take the event." in done(
         real_lh(f"post event {run.id.id} {event} 43")
     )
     assert client.variable(run, "answer").int == 42
     check_refused(real_lh(f"post event {run.id.id} {event} 43 --guid once"), "ALREADY_EXISTS")
-    posted = json.loads(done(real_lh(f"describe wf-run {run.id.id} -o json")))["externalEvents"]["results"]
+    posted = json.loads(done(real_lh(f"runs describe {run.id.id} -o json")))["externalEvents"]["results"]
     assert [event["content"] for event in posted if event["id"]["guid"] == "once"] == [{"int": "42"}]
 
 
@@ -142,7 +142,7 @@ def test_run_awaits_an_event_that_the_run_throws(client: Client, real_lh: Lh) ->
     assert thrown["content"] == {"str": "eve"}
     check_refused(
         real_lh(f"run {wf_spec} --id throws-3 --var name=nobody --await {event}"),
-        "has ended (COMPLETED) without the event ",
+        "has ended (completed) without the event ",
     )
     check_refused(real_lh(f"run {wf_spec} --var name=bob --await nothing"), "nothing")
 
@@ -162,8 +162,8 @@ def test_run_follows_to_the_end(client: Client, real_lh: Lh, monkeypatch: pytest
 
     result = real_lh(f"run {client.deploy('tale', entrypoint)} --follow")
     assert result.exit_code == 0
-    assert f"{name} once upon a time\nCOMPLETED {name}\n" in result.err
-    assert "COMPLETED" in result.out
+    assert f"{name} once upon a time\ncompleted {name}\n" in result.err
+    assert "completed" in result.out
 
 
 def test_a_run_is_stopped_resumed_and_deleted(client: Client, real_lh: Lh) -> None:
@@ -171,20 +171,20 @@ def test_a_run_is_stopped_resumed_and_deleted(client: Client, real_lh: Lh) -> No
     run = client.start(waits_for(client, TypeDefinition(primitive_type=VariableType.INT)))
     name = run.id.id
     assert f"Next: lh runs resume {name}" in done(real_lh(f"stop {name}"))
-    assert "HALTED" in done(real_lh(f"get wf-run {name}"))
-    assert "─ halted: stopped from outside" in done(real_lh(f"describe wf-run {name}"))
+    assert "stopped" in done(real_lh(f"get wf-run {name}"))
+    assert "─ stopped: stopped from outside" in done(real_lh(f"runs describe {name}"))
     done(real_lh(f"post event {name} {client.name('answer')} 1"))
     assert client.stub.GetWfRun(run.id).status == LHStatus.HALTED
     assert "Nobody" not in done(real_lh(f"resume {name}"))
     client.wait(run)
     assert "It had already ended. Next: " in done(real_lh(f"resume {name}"))
     stopped = done(real_lh(f"stop {name}"))
-    assert "COMPLETED" in stopped
+    assert "completed" in stopped
     assert stopped.endswith(f"\n\nIt had already ended. Next: lh runs describe {name}\n")
     assert done(real_lh(f"delete wf-run {name}")) == f"Deleted {name}\n"
-    check_refused(real_lh(f"get wf-run {name}"), "NOT_FOUND")
-    for command in ("stop", "resume", "cancel", "rescue"):
-        check_refused(real_lh(f"{command} {name}"), "NOT_FOUND")
+    check_refused(real_lh(f"get wf-run {name}"), "There is no ")
+    for command in ("stop", "resume", "runs cancel", "rescue"):
+        check_refused(real_lh(f"{command} {name}"), "There is no ")
 
 
 def test_a_run_is_corrected_and_cancelled(client: Client, real_lh: Lh) -> None:
@@ -196,16 +196,16 @@ def test_a_run_is_corrected_and_cancelled(client: Client, real_lh: Lh) -> None:
     name = run.id.id
     assert f"task {task} is withdrawn until the run is resumed" in done(real_lh(f"stop {name}"))
     assert f"Attempt 0 of {task} gets the new item\nNext: lh runs resume" in done(
-        real_lh(f"set variable {name} item tea")
+        real_lh(f"variables set {name} item tea")
     )
-    assert "TASK_PENDING  (withdrawn)" in done(real_lh(f"describe wf-run {name}"))
+    assert "retry soon  (withdrawn)" in done(real_lh(f"runs describe {name}"))
     done(real_lh(f"resume {name}"))
     assert client.take(task).variables[0].value.str == "tea"
     late = f"Attempt 0 of {task} was already with a worker, and kept the old item"
-    assert late in done(real_lh(f"set variable {name} item rice"))
-    assert f": mistake; a worker still has {task}" in done(real_lh(f"cancel {name} --reason mistake"))
-    described = done(real_lh(f"describe wf-run {name}"))
-    assert "Reason   it was cancelled at " in described
+    assert late in done(real_lh(f"variables set {name} item rice"))
+    assert f": mistake; a worker still has {task}" in done(real_lh(f"runs cancel {name} --reason mistake"))
+    described = done(real_lh(f"runs describe {name}"))
+    assert "Reason    it was cancelled at " in described
     assert late in described
     check_refused(real_lh(f"rescue {name}"), "FAILED_PRECONDITION")
 
@@ -227,12 +227,12 @@ def test_a_stopped_run_halts_when_its_task_has_ended(client: Client, real_lh: Lh
     assert "It was not stopped. Next: " in done(real_lh(f"resume {run.id.id}"))
     taken = client.take(task)
     stopped = done(real_lh(f"stop {run.id.id}"))
-    assert f"Now      thread 0 stops when its task {task} has ended" in stopped
+    assert f"Now       thread 0 stops when its task {task} has ended" in stopped
     report = ReportTaskRun(task_run_id=taken.task_run_id, status=TaskStatus.TASK_SUCCESS)
     report.output.int = 5
     client.stub.ReportTask(report)
     client.wait(run, LHStatus.HALTED)
-    assert "Now      thread 0 is stopped until it is resumed" in done(real_lh(f"stop {run.id.id}"))
+    assert "Now       thread 0 is stopped until it is resumed" in done(real_lh(f"stop {run.id.id}"))
 
 
 def test_a_waiting_command_prints_what_the_run_waits_for(client: Client, real_lh: Lh) -> None:
@@ -249,10 +249,10 @@ def test_a_waiting_command_prints_what_the_run_waits_for(client: Client, real_lh
         working = later.submit(work_later)
         result = real_lh(f"run {wf_spec} --id waits-1 --wait")
         working.result()
-    assert (result.exit_code, "COMPLETED" in result.out) == (0, True)
+    assert (result.exit_code, "completed" in result.out) == (0, True)
     assert stderr.getvalue().splitlines()[:2] == [
-        "WfRun waits-1 has started",
-        f"RUNNING: no worker polls {task}",
+        "Run waits-1 has started",
+        f"running: no worker polls {task}",
     ]
     assert real_lh(f"run {wf_spec} --wait -o json").err == ""
 
@@ -262,9 +262,9 @@ def test_a_missing_run_is_reported_without_an_error(client: Client, real_lh: Lh)
     wf_spec = waits_for(client)
     running, other = client.start(wf_spec).id.id, client.start(wf_spec).id.id
     result = real_lh(f"delete wf-run {running} nope {other}")
-    assert done(result) == f"Deleted {running}\nThere was no WfRun nope\nDeleted {other}\n"
+    assert done(result) == f"Deleted {running}\nThere was no run nope\nDeleted {other}\n"
     assert json.loads(done(real_lh(f"delete wf-run {running} -o json"))) == {"results": []}
-    check_refused(real_lh(f"get wf-run {running}"), "NOT_FOUND")
+    check_refused(real_lh(f"get wf-run {running}"), "There is no ")
 
 
 def test_a_failed_run_is_rescued(client: Client, real_lh: Lh) -> None:
@@ -281,11 +281,11 @@ def test_a_failed_run_is_rescued(client: Client, real_lh: Lh) -> None:
         "pays", lambda thread: thread.execute(charge_name, thread.declare_int("amount"), retries=1) and None
     )
     run = client.run(wf_spec, LHStatus.ERROR, amount=5)
-    text = done(real_lh(f"describe wf-run {run.id.id}"))
-    assert "Reason   it failed at charge: ConnectionError: the bank does not answer" in text.replace(
+    text = done(real_lh(f"runs describe {run.id.id}"))
+    assert "Reason    it failed at charge: ConnectionError: the bank does not answer" in text.replace(
         client.name(""), ""
     )
-    assert "attempts 0 to 1  TASK_FAILED" in text
+    assert "attempts 0 to 1  failed" in text
     assert text.count("Traceback") == 1
     assert "littlehorse/worker" not in text
     assert "attempt 1" not in text
@@ -297,7 +297,7 @@ def test_a_failed_run_is_rescued(client: Client, real_lh: Lh) -> None:
     is_broken[0] = False
     done(real_lh(f"rescue {run.id.id}"))
     client.wait(run)
-    assert "out charged 5" in done(real_lh(f"describe wf-run {run.id.id}"))
+    assert "out charged 5" in done(real_lh(f"runs describe {run.id.id}"))
     check_refused(real_lh(f"rescue {run.id.id}"), "FAILED_PRECONDITION")
 
     is_broken[0] = True
@@ -315,8 +315,8 @@ def test_the_reason_is_the_failure_that_ended_the_run(client: Client, real_lh: L
         thread.handle_any_failure(charged, lambda handler: handler.fail("not-paid", "no money for the order"))
 
     run = client.run(client.deploy("unpaid", entrypoint), LHStatus.EXCEPTION)
-    text = done(real_lh(f"describe wf-run {run.id.id}"))
-    assert "Reason   it failed at not-paid: no money for the order\n" in text
+    text = done(real_lh(f"runs describe {run.id.id}"))
+    assert "Reason    it failed at not-paid: no money for the order\n" in text
     assert f"test_life_of_a_run.py:{entrypoint.__code__.co_firstlineno + 3}\n" in text
 
 
@@ -348,15 +348,15 @@ def test_a_variable_is_corrected(client: Client, real_lh: Lh) -> None:
         thread.execute(task_def, thread.declare_int("amount"))
 
     run = client.run(client.deploy("pays", entrypoint), LHStatus.ERROR, amount=-5)
-    check_refused(real_lh(f"set variable {run.id.id} amount five"), "'five' is not a value of type INT")
-    check_refused(real_lh(f"set variable {run.id.id} total 5"), "has no variable 'total'; it has: amount")
-    assert f"Next: lh runs rescue {run.id.id}" in done(real_lh(f"set variable {run.id.id} amount 5"))
+    check_refused(real_lh(f"variables set {run.id.id} amount five"), "'five' is not a value of type INT")
+    check_refused(real_lh(f"variables set {run.id.id} total 5"), "has no variable 'total'; it has: amount")
+    assert f"Next: lh runs rescue {run.id.id}" in done(real_lh(f"variables set {run.id.id} amount 5"))
     done(real_lh(f"rescue {run.id.id}"))
     client.wait(run)
-    text = done(real_lh(f"describe wf-run {run.id.id}"))
+    text = done(real_lh(f"runs describe {run.id.id}"))
     assert "out charged 5" in text
     assert re.search(r"amount +-5 +5 .* anonymous", text)
-    check_refused(real_lh(f"set variable {run.id.id} amount 6"), "FAILED_PRECONDITION")
+    check_refused(real_lh(f"variables set {run.id.id} amount 6"), "FAILED_PRECONDITION")
 
 
 def test_a_run_is_repeated_from_a_step(client: Client, real_lh: Lh) -> None:
@@ -379,12 +379,12 @@ def test_a_run_is_repeated_from_a_step(client: Client, real_lh: Lh) -> None:
 
     run = client.run(client.deploy("articles", entrypoint), topic="tea", title="Old")
     old = run.id.id
-    check_refused(real_lh(f"rerun {old} --from print"), f"The run has: {drafting}, {publishing}")
-    reply = json.loads(done(real_lh(f"rerun {old} --from {publishing} --var title=New -o json")))
+    check_refused(real_lh(f"runs rerun {old} --from print"), f"The run has: {drafting}, {publishing}")
+    reply = json.loads(done(real_lh(f"runs rerun {old} --from {publishing} --var title=New -o json")))
     new = client.wait(WfRunId(id=reply["id"]["id"]))
     assert (new.thread_runs[0].output.str, drafts) == ("New: about tea", ["tea"])
-    assert f"This is a rerun of {old} from {publishing}" in done(real_lh(f"describe wf-run {new.id.id}"))
-    assert f"It was rerun as {new.id.id}" in done(real_lh(f"describe wf-run {old}"))
+    assert f"This is a rerun of {old} from {publishing}" in done(real_lh(f"runs describe {new.id.id}"))
+    assert f"It was rerun as {new.id.id}" in done(real_lh(f"runs describe {old}"))
 
 
 def test_two_runs_are_compared(client: Client, real_lh: Lh) -> None:
@@ -398,13 +398,13 @@ def test_two_runs_are_compared(client: Client, real_lh: Lh) -> None:
 
     wf_spec = client.deploy("parcel", entrypoint)
     light, heavy = (client.run(wf_spec, item=item).id.id for item in ("tea", "kettle"))
-    text = done(real_lh(f"diff {heavy} {light}"))
+    text = done(real_lh(f"runs diff {heavy} {light}"))
     assert f"After {weighing}, {heavy} went to {sending}, because " in text
-    assert f"item is kettle in {heavy}, and tea in {light}." in text
-    assert "Both took the same path." in done(real_lh(f"diff {light} {light}"))
-    assert json.loads(done(real_lh(f"diff {heavy} {light} -o json")))["parting"]["one"]["step"] == sending
-    check_refused(real_lh(f"diff {heavy} none"), "Couldn't find WfRun none.")
-    check_refused(real_lh("diff"), "Name what to compare", 2)
+    assert f'item is "kettle" in {heavy}, and "tea" in {light}.' in text
+    assert "Both took the same path." in done(real_lh(f"runs diff {light} {light}"))
+    assert json.loads(done(real_lh(f"runs diff {heavy} {light} -o json")))["parting"]["one"]["step"] == sending
+    check_refused(real_lh(f"runs diff {heavy} none"), "There is no run none.")
+    check_refused(real_lh("runs diff"), "Name what to compare", 2)
 
 
 def test_the_thread_that_failed_is_rescued(client: Client, real_lh: Lh) -> None:
@@ -439,31 +439,33 @@ def test_the_lifecycle_of_a_user_task(client: Client, real_lh: Lh) -> None:
     (line,) = done(real_lh(f"search user-task-run --status unassigned --group sales --def {form}")).splitlines()[1:]
     task = "/".join(line.split()[:2])
     assert task == f"{run.id.id}/{done(real_lh(f'list user-task-runs {run.id.id}')).splitlines()[1].split()[0]}"
-    check_refused(real_lh("search user-task-run"), "at least one")
+    check_refused(real_lh("search user-task-run"), "at least one", 2)
 
-    check_refused(real_lh(f"user-task assign {task}"), "--user, --group, or both", exit_code=2)
-    check_refused(real_lh(f"user-task claim {run.id.id}/nothing --user bob"), "NOT_FOUND")
-    check_refused(real_lh(f"user-task complete {task} --user bob --result colour=red"), "has no field 'colour'; it has")
+    check_refused(real_lh(f"user-tasks assign {task}"), "--user, --group, or both", exit_code=2)
+    check_refused(real_lh(f"user-tasks claim {run.id.id}/nothing --user bob"), "There is no ")
     check_refused(
-        real_lh(f"user-task complete {task} --user bob --result amount=x"), "not a value of type INT for field"
+        real_lh(f"user-tasks complete {task} --user bob --result colour=red"), "has no field 'colour'; it has"
     )
     check_refused(
-        real_lh(f"user-task complete {task} --user bob --result amount"), "write --result amount=", exit_code=2
+        real_lh(f"user-tasks complete {task} --user bob --result amount=x"), "not a value of type INT for field"
     )
-    check_refused(real_lh("user-task cancel nothing"), "not an id of the form RUN/GUID", exit_code=2)
+    check_refused(
+        real_lh(f"user-tasks complete {task} --user bob --result amount"), "write --result amount=", exit_code=2
+    )
+    check_refused(real_lh("user-tasks cancel nothing"), "not an id of the form RUN/GUID", exit_code=2)
 
-    claimed = json.loads(done(real_lh(f"user-task claim {task} --user bob -o json")))
+    claimed = json.loads(done(real_lh(f"user-tasks claim {task} --user bob -o json")))
     assert (claimed["userId"], claimed["userGroup"], claimed["status"]) == ("bob", "sales", "ASSIGNED")
     assert done(real_lh(f"search user-task-run --status unassigned --def {form}")) == "(none)\n"
     assert run.id.id in done(real_lh(f"search user-task-run --user bob --def {form} --earliest 1h"))
-    check_refused(real_lh(f"user-task claim {task} --user eve"), "FAILED_PRECONDITION")
-    check_refused(real_lh(f"user-task save {task} --user eve --result amount=3"), "another user")
-    done(real_lh(f"user-task save {task} --user bob --result amount=3"))
-    done(real_lh(f"user-task save {task} --user eve --result amount=4 --override"))
-    done(real_lh(f"user-task comment {task} --user bob --text 'is that much?'"))
-    done(real_lh(f"user-task assign {task} --user eve --override"))
-    completed = done(real_lh(f"user-task complete {task} --user eve --result approved=true --result amount=5"))
-    assert "DONE" in completed
+    check_refused(real_lh(f"user-tasks claim {task} --user eve"), "FAILED_PRECONDITION")
+    check_refused(real_lh(f"user-tasks save {task} --user eve --result amount=3"), "another user")
+    done(real_lh(f"user-tasks save {task} --user bob --result amount=3"))
+    done(real_lh(f"user-tasks save {task} --user eve --result amount=4 --override"))
+    done(real_lh(f"user-tasks comment {task} --user bob --text 'is that much?'"))
+    done(real_lh(f"user-tasks assign {task} --user eve --override"))
+    completed = done(real_lh(f"user-tasks complete {task} --user eve --result approved=true --result amount=5"))
+    assert "done" in completed
     client.wait(run)
     log = [line.split("  ", 1)[1] for line in completed.split("\n\n")[2].splitlines()[1:]]
     assert [entry.strip() for entry in log] == [
@@ -476,14 +478,14 @@ def test_the_lifecycle_of_a_user_task(client: Client, real_lh: Lh) -> None:
         "completed",
     ]
     assert "already" not in completed
-    again = done(real_lh(f"user-task complete {task} --user bob --result approved=false"))
+    again = done(real_lh(f"user-tasks complete {task} --user bob --result approved=false"))
     assert again.splitlines()[:-1] == completed.splitlines()[:-1]
     assert again.splitlines()[-1].startswith("User eve had already completed this task at 2")
     assert "The server did not accept this answer." in again
     # A repeated completion is rejected even with the same user and the same result.
-    repeated = done(real_lh(f"user-task complete {task} --user eve --result approved=true --result amount=5"))
+    repeated = done(real_lh(f"user-tasks complete {task} --user eve --result approved=true --result amount=5"))
     assert "The server did not accept this answer." in repeated
-    described = done(real_lh(f"describe wf-run {run.id.id}"))
+    described = done(real_lh(f"runs describe {run.id.id}"))
     assert "approved = true" in described
     assert "bob saved amount = 3" in described
 
@@ -495,8 +497,8 @@ def test_a_user_task_is_cancelled(client: Client, real_lh: Lh) -> None:
         PutUserTaskDefRequest(name=form, fields=[UserTaskField(name="x", type=VariableType.STR)])
     )
     run = client.start(client.deploy("asks", lambda thread: thread.assign_user_task(form, user_id="bob") and None))
-    assert "CANCELLED" in done(real_lh(f"user-task cancel {run.id.id} 0-1"))
-    check_refused(real_lh(f"user-task complete {run.id.id} 0-1 --user bob --result x=y"), "was cancelled")
+    assert "cancelled" in done(real_lh(f"user-tasks cancel {run.id.id} 0-1"))
+    check_refused(real_lh(f"user-tasks complete {run.id.id} 0-1 --user bob --result x=y"), "was cancelled")
 
 
 def test_the_tree_of_a_run_with_threads_and_failures(client: Client, real_lh: Lh) -> None:
@@ -523,43 +525,43 @@ def test_the_tree_of_a_run_with_threads_and_failures(client: Client, real_lh: Lh
 
     run = client.run(client.deploy("tree", entrypoint))
     handler = "handler of check"
-    assert tree(done(real_lh(f"describe wf-run {run.id.id} --all")), client) == [
-        "thread 0 entrypoint  COMPLETED  TIME",
-        "├─ [0] entrypoint  COMPLETED  TIME",
-        "├─ [1] inspect  COMPLETED  TIME",
-        "│  └─ thread 1 inspect  COMPLETED  TIME",
+    assert tree(done(real_lh(f"runs describe {run.id.id} --all")), client) == [
+        "thread 0 entrypoint  completed  TIME",
+        "├─ [0] entrypoint  completed  TIME",
+        "├─ [1] inspect  completed  TIME",
+        "│  └─ thread 1 inspect  completed  TIME",
         "│     ├─ item = bad",
-        "│     ├─ [0] entrypoint  COMPLETED  TIME",
-        "│     ├─ [1] check  EXCEPTION  TIME",
-        "│     │  ├─ task check GUID  TASK_EXCEPTION",
+        "│     ├─ [0] entrypoint  completed  TIME",
+        "│     ├─ [1] check  exception  TIME",
+        "│     │  ├─ task check GUID  exception",
         "│     │  │  ├─ in item = bad",
-        "│     │  │  └─ attempt 0  TASK_EXCEPTION  TIME  by WORKER",
+        "│     │  │  └─ attempt 0  exception  TIME  by WORKER",
         "│     │  │     └─ spoilt: it smells",
         "│     │  ├─ failure spoilt (handled)",
-        f"│     │  └─ failure handler thread 2 {handler}  COMPLETED  TIME",
-        "│     │     ├─ [0] entrypoint  COMPLETED  TIME",
-        "│     │     ├─ [1] check  COMPLETED  TIME",
-        "│     │     │  └─ task check GUID  TASK_SUCCESS",
+        f"│     │  └─ failure handler thread 2 {handler}  completed  TIME",
+        "│     │     ├─ [0] entrypoint  completed  TIME",
+        "│     │     ├─ [1] check  completed  TIME",
+        "│     │     │  └─ task check GUID  done",
         "│     │     │     ├─ in item = spare",
-        "│     │     │     └─ attempt 0  TASK_SUCCESS  TIME  by WORKER",
+        "│     │     │     └─ attempt 0  done  TIME  by WORKER",
         "│     │     │        └─ out spare is fine",
-        "│     │     └─ [2] exit  COMPLETED  TIME",
-        "│     └─ [2] exit  COMPLETED  TIME",
-        "├─ [2] threads  COMPLETED  TIME",
-        "│  └─ waits for thread 1: completed or failure handled (COMPLETED)",
-        "├─ [3] run-packs  COMPLETED  TIME",
+        "│     │     └─ [2] exit  completed  TIME",
+        "│     └─ [2] exit  completed  TIME",
+        "├─ [2] threads  completed  TIME",
+        "│  └─ waits for thread 1: completed or failure handled (completed)",
+        "├─ [3] run-packs  completed  TIME",
         "│  ├─ in item = good",
         "│  └─ child run GUID_packs-1 of packs",
-        "├─ [4] wait  COMPLETED  TIME",
+        "├─ [4] wait  completed  TIME",
         "│  └─ child run GUID_packs-1",
-        "└─ [5] exit  COMPLETED  TIME",
+        "└─ [5] exit  completed  TIME",
     ]
-    folded = done(real_lh(f"describe wf-run {run.id.id}"))
+    folded = done(real_lh(f"runs describe {run.id.id}"))
     assert "entrypoint-ENTRYPOINT" not in folded
     assert folded.endswith("\n\nStructural steps are hidden (6); --all shows them\n")
     child_id = WfRunId(id="packs-1", parent_wf_run_id=run.id)
     assert client.stub.GetWfRun(child_id).status == LHStatus.COMPLETED
-    assert "out good is fine" in done(real_lh(f"describe wf-run {run.id.id}_packs-1"))
-    reply = json.loads(done(real_lh(f"describe wf-run {run.id.id} --output json")))
+    assert "out good is fine" in done(real_lh(f"runs describe {run.id.id}_packs-1"))
+    reply = json.loads(done(real_lh(f"runs describe {run.id.id} --output json")))
     assert len(reply["nodeRuns"]["results"]) == 12
-    check_refused(real_lh("describe wf-run nothing"), "NOT_FOUND")
+    check_refused(real_lh("runs describe nothing"), "There is no ")

@@ -53,15 +53,15 @@ def test_workers_of_a_file_execute_single_tasks(real_lh: Lh, program: Path) -> N
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=os.environ) as workers:
         assert workers.stdout is not None
         assert "Working on charge-card, ship for the server" in workers.stdout.readline()
-        paid = real_lh("run-task charge-card --var amount=9.9 --var note=gift --id paid --wait")
-        assert (paid.exit_code, "9.9 gift" in real_lh("describe wf-run paid").out) == (0, True), paid.err
+        paid = real_lh("tasks start charge-card --var amount=9.9 --var note=gift --id paid --wait")
+        assert (paid.exit_code, "9.9 gift" in real_lh("runs describe paid").out) == (0, True), paid.err
         plain = real_lh(
-            "run-task charge-card --var amount=1.5 --id plain --retries 2 --timeout 10m --expires 1h --wait"
+            "tasks start charge-card --var amount=1.5 --id plain --retries 2 --timeout 10m --expires 1h --wait"
         )
-        assert (plain.exit_code, "1.5 none" in real_lh("describe wf-run plain").out) == (0, True), plain.err
+        assert (plain.exit_code, "1.5 none" in real_lh("runs describe plain").out) == (0, True), plain.err
         (task,) = json.loads(real_lh("list task-runs plain -o json").out)["results"]
         assert (task["totalAttempts"], task["timeoutSeconds"]) == (3, 600)
-        sent = real_lh("run-task ship --var item=anvil --retries 1 --delay 1s --wait")
+        sent = real_lh("tasks start ship --var item=anvil --retries 1 --delay 1s --wait")
         assert (sent.exit_code, "too heavy" in sent.out) == (1, True)
         assert "paid" in real_lh("search wf-run task-charge-card --var amount=9.9").out
         workers.send_signal(signal.SIGTERM)
@@ -75,9 +75,9 @@ def test_mistakes_name_the_cause(real_lh: Lh, program: Path, tmp_path: Path) -> 
     assert "'many' is not a number from 1" in real_lh(f"work {program} --concurrency many").err
     (tmp_path / "no_tasks.py").write_text("")
     assert "has no tasks: decorate the functions" in real_lh(f"work {tmp_path / 'no_tasks.py'}").err
-    assert "NOT_FOUND" in real_lh("run-task no-such-task").err
-    assert "give more than 0" in real_lh("run-task charge-card --timeout 0s").err
-    assert "expires is 0 s" in real_lh("run-task charge-card --expires 0s").err
+    assert "There is no task" in real_lh("tasks start no-such-task").err
+    assert "give more than 0" in real_lh("tasks start charge-card --timeout 0s").err
+    assert "expires is 0 s" in real_lh("tasks start charge-card --expires 0s").err
 
 
 def test_a_task_def_that_work_needs_is_not_deleted(real_lh: Lh) -> None:
@@ -92,10 +92,10 @@ def test_a_task_def_that_work_needs_is_not_deleted(real_lh: Lh) -> None:
 
     with LHConfig() as config:
         create_task_def(needed, "needed", config)
-        real_lh("run-task needed --id queued-job")
+        real_lh("tasks start needed --id queued-job")
         assert "open tasks, in the runs: queued-job" in refusal()
         real_lh("delete wf-run queued-job")
-        real_lh("run-task needed --id delayed-job --delay 1h --retries 1")
+        real_lh("tasks start needed --id delayed-job --delay 1h --retries 1")
         assert "open runs of task-needed: delayed-job" in refusal()
         real_lh("delete wf-run delayed-job")
         real_lh("schedule task-needed '0 0 1 1 *' --id yearly-job")
@@ -109,5 +109,5 @@ def test_a_task_def_that_work_needs_is_not_deleted(real_lh: Lh) -> None:
 @pytest.mark.parametrize("delay", ["10", "5M", "-3s", "soon", "1h 5"])
 def test_a_delay_needs_a_unit(canned: CannedServer, lh: Lh, delay: str) -> None:
     """A number alone could be seconds or minutes."""
-    assert "is not a duration: write a unit" in lh(f"run-task charge-card --delay='{delay}'").err
+    assert "is not a duration: write a unit" in lh(f"tasks start charge-card --delay='{delay}'").err
     assert canned.calls == []

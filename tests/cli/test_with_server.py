@@ -59,9 +59,9 @@ def test_deploying_again_changes_nothing(deployed: Lh, tmp_path: Path) -> None:
     """02/TD-2, V-2: an unchanged program does not create a new version."""
     result = deployed(f"deploy {tmp_path / 'deployed_for_real.py'}")
     assert [line.split() for line in result.out.splitlines()[1:4]] == [
-        ["wf-spec", "count", "0.0"],
-        ["task-def", "greet"],
-        ["wf-spec", "hello", "0.0"],
+        ["workflow", "count", "0.0"],
+        ["task", "greet"],
+        ["workflow", "hello", "0.0"],
     ]
     assert column(deployed("search wf-spec")) == ["count", "hello"]
     assert column(deployed("search wf-spec --task-def greet")) == ["hello"]
@@ -75,8 +75,8 @@ def test_runs_are_found_by_their_properties(deployed: Lh) -> None:
         data = json.dumps({"user": {"id": f"user-{number % 2}"}})
         result = deployed(f"run count --id {name} --wait --var number={number % 5} --var 'data={data}'")
         assert result.exit_code == 0, result.err
-    assert column(deployed("search wf-run count --status completed")) == wanted
-    assert column(deployed("search wf-run count --var number=3")) == wanted[3::5]
+    assert column(deployed("search wf-run count --status completed")) == wanted[::-1]
+    assert column(deployed("search wf-run count --var number=3")) == wanted[3::5][::-1]
     assert column(deployed("search variable count number 3")) == wanted[3::5]
     assert column(deployed("search variable count 'data_$.user.id' user-1")) == wanted[1::2]
     assert deployed("search wf-run count --status running").out == "(none)\n"
@@ -85,7 +85,7 @@ def test_runs_are_found_by_their_properties(deployed: Lh) -> None:
 def test_a_waiting_task_is_shown(deployed: Lh) -> None:
     """07/O-1, O-8: in the lists of nodes and of tasks."""
     assert deployed("run hello --id waits --var name=bob").exit_code == 0
-    assert column(deployed("list node-runs waits"), 2) == ["0-entrypoint-ENTRYPOINT", "1-greet-TASK"]
+    assert column(deployed("list node-runs waits"), 2) == ["greet", "entrypoint"]
     (guid,) = column(deployed("list task-runs waits"))
     assert column(deployed("search task-run greet --status scheduled"), 1) == [guid]
     task_run = json.loads(deployed(f"get task-run waits/{guid} --output json").out)
@@ -110,20 +110,20 @@ def test_the_lifecycle_of_a_schedule(deployed: Lh) -> None:
     assert (deleted.exit_code, "no " in deleted.out) == (0, False)
     again = deployed("delete schedule yearly")
     assert (again.exit_code, again.out) == (0, "There was no schedule yearly\n")
-    assert "NOT_FOUND" in deployed("get schedule yearly").err
+    assert "There is no schedule" in deployed("get schedule yearly").err
 
 
 def test_mistakes_are_reported(deployed: Lh) -> None:
     """The error is the message of the server in one sentence, and the exit code is 1."""
     for command, message in [
         ("run hello", "name"),
-        ("run nothing", "Couldn't find specified WfSpec 'nothing'"),
-        ("get wf-run nothing", "NOT_FOUND"),
-        ("list node-runs nothing", "NOT_FOUND"),
-        ("list task-runs nothing", "NOT_FOUND"),
-        ("list user-task-runs nothing", "NOT_FOUND"),
-        ("list variables nothing", "NOT_FOUND"),
-        ("search wf-run nothing", "Couldn't find wfSpec"),
+        ("run nothing", "There is no workflow 'nothing'"),
+        ("get wf-run nothing", "There is no run"),
+        ("list node-runs nothing", "There is no run"),
+        ("list task-runs nothing", "There is no run"),
+        ("list user-task-runs nothing", "There is no run"),
+        ("list variables nothing", "There is no run"),
+        ("search wf-run nothing", "There is no workflow"),
         ("search wf-run hello --limit -1", "limit must not be negative"),
     ]:
         result = deployed(command)

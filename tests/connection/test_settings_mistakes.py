@@ -82,7 +82,7 @@ def test_an_existing_path_keeps_its_comment(file: Path, caplog: pytest.LogCaptur
 def test_the_command_line_shows_the_warning(file: Path) -> None:
     """Here for a file in another format."""
     file.write_text('{"LHC_TENANT_ID": "acme"}\n')
-    command = [LH, "context", "add", "shop", "--config-file", str(file)]
+    command = [LH, "contexts", "add", "shop", "--config-file", str(file)]
     done = subprocess.run(command, env={"HOME": str(file.parent)}, capture_output=True, text=True)
     assert f"lh: {file} has no settings" in done.stderr
 

@@ -84,7 +84,7 @@ async def make_backups(folder: Path, backups: int, pause_seconds: float) -> list
             enough = load.reports + RUNS_IN_FLIGHT
             await load.wait_until(lambda enough=enough: load.reports >= enough, END_SECONDS)  # type: ignore[misc]
             acknowledged, backup = set(load.acknowledged), folder / f"backup-{number}"
-            await asyncio.to_thread(run_lh, "backup", backup, address=server.address)
+            await asyncio.to_thread(run_lh, "backups", "create", backup, address=server.address)
             found.append(await check_backup(backup, folder / "restored", acknowledged))
             shutil.rmtree(backup)
             await asyncio.sleep(pause_seconds)
@@ -97,7 +97,7 @@ async def make_backups(folder: Path, backups: int, pause_seconds: float) -> list
 
 async def check_backup(backup: Path, data_dir: Path, acknowledged: set[str]) -> RestoredRuns:
     """Restores a backup, starts a server on it, and waits until all its runs have ended."""
-    await asyncio.to_thread(run_lh, "restore", backup, data_dir)
+    await asyncio.to_thread(run_lh, "backups", "restore", backup, data_dir)
     server = ServerProcess(data_dir, "--memory-limit", "64MiB")
     server.environment = SMALL_SEGMENTS
     load = LoadClient(await asyncio.to_thread(server.start), "count", "add-one", STEPS)

@@ -60,7 +60,7 @@ def test_a_backup_is_refused_in_words(scripted: ScriptedServer, tmp_path: Path) 
         tmp_path / "file" / "x": "Not a directory",
         tmp_path / "data" / "backup": "is inside the data directory",
     }.items():
-        failed = lh("backup", directory, address=address)
+        failed = lh("backups", "create", directory, address=address)
         assert failed.returncode == 1
         assert words in failed.stderr, failed.stderr
         assert str(directory.parent) in failed.stderr, "it names the place"
@@ -79,7 +79,7 @@ def test_missing_parents_are_created(scripted: ScriptedServer, tmp_path: Path) -
 
 def test_a_backup_is_no_data_directory(scripted: ScriptedServer, tmp_path: Path) -> None:
     """No server starts on a backup and spoils it; the refusal says how to use it. The doctor looks at backups, too."""
-    output = run_lh("backup", tmp_path / "backup", address=scripted.server.address)
+    output = run_lh("backups", "create", tmp_path / "backup", address=scripted.server.address)
     assert str(tmp_path / "backup") in output
     assert scripted.server.terminate() == 0
     assert doctor(tmp_path / "backup").returncode == 0
@@ -92,14 +92,14 @@ def test_a_backup_is_no_data_directory(scripted: ScriptedServer, tmp_path: Path)
 
 def test_a_stopped_server_is_backed_up_by_its_directory(scripted: ScriptedServer, tmp_path: Path) -> None:
     """`--data-dir` needs no server, and refuses the directory of one that runs."""
-    backup = ("backup", "--data-dir", tmp_path / "data", tmp_path / "backup")
+    backup = ("backups", "create", "--data-dir", tmp_path / "data", tmp_path / "backup")
     failed = lh(*backup)
     assert failed.returncode == 1
     assert "in use by another server process" in failed.stderr
     assert scripted.server.terminate() == 0
     (tmp_path / "data").chmod(0o700)
     run_lh(*backup)
-    run_lh("restore", tmp_path / "backup", tmp_path / "restored")
+    run_lh("backups", "restore", tmp_path / "backup", tmp_path / "restored")
     modes = [(tmp_path / name).stat().st_mode & 0o777 for name in ("backup", "restored")]
     assert modes == [0o700, 0o700], "nobody else may read copies"
     server = server_on(tmp_path / "restored")
@@ -110,13 +110,13 @@ def test_a_stopped_server_is_backed_up_by_its_directory(scripted: ScriptedServer
 
 def test_a_damaged_backup_is_not_restored(scripted: ScriptedServer, tmp_path: Path) -> None:
     """The damage is reported, and no partial data directory is left on which a server could start."""
-    run_lh("backup", tmp_path / "backup", address=scripted.server.address)
+    run_lh("backups", "create", tmp_path / "backup", address=scripted.server.address)
     assert scripted.server.terminate() == 0
     for number, damaged in enumerate([segments(tmp_path / "backup")[0], tables(tmp_path / "backup")[-1]]):
         copy = tmp_path / f"damaged-{number}"
         shutil.copytree(tmp_path / "backup", copy)
         flip(copy / damaged.relative_to(tmp_path / "backup"), 200)
-        failed = lh("restore", copy, tmp_path / "restored")
+        failed = lh("backups", "restore", copy, tmp_path / "restored")
         assert failed.returncode == 1
         assert re.search("damaged|has lost the end", failed.stderr), failed.stderr
         assert not (tmp_path / "restored").exists()
@@ -124,15 +124,15 @@ def test_a_damaged_backup_is_not_restored(scripted: ScriptedServer, tmp_path: Pa
 
 def test_a_restore_overwrites_nothing(scripted: ScriptedServer, tmp_path: Path) -> None:
     """The target may be an empty directory, such as the mount point of a new disk; other directories are unchanged."""
-    run_lh("backup", tmp_path / "backup", address=scripted.server.address)
+    run_lh("backups", "create", tmp_path / "backup", address=scripted.server.address)
     assert scripted.server.terminate() == 0
-    failed = lh("restore", tmp_path / "backup", tmp_path / "data")
+    failed = lh("backups", "restore", tmp_path / "backup", tmp_path / "data")
     assert failed.returncode == 1
     assert "is not empty" in failed.stderr
     (tmp_path / "disk" / "lost+found").mkdir(parents=True)
-    run_lh("restore", tmp_path / "backup", tmp_path / "disk")
+    run_lh("backups", "restore", tmp_path / "backup", tmp_path / "disk")
     assert doctor(tmp_path / "disk").returncode == 0
-    failed = lh("restore", tmp_path, tmp_path / "other")
+    failed = lh("backups", "restore", tmp_path, tmp_path / "other")
     assert "neither a backup nor the data directory" in failed.stderr
 
 
@@ -183,8 +183,8 @@ def check_independence(script: Script, copy: Path, run: str, old: ScheduledTask)
 def test_a_restored_server_is_independent_of_its_original(scripted: ScriptedServer, tmp_path: Path) -> None:
     """Both continue, each with its own identity."""
     run, old = start_run_with_task(scripted.script)
-    run_lh("backup", tmp_path / "backup", address=scripted.server.address)
-    run_lh("restore", tmp_path / "backup", tmp_path / "restored")
+    run_lh("backups", "create", tmp_path / "backup", address=scripted.server.address)
+    run_lh("backups", "restore", tmp_path / "backup", tmp_path / "restored")
     identities = [(tmp_path / name / "IDENTITY").read_text() for name in ("data", "restored")]
     clusters = [re.findall(r"^cluster (\w+)$", text, re.MULTILINE) for text in identities]
     assert clusters[0] != clusters[1]
@@ -211,7 +211,7 @@ def test_a_stopping_server_cancels_its_backup(scripted: ScriptedServer, tmp_path
     """No partial backup is left, and the backup does not delay the stop."""
     unfinished = tmp_path / "backup.unfinished"
     with ThreadPoolExecutor() as threads:
-        backup = threads.submit(lh, "backup", tmp_path / "backup", address=scripted.server.address)
+        backup = threads.submit(lh, "backups", "create", tmp_path / "backup", address=scripted.server.address)
         eventually(unfinished.exists, "the backup has begun")
         assert scripted.server.terminate() == 0
         assert (backup.result().returncode == 0) == (tmp_path / "backup").exists()

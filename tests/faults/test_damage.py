@@ -286,7 +286,7 @@ def test_damage_that_a_backup_meets_is_recorded(data_dirs: DataDirs, tmp_path: P
         server.start()
         table = tables(server.data_dir)[-1]
         flip(table, table.stat().st_size // 10)
-        assert "is damaged" in lh("backup", tmp_path / "backup", address=server.address).stderr
+        assert "is damaged" in lh("backups", "create", tmp_path / "backup", address=server.address).stderr
         status = status_at(server.address)
         assert status.is_damaged
         assert f"the store in {table.parent} is damaged" in "".join(status.health.problems)

@@ -129,12 +129,12 @@ def test_large_values_are_in_every_copy(tmp_path: Path, loop_thread: EventLoopTh
         client.stub.SearchWfRun(SearchWfRunRequest(wf_spec_name=wf_spec))
     server.kill()
     address = server.start()
-    run_lh("backup", tmp_path / "backup", address=address)
+    run_lh("backups", "create", tmp_path / "backup", address=address)
     assert server.terminate() == 0
     assert doctor(tmp_path / "original").returncode == 0
     outcome = lh("doctor", tmp_path / "original", "--salvage", tmp_path / "saved")
     assert "Nothing was lost" in outcome.stdout, outcome.stdout + outcome.stderr
-    run_lh("restore", tmp_path / "backup", tmp_path / "restored")
+    run_lh("backups", "restore", tmp_path / "backup", tmp_path / "restored")
     for copied in (tmp_path / "saved", tmp_path / "restored", tmp_path / "original"):
         server = ServerProcess(copied)
         with Client(server.start(), loop_thread, copied.name) as client:

@@ -122,11 +122,11 @@ class FaultRunner:
         """Loses the data right after a backup, and restores it."""
         backup = self._disk / "backup"
         self.resize(ROOMY_BYTES)
-        run_lh("backup", backup, address=self.server.address)
+        run_lh("backups", "create", backup, address=self.server.address)
         self.processes[-1].backups += 1
         self.server.kill()
         shutil.rmtree(self.server.data_dir)
-        run_lh("restore", backup, self.server.data_dir)
+        run_lh("backups", "restore", backup, self.server.data_dir)
         self._is_restored = True
         shutil.rmtree(backup)
         self.resize(DISK_BYTES)

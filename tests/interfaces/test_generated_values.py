@@ -178,7 +178,7 @@ class Interfaces:
             runs = {way: self.waiting(workflow, **inputs) for way in ("client", "lh")}
             runs["client rerun"] = runs["client"].rerun("go", variables=self.program.VALUES)
             printed = self.lh("runs rerun -o json --from go", runs["lh"].id, *self.flags("--var", self.samples))
-            runs["lh rerun"] = self.client.run_by_id(json.loads(printed)["id"]["id"])
+            runs["lh runs rerun"] = self.client.run_by_id(json.loads(printed)["id"]["id"])
             for sample in self.samples:
                 runs["client"].set_variable(sample.name, self.program.VALUES[sample.name])
                 self.lh("variables set --", runs["lh"].id, sample.name, sample.text)

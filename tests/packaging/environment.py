@@ -90,7 +90,7 @@ class Environment:
     def order(self, run_id: str) -> str:
         """Runs the workflow of `cafe.py`, which needs a worker; returns what `lh runs describe` prints afterwards."""
         self.run("lh", "run", "order", "--id", run_id, "--var", "drink=tea", "--wait")
-        return self.run("lh", "describe", "wf-run", run_id)
+        return self.run("lh", "runs", "describe", run_id)
 
 
 def checked(command: list[str], folder: Path, variables: dict[str, str], exit_code: int = 0) -> str:

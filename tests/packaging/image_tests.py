@@ -102,11 +102,11 @@ def test_a_workflow_survives_a_restart(image: Image) -> None:
     with image.started() as container:
         order(container, "first")
         assert "Uid:\t10001\t" in container.run("cat", "/proc/1/status")
-        assert "sound" in container.run("lh", "backup", "/backups/first")
+        assert "sound" in container.run("lh", "backups", "create", "/backups/first")
         os.kill(container.pid, signal.SIGTERM)
         assert container.outer.wait() == 0
     with image.started() as container:
-        assert "cup = a cup of tea" in container.run("lh", "describe", "wf-run", "first")
+        assert "cup = a cup of tea" in container.run("lh", "runs", "describe", "first")
 
 
 def test_it_has_time_zones_and_root_certificates(image: Image) -> None:
@@ -136,9 +136,9 @@ def test_a_webhook_over_tls_needs_the_root_certificates(image: Image, tmp_path: 
         hidden = roots.rename(roots.with_name("hidden"))
         try:
             container.run("lh", "put", "tenant", "default", "--changes")
-            container.run("lh", "webhook", "put", "receiver", read_line(receiver, "https.*")[0])
+            container.run("lh", "webhooks", "put", "receiver", read_line(receiver, "https.*")[0])
             order(container, "over-tls")
-            listing = ("lh", "webhook", "list", "--output", "json")
+            listing = ("lh", "webhooks", "list", "--output", "json")
             eventually(lambda: "CERTIFICATE_VERIFY_FAILED" in container.run(*listing), "the refusal")
         finally:
             hidden.rename(roots)

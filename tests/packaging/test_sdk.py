@@ -62,7 +62,7 @@ def test_a_workflow_runs(sdk: Environment) -> None:
         "server start",
         "doctor data",
         "restore backup data",
-        "backup --data-dir data backup",
+        "backups create --data-dir data backup",
         "cluster recover data --unsafe",
     ],
 )

@@ -429,7 +429,7 @@ def test_people_see_each_step(capsys: pytest.CaptureFixture[str], lh_server: Ser
             await (await client.start("support", key="first", inputs=HI)).result(timeout=30)
 
     asyncio.run(run_agent())
-    assert main(["describe", "wf-run", "first"]) == 0
+    assert main(["runs", "describe", "first"]) == 0
     text = capsys.readouterr().out
     titles = [title.partition(" function:")[0] for title in re.findall(r"checkpoint \d+: (.*)", text)]
     failed, retry = "refund(amount=9.5) raised ConnectionError: closed", "retry after ConnectionError: closed"

@@ -144,7 +144,7 @@ def upgrade_under_load(servers: Cluster, older: str) -> None:
         server.program = older
     servers.start_first()
     servers.grow()
-    run_lh("backup", archive, "--follow", address=servers.servers[0].address, program=older)
+    run_lh("backups", "create", archive, "--follow", address=servers.servers[0].address, program=older)
 
     def await_archive() -> None:
         moment_ms = now_ms()
@@ -163,7 +163,7 @@ def upgrade_under_load(servers: Cluster, older: str) -> None:
     def copy(load: Load, server: ServerProcess) -> None:
         await_work(load)
         backup, began_ms = folder / f"backup-{len(copies) // 2}", now_ms()
-        run_lh("backup", backup, address=server.address, program=server.program)
+        run_lh("backups", "create", backup, address=server.address, program=server.program)
         copies.extend([(backup, Span(began_ms, now_ms())), (archive, Span(began_ms, began_ms))])
 
     await_archive()

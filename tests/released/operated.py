@@ -83,15 +83,15 @@ async def play(folder: Path) -> None:
         await stopped.send_event("approved")
         await async_until(lambda: stopped.waits_for("pay"))
     lh("cluster", "split", 0)
-    lh("backup", folder / "archive", "--follow")
+    lh("backups", "create", folder / "archive", "--follow")
     await async_until(lambda: _is_archived(folder / "archive", 0), seconds=SECONDS)
     # The archive has this command in its log only.
     lh("stop", "stopped")
     stopped_ms = int(time.time() * 1000)
     await async_until(lambda: _is_archived(folder / "archive", stopped_ms), seconds=SECONDS)
     (folder / "moment").write_text(datetime.fromtimestamp(stopped_ms / 1000, UTC).isoformat(timespec="milliseconds"))
-    lh("backup", "--no-follow")
-    lh("backup", folder / "backup")
+    lh("backups", "create", "--no-follow")
+    lh("backups", "create", folder / "backup")
 
 
 async def _is_archived(archive: Path, moment_ms: int) -> bool:

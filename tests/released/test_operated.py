@@ -46,7 +46,7 @@ def test_operated_runs_continue(commit: str, source: str, tmp_path: Path, monkey
     data_dir = copies.unpack(packed(commit), tmp_path) / source
     if source != "server":
         until = ("--until", (data_dir.parent / "moment").read_text()) if source == "archive" else ()
-        lh("restore", data_dir, data_dir := tmp_path / "restored", *until)
+        lh("backups", "restore", data_dir, data_dir := tmp_path / "restored", *until)
     server = ServerProcess(data_dir)
     try:
         for name, value in settings(server.start()).items():

@@ -28,7 +28,7 @@ _CLIENT_MODULES = (
     "littlehorse.durable.compiler",
     "littlehorse.durable.deploying.deployment",
 )
-_SERVER_COMMANDS = {"server", "doctor", "restore"}
+_SERVER_COMMANDS = {"server", "doctor", "backups"}
 # These commands do their work in new processes of their own, so a fork would save little.
 _SUPERVISING_COMMANDS = {"work", "dev"}
 

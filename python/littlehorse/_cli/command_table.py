@@ -14,9 +14,6 @@ from littlehorse._cli import grammar
 from littlehorse._cli.grammar.words import Code, Noun, Verb
 from littlehorse._cli.parser import Parser
 
-# The first words of aliases that are followed by a kind of object, and not by an action.
-_OF_KINDS = ("delete", "describe", "get", "list", "post", "put", "search", "set")
-
 _EPILOG = """\
 `lh help COMMAND` describes a command and shows an example.
 
@@ -80,7 +77,7 @@ def _add_group(first_words: Any, word: str) -> Any:
     parser: Parser = first_words.add_parser(word)
     nouns = (first for group in grammar.GROUPS.values() for first in group if isinstance(first, Noun))
     if (noun := next((noun for noun in nouns if noun.name == word), None)) is None:
-        return parser.add_subparsers(required=True, metavar="KIND" if word in _OF_KINDS else "ACTION")
+        return parser.add_subparsers(required=True, metavar="KIND")
     parser.description = noun.details
     parser.describe(noun.summary)
     return parser.add_subparsers(required=True, metavar="COMMAND", title="commands")
@@ -95,7 +92,7 @@ def _add_command(commands: Any, spelling: _Spelling, *, is_needed: bool) -> None
         form, output = _shared_flags()
         parents = {"server": [output], "output": [form], "none": []}[verb.code.flags]
         parser = commands.add_parser(word, help=verb.summary, parents=parents)
-        parser.set_defaults(command=(verb.alias or spelling.words).partition(" ")[0])
+        parser.set_defaults(command=spelling.listed_words.partition(" ")[0])
         _declare(parser, verb.code)
     parser.describe(verb.summary, f"lh {spelling.listed_words} {verb.example}".rstrip())
 

@@ -9,7 +9,7 @@ import grpc
 from littlehorse._cli.input.acls import right_name
 from littlehorse._connection.refusals import too_old
 from littlehorse._connection.trouble import explained, has_no_leader, is_connection_failure
-from littlehorse._runs.display.spelling import is_current, status_word
+from littlehorse._runs.display.statuses import status_word
 from littlehorse._runs.fallback.refusals import in_current_words, refusal_reason
 
 # The server's messages have the wording of the contract. Kinds of objects -> their name, and the noun that lists them.
@@ -57,15 +57,10 @@ def explain(error: grpc.RpcError, address: str) -> str:
     if code is grpc.StatusCode.UNIMPLEMENTED:
         return too_old(details)
     reason = refusal_reason(error)
-    if (
-        is_current()
-        and reason.code == "NOT_FOUND"
-        and reason.parameters["kind"] in _KINDS
-        and "id" in reason.parameters
-    ):
+    if reason.code == "NOT_FOUND" and reason.parameters["kind"] in _KINDS and "id" in reason.parameters:
         name, noun = _KINDS[reason.parameters["kind"]]
         return f"There is no {name} {reason.parameters['id']}. To see what exists: lh {noun} list"
-    if is_current() and code is grpc.StatusCode.FAILED_PRECONDITION:
+    if code is grpc.StatusCode.FAILED_PRECONDITION:
         details = in_current_words(details, status_word)
     advice = _ADVICE.get(reason.code, "")
     if reason.code == "MISSING_PERMISSION":

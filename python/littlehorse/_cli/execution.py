@@ -18,7 +18,7 @@ from littlehorse._runs.display.terminal import Screen, one_line
 from littlehorse._text.typed_text import quoted
 
 # Commands that need no server.
-WITHOUT_SERVER = ("context", "dev", "login", "logout")
+WITHOUT_SERVER = ("contexts", "dev", "login", "logout")
 
 
 def execute(parsed: argparse.Namespace) -> int:

@@ -19,7 +19,6 @@ from littlehorse._cli.input.values import id_number, id_parts, parse_wf_run_id
 from littlehorse._connection.reads import all_results
 from littlehorse._connection.rpc import AnyRpc
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._runs.display.spelling import is_current
 from littlehorse.model import (
     BulkJobId,
     CheckpointId,
@@ -90,7 +89,7 @@ KINDS = {
         "TASK",
         RPC.GetTaskWorkerGroup,
         lambda name: TaskDefId(name=name),
-        lambda group: show.workers(group) if is_current() else message_blocks(group),
+        show.workers,
     ),
     "external-event-def": Kind("NAME", RPC.GetExternalEventDef, lambda name: ExternalEventDefId(name=name)),
     "workflow-event-def": Kind("NAME", RPC.GetWorkflowEventDef, lambda name: WorkflowEventDefId(name=name)),

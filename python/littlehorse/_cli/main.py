@@ -10,12 +10,10 @@ import sys
 from collections.abc import Sequence
 from contextlib import nullcontext
 
-from littlehorse._cli import grammar
 from littlehorse._cli.command_table import build_parser
 from littlehorse._cli.commands import completion, server
 from littlehorse._cli.data_files import doctor
 from littlehorse._process.startup import Importing, lasting_imports
-from littlehorse._runs.display.spelling import spelled
 
 # Flags with a value that all commands for a server share.
 SHARED_FLAGS = ("--context", "--config-file", "--configFile", "--output", "-o")
@@ -60,20 +58,7 @@ def _run(given: list[str], importing: Importing) -> int:
     with importing():
         from littlehorse._cli.execution import execute
 
-    with spelled(is_current=_is_current_spelling(given)):
-        return execute(parsed)
-
-
-def _is_current_spelling(given: list[str]) -> bool:
-    """Returns whether the output has the dashboard's words.
-
-    A command that has always had its present name, such as `lh deploy`, keeps the contract's words unless it prints to
-    a terminal, because scripts may parse them. `lh work` always has the dashboard's words.
-    """
-    for words, verb in grammar.commands():
-        if given[: len(words.split())] == words.split():
-            return bool(verb.alias) or words == "work" or sys.stdout.isatty()
-    return False
+    return execute(parsed)
 
 
 def _command_first(given: list[str]) -> list[str]:

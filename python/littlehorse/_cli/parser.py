@@ -14,7 +14,7 @@ from littlehorse._text.definition_names import definition_name, event_name
 from littlehorse._text.typed_text import trimmed
 
 # Placeholders of subcommands. If one is missing, the help is printed, because it lists the possible values.
-CHOSEN_NAMES = ("COMMAND", "KIND", "ACTION", "SHELL")
+CHOSEN_NAMES = ("COMMAND", "KIND", "SHELL")
 _ENCODINGS = {"WORKFLOW": definition_name, "TASK": definition_name, "LIMIT": definition_name, "EVENT": event_name}
 """By their placeholders, the arguments that take a name as a program has written it (02/E-3330)."""
 _OF_STATUS = ("argument --status:", "argument STATUS:")

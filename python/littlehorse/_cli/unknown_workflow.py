@@ -10,7 +10,6 @@ import grpc
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.errors import CliError
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._runs.display.spelling import is_current
 from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse.model import SearchWfSpecRequest, TaskDefId
 
@@ -23,7 +22,7 @@ def raise_if_unknown(connection: Connection, arguments: argparse.Namespace, erro
     """Raises CliError if the error is about a missing workflow, or a missing version of one."""
     code, parameters = refusal_reason(error)
     name = parameters.get("name")
-    if not is_current() or code != "NOT_FOUND" or parameters["kind"].lower() != "wfspec" or name is None:
+    if code != "NOT_FOUND" or parameters["kind"].lower() != "wfspec" or name is None:
         return
     searches = SearchWfSpecRequest(name=name, limit=1), SearchWfSpecRequest(limit=_VERSIONS_MAX)
     try:

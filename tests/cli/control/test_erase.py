@@ -114,9 +114,9 @@ def test_a_person_is_erased(client: Client, real_lh: Lh, tmp_path: Path) -> None
     scheduled = client.stub.ScheduleWf(schedule).id
     ids, others = {run_name(run.id) for run in theirs}, {run_name(other.id), run_name(written.id)}
     eventually(lambda: ids | others <= changed_runs(real_lh)[0], "the feed has the changes of all runs")
-    assert real_lh(f"backup {tmp_path / 'backup'} --keep 14d").exit_code == 0
+    assert real_lh(f"backups create {tmp_path / 'backup'} --keep 14d").exit_code == 0
     with receiver() as (received, url):
-        assert real_lh(f"webhook put warehouse '{url}'").exit_code == 0
+        assert real_lh(f"webhooks put warehouse '{url}'").exit_code == 0
         listed = erase(real_lh, "customer=ann@example.com", "--dry-run")
         events = [f"{paid}/7", f"{paid}/ann@example.com"]
         assert (set(listed["wf_runs"]), listed["correlated_events"], listed["erased"]) == (ids, events, False)
@@ -125,8 +125,8 @@ def test_a_person_is_erased(client: Client, real_lh: Lh, tmp_path: Path) -> None
         shown = real_lh("erase --where customer=ann@example.com")
         assert shown.exit_code == 0, shown.err
         eventually(lambda: ids <= erased_runs(received.taken), "the receiver gets a notice")
-        assert real_lh("webhook delete warehouse").exit_code == 0
-    assert "Deleted 2 WfRuns with all their data" in shown.out
+        assert real_lh("webhooks delete warehouse").exit_code == 0
+    assert "Deleted 2 runs with all their data" in shown.out
     assert str(tmp_path / "backup") in shown.out
     assert "The webhooks warehouse get the ids" in shown.out
 

@@ -117,7 +117,7 @@ def in_tasks(client: Client, call: Call) -> list[WfRunId]:
         failed = client.run(client.deploy("mails", mails), ERROR, to=ANN)
     [cause] = eventually(lambda: call("CountWfRuns", admin.CountWfRunsRequest(by_cause=True)).failures, "it is counted")
     with receiver() as (url, _):
-        assert main(["notify", "put", "on-call", url]) == 0
+        assert main(["notifications", "put", "on-call", url]) == 0
         channels = admin.ListNotificationChannelsRequest()
         eventually(lambda: call("ListNotificationChannels", channels).channels[0].sent, "the cause is reported")
     fields = {name: getattr(cause, name) for name in ("wf_spec", "status", "step", "failure_name", "cause")}

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from littlehorse._runs.display.statuses import status_word
 from littlehorse.model import COMPLETED, ERROR, WfRun
 from littlehorse.workflow import WorkflowThread
 from tests.cli.test_life_of_a_run import Lh, check_refused, done
@@ -66,24 +67,24 @@ def repair_id(text: str) -> str:
 def test_one_run_is_rescued_then_the_others(real_lh: Lh, client: Client) -> None:
     """The result of the trial is printed at once, with the next step. A repair stops when the error occurs again."""
     bank = Bank(client, 4)
-    output = done(real_lh(f"repair rescue {bank.workflow} --cause 'no answer about customer 7'"))
-    assert re.search(r"State +STOPPED\b", output)
+    output = done(real_lh(f"repairs rescue {bank.workflow} --cause 'no answer about customer 7'"))
+    assert re.search(r"State +stopped\b", output)
     assert "same error again" in output
     assert "no answer about customer 0" in output
     id = repair_id(output)
     assert f"lh repairs try {id}" in output
     bank.declines.clear()
-    output = done(real_lh(f"repair try {id}"))
+    output = done(real_lh(f"repairs try {id}"))
     assert f"lh repairs continue {id}" in output
     assert sorted(bank.statuses()) == sorted([COMPLETED, ERROR, ERROR, ERROR])
-    done(real_lh(f"repair continue {id} --rate 100"))
-    eventually(lambda: "DONE" in done(real_lh(f"repair show {id}")), "the repair is done")
+    done(real_lh(f"repairs continue {id} --rate 100"))
+    eventually(lambda: "done" in done(real_lh(f"repairs show {id}")), "the repair is done")
     for run in bank.runs:
         client.wait(run)
-    assert id in done(real_lh("repair list"))
-    repair = json.loads(done(real_lh(f"repair show {id} --output json")))
+    assert id in done(real_lh("repairs list"))
+    repair = json.loads(done(real_lh(f"repairs show {id} --output json")))
     assert (repair["good"], repair["state"]) == (4, "done")
-    check_refused(real_lh(f"repair pause {id}"), "has already ended")
+    check_refused(real_lh(f"repairs pause {id}"), "has already ended")
 
 
 def test_results_have_the_words_of_the_dashboard(real_lh: Lh, client: Client) -> None:
@@ -92,7 +93,6 @@ def test_results_have_the_words_of_the_dashboard(real_lh: Lh, client: Client) ->
     bank.declines.clear()
     output = done(real_lh(f"repairs rescue {bank.workflow}"))
     assert re.search(r"^Rescued +1$.* rescued +(completed|running)$", output, re.MULTILINE | re.DOTALL), output
-    assert re.search(" continues +(COMPLETED|RUNNING)", done(real_lh(f"repair show {repair_id(output)}")))
 
 
 def test_filters_leave_out_other_runs(real_lh: Lh, client: Client) -> None:
@@ -100,12 +100,12 @@ def test_filters_leave_out_other_runs(real_lh: Lh, client: Client) -> None:
     bank = Bank(client, 3)
     bank.declines.clear()
     for flags in ("--cause 'the disk is full'", "--node ship", "--failure TIMEOUT", "--latest 1d", "--var customer=9"):
-        assert "No run matched." in done(real_lh(f"repair rescue {bank.workflow} {flags}"))
+        assert "No run matched." in done(real_lh(f"repairs rescue {bank.workflow} {flags}"))
     for flags in ("", "--migrate"):
-        assert "There is no workflow no-such." in done(real_lh(f"repair rescue no-such {flags}"))
-    output = done(real_lh(f"repair rescue {bank.workflow} --var customer=1 --node {client.name('pay')}"))
-    assert "DONE" in output
-    repair = json.loads(done(real_lh(f"repair show {repair_id(output)} --output json")))
+        assert "There is no workflow no-such." in done(real_lh(f"repairs rescue no-such {flags}"))
+    output = done(real_lh(f"repairs rescue {bank.workflow} --var customer=1 --node {client.name('pay')}"))
+    assert "done" in output
+    repair = json.loads(done(real_lh(f"repairs show {repair_id(output)} --output json")))
     assert repair["search"]["variableFilters"] == [{"varName": "customer"}]
     assert bank.statuses() == [ERROR, COMPLETED, ERROR]
 
@@ -125,15 +125,15 @@ def test_many_are_stopped_resumed_cancelled_and_deleted(real_lh: Lh, client: Cli
         ("cancel --status HALTED", "EXCEPTION"),
         ("delete --status EXCEPTION", ""),
     ):
-        output = done(real_lh(f"repair {action} {workflow}"))
-        assert "WAITING FOR YOU" in output
+        output = done(real_lh(f"repairs {action} {workflow}"))
+        assert "waiting for you" in output
         id = repair_id(output)
-        done(real_lh(f"repair continue {id} --rate 100"))
-        eventually(lambda id=id: "DONE" in done(real_lh(f"repair show {id}")), f"{action} is done")
+        done(real_lh(f"repairs continue {id} --rate 100"))
+        eventually(lambda id=id: "done" in done(real_lh(f"repairs show {id}")), f"{action} is done")
         found = json.loads(done(real_lh(f"search wf-run {workflow} --output json")))["results"]
         assert len(found) == (len(runs) if status else 0)
         for run in runs if status else []:
-            assert f"Status   {status}" in done(real_lh(f"get wf-run {run.id.id}"))
+            assert f"Status   {status_word(status)}" in done(real_lh(f"get wf-run {run.id.id}"))
 
 
 def test_a_second_rerun_leaves_out_the_reruns_of_the_first(real_lh: Lh, client: Client) -> None:
@@ -146,9 +146,11 @@ def test_a_second_rerun_leaves_out_the_reruns_of_the_first(real_lh: Lh, client: 
     client.run(bank.workflow, customer=5)
 
     def rerun(status: str) -> int:
-        output = done(real_lh(f"repair rerun {bank.workflow} --status {status} --from {client.name('pay')} --rate 100"))
-        if "WAITING FOR YOU" in output:
-            done(real_lh(f"repair continue {repair_id(output)} --wait"))
+        output = done(
+            real_lh(f"repairs rerun {bank.workflow} --status {status} --from {client.name('pay')} --rate 100")
+        )
+        if "waiting for you" in output:
+            done(real_lh(f"repairs continue {repair_id(output)} --wait"))
         return len(json.loads(done(real_lh(f"search wf-run {bank.workflow} --output json")))["results"])
 
     # The failed run is not repeated once its rerun has completed: it would pay twice.
@@ -161,19 +163,19 @@ def test_a_bulk_job_deletes_finished_runs(real_lh: Lh, client: Client) -> None:
     for _ in range(3):
         client.wait(client.start(workflow))
     name = client.name("cleanup")
-    output = done(real_lh(f"bulk delete {workflow} --status COMPLETED --latest 0s --id {name} --wait"))
-    assert "Status   COMPLETED" in output
+    output = done(real_lh(f"bulk-jobs delete {workflow} --status COMPLETED --latest 0s --id {name} --wait"))
+    assert "Status   completed" in output
     assert json.loads(done(real_lh(f"search wf-run {workflow} --output json")))["results"] == []
-    assert name in done(real_lh("bulk list"))
-    assert json.loads(done(real_lh(f"bulk show {name} --output json")))["id"] == {"id": name}
-    done(real_lh(f"bulk forget {name}"))
-    check_refused(real_lh(f"bulk show {name}"), "Couldn't find specified BulkJob")
-    assert "There is no workflow nonsense" in done(real_lh("bulk delete nonsense --status ERROR --latest 0s"))
+    assert name in done(real_lh("bulk-jobs list"))
+    assert json.loads(done(real_lh(f"bulk-jobs show {name} --output json")))["id"] == {"id": name}
+    done(real_lh(f"bulk-jobs forget {name}"))
+    check_refused(real_lh(f"bulk-jobs show {name}"), "There is no bulk job")
+    assert "There is no workflow nonsense" in done(real_lh("bulk-jobs delete nonsense --status ERROR --latest 0s"))
 
 
 def test_wrong_command_lines_are_refused(real_lh: Lh) -> None:
     """They are rejected before any run is changed."""
-    check_refused(real_lh("repair rescue x --rate 0"), "rate must be 1 to 100")
-    check_refused(real_lh("repair show x"), "Couldn't find the repair 'x'.")
-    assert "--status" in real_lh("repair delete x").err
-    assert real_lh("repair delete x --status RUNNING").exit_code == 2
+    check_refused(real_lh("repairs rescue x --rate 0"), "rate must be 1 to 100")
+    check_refused(real_lh("repairs show x"), "Couldn't find the repair 'x'.")
+    assert "--status" in real_lh("repairs delete x").err
+    assert real_lh("repairs delete x --status RUNNING").exit_code == 2

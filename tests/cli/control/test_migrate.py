@@ -48,20 +48,22 @@ def test_one_run_moves_first_then_the_others(real_lh: Lh, tmp_path: Path, monkey
     deploy(real_lh, tmp_path, "one", "thread.sleep(1000)", "thread.sleep(2000)")
     for run in ("a", "b", "c"):
         assert real_lh(f"run parcel --id parcel-{run}").exit_code == 0
-    assert "is both the source and the target" in real_lh("migrate parcel --from 0.0").err
+    assert "is both the source and the target" in real_lh("runs migrate parcel --from 0.0").err
     deploy(real_lh, tmp_path, "two", "thread.sleep(1000)", "thread.sleep(1500)", "thread.sleep(2000)")
-    planned = real_lh("migrate parcel --from 0.0 --plan-only")
+    planned = real_lh("runs migrate parcel --from 0.0 --plan-only")
     assert "2-sleep-SLEEP  3-sleep-SLEEP" in planned.out
     assert "2-sleep-SLEEP (runs that are past it do not execute it)" in planned.out
-    left_out = real_lh("migrate parcel --from 0.0 --plan-only --step 1-sleep-SLEEP=")
+    left_out = real_lh("runs migrate parcel --from 0.0 --plan-only --step 1-sleep-SLEEP=")
     assert "1-sleep-SLEEP  (runs move when they reach the next step)" in left_out.out
-    assert "No thread has these steps in both versions: x=y" in real_lh("migrate parcel --from 0.0 --step x=y").err
-    tried = real_lh("migrate parcel --from 0.0 --step 1-sleep-SLEEP=1-sleep-SLEEP --step 2-sleep-SLEEP=3-sleep-SLEEP")
-    assert "WAITING FOR YOU" in tried.out, tried
-    assert versions(real_lh) == ["0.1", "0.0", "0.0"]
+    assert "No thread has these steps in both versions: x=y" in real_lh("runs migrate parcel --from 0.0 --step x=y").err
+    tried = real_lh(
+        "runs migrate parcel --from 0.0 --step 1-sleep-SLEEP=1-sleep-SLEEP --step 2-sleep-SLEEP=3-sleep-SLEEP"
+    )
+    assert "waiting for you" in tried.out, tried
+    assert versions(real_lh) == ["0.0", "0.0", "0.1"]
     repair = next(line.split()[1] for line in tried.out.splitlines() if line.startswith("Repair"))
-    assert real_lh(f"repair continue {repair} --rate 100").exit_code == 0
-    eventually(lambda: "DONE" in real_lh(f"repair show {repair}").out, "the repair is done")
+    assert real_lh(f"repairs continue {repair} --rate 100").exit_code == 0
+    eventually(lambda: "done" in real_lh(f"repairs show {repair}").out, "the repair is done")
     assert versions(real_lh) == ["0.1", "0.1", "0.1"]
 
 
@@ -77,7 +79,7 @@ def test_the_plan_lists_each_thread_in_order(real_lh: Lh) -> None:
 
         with LHConfig() as config:
             create_workflow_spec(Workflow("long", steps), config)
-    rows = [line.split(None, 2) for line in real_lh("migrate long --from 0.0 --plan-only").out.splitlines()[1:15]]
+    rows = [line.split(None, 2) for line in real_lh("runs migrate long --from 0.0 --plan-only").out.splitlines()[1:15]]
     assert rows[:10] == [["entrypoint", f"{number}-sleep-SLEEP", f"{number}-sleep-SLEEP"] for number in range(1, 11)]
     assert rows[12:] == [
         ["kept", "1-sleep-SLEEP", "1-sleep-SLEEP"],
@@ -111,10 +113,10 @@ def test_every_run_that_stays_is_named(real_lh: Lh) -> None:
                 runs[key].send_event(f"claim-{event}")
         runs["stopped"].stop()
         deploy_waits("claim", "new", "a", "c", "b", "d")
-        tried = real_lh("migrate claim --from 0.0 --rate 100")
-        assert (tried.exit_code, "WAITING FOR YOU" in tried.out) == (1, True), tried
-        result = real_lh(f"repair continue {repair_id(tried.out)} --wait")
-        assert (result.exit_code, "INCOMPLETE" in result.out, "DONE" in result.out) == (1, True, False)
+        tried = real_lh("runs migrate claim --from 0.0 --rate 100")
+        assert (tried.exit_code, "waiting for you" in tried.out) == (1, True), tried
+        result = real_lh(f"repairs continue {repair_id(tried.out)} --wait")
+        assert (result.exit_code, "incomplete" in result.out, "done" in result.out) == (1, True, False)
         for line in (
             r"skips +refused +.* it would skip \d-claim-c-EXTERNAL_EVENT",
             r"ends +refused +no step of the plan follows \d-claim-gone-EXTERNAL_EVENT",
@@ -133,8 +135,8 @@ def test_runs_that_wait_for_a_limit_are_stopped_too(real_lh: Lh) -> None:
     with Client() as client:
         client.put_limit(Limit("queues", workflow="queue", running=1))
         runs = [client.start("queue") for _ in range(3)]
-        assert "INCOMPLETE" in real_lh(f"repair end {repair_id(real_lh('repair stop queue').out)}").out
-        assert "DONE" in real_lh(f"repair continue {repair_id(real_lh('repair stop queue').out)} --wait").out
+        assert "incomplete" in real_lh(f"repairs end {repair_id(real_lh('repairs stop queue').out)}").out
+        assert "done" in real_lh(f"repairs continue {repair_id(real_lh('repairs stop queue').out)} --wait").out
         assert [run.status() for run in runs] == 3 * ["HALTED"]
 
 

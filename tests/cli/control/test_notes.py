@@ -57,8 +57,8 @@ def test_a_correction_names_the_copies_that_it_does_not_reach(client: Client, re
     """The rescue would pay the old amount."""
     run = client.run(deploy_refund(client, client.work("pay", pay)), LHStatus.ERROR, amount=-5)
     hint = f"To correct it: lh variables set {child_of(client, run)} sum VALUE\n"
-    assert hint in done(real_lh(f"set variable {run.id.id} amount 5"))
-    assert "To correct it" not in done(real_lh(f"set variable {run.id.id} note checked"))
+    assert hint in done(real_lh(f"variables set {run.id.id} amount 5"))
+    assert "To correct it" not in done(real_lh(f"variables set {run.id.id} note checked"))
 
 
 def test_a_thread_keeps_its_copy_and_its_stop(client: Client, real_lh: Lh) -> None:
@@ -71,7 +71,7 @@ def test_a_thread_keeps_its_copy_and_its_stop(client: Client, real_lh: Lh) -> No
         thread.wait_for_threads(SpawnedThreads.from_list(child))
 
     id = client.start(client.deploy("refund", refund), amount=1).id.id
-    assert f"lh variables set {id} sum VALUE --thread 1\n" in done(real_lh(f"set variable {id} amount 5"))
+    assert f"lh variables set {id} sum VALUE --thread 1\n" in done(real_lh(f"variables set {id} amount 5"))
     done(real_lh(f"stop {id} --thread 1"))
     assert f"Thread 1 remains stopped. Next: lh runs resume {id} --thread 1" in done(real_lh(f"resume {id}"))
 
@@ -81,16 +81,18 @@ def test_a_cancellation_names_the_running_tasks_of_child_runs(client: Client, re
     task = client.register("pay", pay)
     run = client.start(deploy_refund(client, task), amount=5)
     client.take(task)
-    assert f"A worker still has {task} of child run {child_of(client, run)}\n" in done(real_lh(f"cancel {run.id.id}"))
+    assert f"A worker still has {task} of child run {child_of(client, run)}\n" in done(
+        real_lh(f"runs cancel {run.id.id}")
+    )
 
 
 def test_a_rerun_says_that_its_original_continues(client: Client, real_lh: Lh) -> None:
     """03/E-755: both would pay."""
     task = client.register("pay", pay)
     id = client.start(deploy_payout(client, task), sum=5).id.id
-    assert f"To end it: lh runs cancel {id}\n" in done(real_lh(f"rerun {id} --from {task}"))
-    done(real_lh(f"cancel {id}"))
-    assert "To end it" not in done(real_lh(f"rerun {id} --from {task} --force"))
+    assert f"To end it: lh runs cancel {id}\n" in done(real_lh(f"runs rerun {id} --from {task}"))
+    done(real_lh(f"runs cancel {id}"))
+    assert "To end it" not in done(real_lh(f"runs rerun {id} --from {task} --force"))
 
 
 def test_a_skip_says_what_remains_failed(client: Client, real_lh: Lh) -> None:
@@ -101,7 +103,7 @@ def test_a_skip_says_what_remains_failed(client: Client, real_lh: Lh) -> None:
     assert remains in done(real_lh(f"rescue {run.id.id} --skip-own"))
     child = child_of(client, client.run(refund, LHStatus.ERROR, amount=-5))
     text = done(real_lh(f"rescue {child} --skip-own"))
-    assert "Reason   it failed at complete" in text
+    assert "Reason    it failed at complete" in text
     assert "remains failed" not in text
 
 
@@ -124,17 +126,17 @@ def test_runs_that_wait_for_a_limit(client: Client, real_lh: Lh) -> None:
 
     workflow = client.deploy("payout", payout)
     failed = client.run(workflow, LHStatus.ERROR, sum=-1).id.id
-    done(real_lh(f"put limit one-payout --workflow {workflow} --running 1"))
+    done(real_lh(f"limits put one-payout --workflow {workflow} --running 1"))
     client.run(workflow, LHStatus.RUNNING, sum=1)
-    for command in (f"rescue {failed}", f"describe wf-run {failed}"):
+    for command in (f"rescue {failed}", f"runs describe {failed}"):
         text = done(real_lh(command))
-        assert "Status   STARTING" in text
+        assert "Status    starting" in text
         assert "Ended  " not in text
     first = client.start(workflow, sum=1).id.id
-    done(real_lh(f"cancel {first}"))
-    check_refused(real_lh(f"rerun {first} --from {task}"), "the run has not begun any. Start a new run instead.")
-    done(real_lh(f"cancel {failed}"))
+    done(real_lh(f"runs cancel {first}"))
+    check_refused(real_lh(f"runs rerun {first} --from {task}"), "the run has not begun any. Start a new run instead.")
+    done(real_lh(f"runs cancel {failed}"))
     client.start(workflow, sum=1)
     assert f"lh repairs cancel {workflow} --status starting" in done(
-        real_lh(f"repair cancel {workflow} --status RUNNING")
+        real_lh(f"repairs cancel {workflow} --status RUNNING")
     )

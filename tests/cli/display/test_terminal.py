@@ -72,9 +72,9 @@ def test_colours_are_for_terminals_only() -> None:
     assert Screen.of(io.StringIO(), environment) == Screen()
     table = Table(["NAME", "STATUS"], [["a", "ERROR"], ["bb", "COMPLETED"]])
     assert "\x1b" not in table.render()
-    assert "\x1b[31mERROR\x1b[0m" in table.render(COLOURS)
+    assert "\x1b[31mfailed\x1b[0m" in table.render(COLOURS)
     assert re.sub(r"\x1b\[\d+m", "", table.render(COLOURS)) == table.render()
-    assert f"{status('RUNNING')} {problem('a')}" not in ("RUNNING a", "")
+    assert f"{status('RUNNING')} {problem('a')}" not in ("running a", "")
 
 
 def test_a_terminal_with_ascii_only() -> None:
@@ -92,10 +92,10 @@ def test_a_table_on_a_narrow_terminal() -> None:
     guid = "0123456789abcdef0123456789abcdef"
     table = Table(["WF RUN", "STATUS", "ERROR"], [[guid, "ERROR", "the bank does not answer"]] * 2)
     lines = table.render(Screen(width=60)).splitlines()
-    assert lines[1] == f"{guid}  ERROR   the bank does not…"
+    assert lines[1] == f"{guid}  failed  the bank does not…"
     assert max(map(len, lines)) <= 60
     blocks = table.render(Screen(width=45)).split("\n\n")
-    assert blocks[0].splitlines() == [f"WF RUN  {guid}", "STATUS  ERROR", "ERROR   the bank does not answer"]
+    assert blocks[0].splitlines() == [f"RUN     {guid}", "STATUS  failed", "ERROR   the bank does not answer"]
     assert table.render(Screen(width=45)).count(guid) == 2
 
 

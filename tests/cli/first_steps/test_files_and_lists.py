@@ -123,7 +123,6 @@ def test_inputs_are_the_parameters_and_branches_have_steps(shop: Lh) -> None:
     Path("in.json").write_text('{"note": null, "sizes": [1, null]}')
     assert shop("deploy branches.py").exit_code == 0
     assert "has no input 'first'; it has: note, sizes." in shop("runs start outer --input in.json --var first=1").err
-    assert shop("run outer --input in.json --var first=1").exit_code == 0
     with lh_work(Path.cwd(), "branches.py"):
         assert shop("runs start outer --id a --input in.json --wait").exit_code == 0
     assert [row.split()[2] for row in shop("steps list a").out.splitlines()].count("inner") == 2
@@ -140,14 +139,13 @@ def test_a_workflow_of_the_builder_shows_the_titles_of_its_steps(shop: Lh) -> No
     Path("built.json").write_text(json.dumps(spec))
     assert shop("deploy built.json").exit_code == 0
     assert re.search(r"main +pause \(1\) +nop +pause \(2\)", shop("workflows get built").out)
-    assert re.search(r"main +1-pause-NOP +nop +2-pause-NOP", shop("get wf-spec built").out)
 
 
 def test_a_wf_spec_is_deployed_from_json(shop: Lh) -> None:
     """The output of `get` is the same version again, or under another name a workflow that runs."""
     spec = json.loads(shop("workflows get parcel -o json").out)
     Path("same.json").write_text(json.dumps(spec))
-    assert "wf-spec  parcel  0.0" in shop("deploy same.json").out
+    assert "workflow  parcel  0.0" in shop("deploy same.json").out
     request = {name: spec[name] for name in ("threadSpecs", "entrypointThreadName")} | {"name": "copy"}
     Path("copy.json").write_text(json.dumps(request))
     assert "Next: lh runs start copy --var" in shop("deploy ./copy.json").out
@@ -192,22 +190,18 @@ def test_the_list_names_a_limit_as_the_reason(shop: Lh, limited: str) -> None:
     assert "waits for its turn" not in waits["first"]
 
 
-def test_the_spelling_chooses_words_and_order(shop: Lh) -> None:
-    """Scripts that parse an earlier spelling get the contract's words, the oldest first, and only ids in JSON."""
+def test_both_spellings_print_the_same(shop: Lh) -> None:
+    """The dashboard's words and the newest item first, also into a pipe."""
     start_parcels(shop, a=500, b=-1, c=600)
     assert shop("runs stop a").out.split()[:7] == ["Run", "a", "Workflow", "parcel", "0.0", "Status", "stopped"]
-    assert shop("get wf-run a").out.split()[:7] == ["WfRun", "a", "WfSpec", "parcel", "0.0", "Status", "HALTED"]
+    assert shop("get wf-run a").out.split()[:7] == ["Run", "a", "Workflow", "parcel", "0.0", "Status", "stopped"]
     assert not re.search("WfRun|WfSpec|ERROR|EXCEPTION|COMPLETED", shop("runs describe b").out)
 
     heading, *rows = shop("runs search parcel").out.splitlines()
     assert heading.split() == ["RUN", "STATUS", "STARTED", "WORKFLOW", "TOOK", "ERROR"]
     assert [row.split()[0] for row in rows] == ["c", "b", "a"]
     assert (rows[2].index("stopped"), "too light" in rows[1]) == (heading.index("STATUS"), True)
-    heading, *rows = shop("search wf-run parcel").out.splitlines()
-    assert heading.split() == ["WF", "RUN", "STATUS", "STARTED", "WF", "SPEC", "TOOK"]
-    assert [row.split()[0] for row in rows] == ["a", "b", "c"]
-    assert json.loads(shop("search wf-run parcel -o json").out) == {"results": [{"id": id} for id in "abc"]}
-
+    assert shop("search wf-run parcel -o json").out == shop("runs search parcel -o json").out
     page = json.loads(shop("runs search parcel --limit 2 -o json").out)
     assert [run["id"] for run in page["details"]] == page["results"] == [{"id": "c"}, {"id": "b"}]
     page = json.loads(shop(f"runs search parcel --bookmark {page['bookmark']} -o json").out)
@@ -215,7 +209,7 @@ def test_the_spelling_chooses_words_and_order(shop: Lh) -> None:
     (task,) = json.loads(shop("tasks search weigh --status in-the-queue --limit 1 -o json").out)["details"]
     assert task["id"]["wfRunId"]["id"] == "c"
     steps = [json.loads(shop(f"{words} c -o json").out)["results"] for words in ("steps list", "list node-runs")]
-    assert steps[0] == steps[1][::-1] != steps[1]
+    assert steps[0] == steps[1] != steps[1][::-1]
 
 
 @pytest.mark.slow
@@ -225,7 +219,6 @@ def test_common_mistakes_get_advice(shop: Lh) -> None:
     for command, advice in {
         "runs start parcl": "There is no workflow 'parcl'. To see what exists: lh workflows list",
         "runs get none": "There is no run none. To see what exists: lh runs list",
-        "get wf-run none": "Couldn't find WfRun none. (NOT_FOUND)",
         "runs start parcel --var item=tea": "Workflow parcel needs more inputs: add --var grams=INT",
         "runs start parcel --var item=tea --var grams=1": """add --var tags='["STR"]\'""",
         "run list": "Did you mean lh runs list?",

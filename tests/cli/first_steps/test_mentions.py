@@ -20,8 +20,6 @@ _MENTION = re.compile(r"(?P<quote>`)?(?<![\w.$-])lh (?P<rest>[a-z][^`\n#|;&)]*?)
 _FLAG = re.compile(r"(?<![\w='\"-])--[a-z][\w-]*")
 # Their parsers belong to the server.
 _OWN_PARSERS = ("server", "doctor")
-# This text is part of stored workflows. Another text would give each of them a new version.
-_STORED = ("lh run-task", "durable/deploying/job_workflow.py")
 
 
 @functools.cache
@@ -74,17 +72,17 @@ def test_messages_name_current_commands() -> None:
         for text in strings(source)
         for command in mistakes(text)
     }
-    assert found == {_STORED}
+    assert not found
 
 
 def test_pages_name_current_commands() -> None:
-    """Except the specification, the decisions, and the passages about other spellings."""
+    """Except the specification, the decisions, the changelog, and the passages about other spellings."""
     patterns = ("*.md", "docs/**/*.md", "examples/*/*.md", "deploy/**/*.md", "python/*/web/dashboard/web/src/**/*.tsx")
     pages = [path for pattern in patterns for path in ROOT.glob(pattern)]
     found = {
         (command, path.relative_to(ROOT).as_posix())
         for path in pages
-        if path.parent.name not in ("spec", "decisions")
+        if path.parent.name not in ("spec", "decisions") and path.name != "CHANGELOG.md"
         for command in mistakes(path.read_text("utf-8").partition("\n## Other spellings")[0])
     }
     assert len(pages) > 100
@@ -94,7 +92,7 @@ def test_pages_name_current_commands() -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        "Next: lh describe wf-run X",
+        "Next: lh get wf-run X",
         "See `lh repair`.",
         "`lh runs halt X` stops it",
         "`lh launch X`",

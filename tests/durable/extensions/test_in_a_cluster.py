@@ -50,8 +50,10 @@ def test_a_new_leader_and_a_restored_server_continue(tmp_path: Path) -> None:
         servers.servers[servers.leader()].kill()
         survivor = servers.servers[servers.leader()]
         check(survivor)
-        subprocess.run([LH, "backup", tmp_path / "backup"], env=os.environ | settings_of(survivor), check=True)
-    subprocess.run([LH, "restore", tmp_path / "backup", tmp_path / "restored"], check=True)
+        subprocess.run(
+            [LH, "backups", "create", tmp_path / "backup"], env=os.environ | settings_of(survivor), check=True
+        )
+    subprocess.run([LH, "backups", "restore", tmp_path / "backup", tmp_path / "restored"], check=True)
     restored = ServerProcess(tmp_path / "restored")
     try:
         restored.start()

@@ -70,7 +70,7 @@ def frames(traceback: str) -> list[tuple[int, str]]:
 
 def test_describe_shows_where_each_thread_stands(runs: Runs, lh: Lh) -> None:
     """In the workflow and in its helper, with the variables. A masked one stays masked."""
-    text = lh(f"describe wf-run {runs.waiting.id}").out
+    text = lh(f"runs describe {runs.waiting.id}").out
     assert f"checkout in {FILE}" in text
     assert f"pay in {FILE}" in text
     assert marked(text) == {
@@ -80,8 +80,8 @@ def test_describe_shows_where_each_thread_stands(runs: Runs, lh: Lh) -> None:
     for variable in ("card = *****", "share = 1", '"CUP reserved"'):
         assert variable in text
     assert CARD not in text
-    assert f"reserve, line {line_of('item.upper')}  COMPLETED" in text
-    assert marked(lh(f"describe wf-run {runs.completed.id}").out) == {}
+    assert f"reserve, line {line_of('item.upper')}  completed" in text
+    assert marked(lh(f"runs describe {runs.completed.id}").out) == {}
 
 
 def test_a_traceback_leads_into_the_task(runs: Runs, lh: Lh, dashboard: Dashboard) -> None:
@@ -97,7 +97,7 @@ def test_a_traceback_leads_into_the_task(runs: Runs, lh: Lh, dashboard: Dashboar
     ]
     assert traceback.endswith("\nConnectionError: the bank does not answer")
     assert pickle.loads(pickle.dumps(failure.value)).__notes__ == [traceback]
-    text = lh(f"describe wf-run {runs.failed.id}").out
+    text = lh(f"runs describe {runs.failed.id}").out
     assert traceback in text
     assert set(marked(text)) == {line_of("asyncio.gather"), line_of("await payment")}
     assert Browser(dashboard.url).view("run", id=runs.failed.id)["traceback"] == traceback
@@ -118,7 +118,7 @@ def test_a_raise_keeps_its_line_through_finally(client: Client, runs: Runs, lh: 
     assert frames(failure.value.traceback) == [(line_of("raise ValueError"), "checkout")]
     assert failure.value.traceback.endswith("\nValueError: -1 is no price")
     assert f"cancelled at approved, line {line_of('await receive')}" in runs.cancelled.explain()
-    assert set(marked(lh(f"describe wf-run {runs.cancelled.id}").out)) == set(map(line_of, ("gather", "await receive")))
+    assert set(marked(lh(f"runs describe {runs.cancelled.id}").out)) == set(map(line_of, ("gather", "await receive")))
 
 
 def test_a_rerun_is_advised_after_a_cleanup(runs: Runs, lh: Lh) -> None:
@@ -153,9 +153,9 @@ def texts(runs: Runs, client: Client, lh: Lh, browser: Browser) -> Iterator[tupl
     views: list[tuple[str, dict[str, str]]] = [("now", {}), ("runs", {"workflow": "checkout"})]
     views += [(name, {"name": "checkout"}) for name in ("workflow", "steps")]
     for run in vars(runs).values():
-        commands += [f"{it} {run.id}" for it in ("describe wf-run", "describe wf-run --all", "get wf-run")]
-        commands += [f"list node-runs {run.id}", f"list variables {run.id}", f"diff {run.id} {runs.completed.id}"]
-        commands += [f"rerun {run.id} --from nothing", f"set variable {run.id} nothing 1"]
+        commands += [f"{it} {run.id}" for it in ("runs describe", "runs describe --all", "get wf-run")]
+        commands += [f"list node-runs {run.id}", f"list variables {run.id}", f"runs diff {run.id} {runs.completed.id}"]
+        commands += [f"runs rerun {run.id} --from nothing", f"variables set {run.id} nothing 1"]
         views += [(name, {"id": run.id}) for name in ("run", "text", "calls", "inputs")]
         views += [("compare", {"one": run.id, "other": runs.completed.id})]
         for thread in run.story().threads if run in (runs.failed, runs.huge) else ():
@@ -251,7 +251,7 @@ def test_the_traceback_of_a_business_exception_leads_into_the_task(client: Clien
     assert re.findall(r", in (\S+)", traceback) == ["order", "picking", "pick", "require_stock"]
     assert traceback.endswith('f"no {item}")\nsold-out: no tea')
     assert all(name.isidentifier() for name in failure.value.fields)
-    text = lh(f"describe wf-run {run.id}").out
+    text = lh(f"runs describe {run.id}").out
     assert traceback in text
     assert TASK_FRAMES not in text
 
@@ -308,7 +308,7 @@ def test_values_and_branches_are_shown_as_python_has_them(
     finally:
         loop.run(workers.__aexit__(None, None, None))
         loop.close()
-    text = lh(f"describe wf-run {run.id}").out
+    text = lh(f"runs describe {run.id}").out
     for shown in (
         "local = 2027-03-20T09:00:00+01:00",
         "due = 2027-04-03T07:00:00+00:00",

@@ -115,7 +115,7 @@ def test_calls_of_one_task_are_paired_by_their_arguments(version: Version, clien
     old = version(call("a"), WAIT, call("b"), call("c"), call("d"))
     run = advance(client.start(old))
     version(call("new"), call("a"), WAIT, call("d"), call("c"), call("last"))
-    result = lh(f"migrate {old.name} --from 0.0 --step reserve:{FIRST + 2}=")
+    result = lh(f"runs migrate {old.name} --from 0.0 --step reserve:{FIRST + 2}=")
     rows = [line.split()[:2] for line in result.out.splitlines()]
     for before, after in ((0, 1), (3, 4), (4, 3)):
         assert [f"reserve:{FIRST + before}", f"reserve:{FIRST + after}"] in rows
@@ -173,7 +173,7 @@ def test_a_run_whose_temporary_value_has_another_meaning_is_listed(version: Vers
     old = version(loop("ab", WAIT, "await reserve(item)"))
     run = advance(client.start(old))
     version(loop("xyz", WAIT, "await reserve(item)"))
-    result = lh(f"migrate {old.name} --from 0.0")
+    result = lh(f"runs migrate {old.name} --from 0.0")
     assert result.exit_code == 1
     assert "runs do not move here: the statement, loop or call around it has changed" in result.out
     assert "From step go on, the statement, loop or call around it has changed." in result.out
@@ -185,7 +185,7 @@ def test_a_variable_that_is_now_set_behind_the_run_is_not_read_empty(version: Ve
     old = version(WAIT, "item = 'old'", "await reserve(item)")
     run = advance(client.start(old))
     version("item = 'new'", WAIT, "await reserve(item)")
-    assert "they would lack a value for item" in lh(f"migrate {old.name} --from 0.0 --plan-only").out
+    assert "they would lack a value for item" in lh(f"runs migrate {old.name} --from 0.0 --plan-only").out
     version(WAIT, "await reserve(gift)", parameters="gift: str = 'default'")
     assert run.migrate()
     assert finish(run) == ["default"]
@@ -221,7 +221,9 @@ def test_a_failed_run_gets_a_corrected_helper(version: Version, client: Client, 
     run = client.start(old)
     assert run.wait(DEADLINE_SECONDS) == "ERROR"
     version(*body, definitions="def label(text): return text + '!'")
-    assert "migrated" in lh(f"migrate {old.name} --from 0.0 --rescue").out if by_command else run.migrate(rescue=True)
+    assert (
+        "migrated" in lh(f"runs migrate {old.name} --from 0.0 --rescue").out if by_command else run.migrate(rescue=True)
+    )
     assert finish(run, events=0) == ["a", "b", "b reserved!"]
 
 

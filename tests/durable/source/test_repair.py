@@ -153,7 +153,7 @@ def test_a_repair_repeats_or_skips_only_the_failed_task(flow: Any, skips: bool, 
         step = FAILED_STEPS[flow]
         eventually(lambda: counted_steps(flow.name) == [step], "the counts have the failed step")
         assert f" {step}: " in lh(f"runs list {flow.name}").out
-        result = lh(f"repair rescue {flow.name} --node {step}{' --skip-origin' if skips else ''}")
+        result = lh(f"repairs rescue {flow.name} --node {step}{' --skip-origin' if skips else ''}")
         assert run.wait(DEADLINE_SECONDS) == "COMPLETED", result.out + result.err
         assert (CALLS.count("flaky"), CALLS.count("behind")) == (1 if skips else 2, 1)
     finally:
@@ -165,7 +165,7 @@ def test_a_repair_does_not_rescue_a_run_after_its_compensation(client: Client, l
     CALLS.clear()
     run = client.start(with_compensation)
     assert run.wait(DEADLINE_SECONDS) == "ERROR"
-    assert "has begun or cancelled note" in lh("repair rescue with-compensation").out
+    assert "has begun or cancelled note" in lh("repairs rescue with-compensation").out
     with pytest.raises(Conflict, match="has begun or cancelled note, which a rescue cannot undo"):
         run.rescue()
     assert (run.status(), CALLS) == ("ERROR", ["flaky", "cleanup"])

@@ -34,9 +34,9 @@ def test_a_line_with_branches_starts_them_again(runs: Runs) -> None:
 
 def test_a_step_is_named_by_its_function(runs: Runs, lh: Lh) -> None:
     """The new run says so."""
-    result = lh(f"rerun {runs.completed.id} --from release")
+    result = lh(f"runs rerun {runs.completed.id} --from release")
     assert result.exit_code == 0, result.err
-    assert " from release, with its" in (found := lh(f"describe wf-run {result.out.split()[1]}")).out + found.err
+    assert " from release, with its" in (found := lh(f"runs describe {result.out.split()[1]}")).out + found.err
 
 
 @pytest.mark.parametrize("step", ["1", f"other.py:{line_of('item.upper')}", "checkout"])

@@ -139,7 +139,7 @@ def strict_ways(sender: Sender, ends: FrontEnds, n: int, sample: Sample, valid: 
     return ways | {
         "lh event": fetching("event", lambda run: ends.lh("events", "send", run, f"event-{n}", text)),
         "lh correction": correcting(lambda run: ends.lh("variables", "set", run, "value", text) and None),
-        "lh rerun": correcting(lh_rerun, reruns=True),
+        "lh runs rerun": correcting(lh_rerun, reruns=True),
     }
 
 

@@ -122,7 +122,7 @@ async def test_a_notification_names_the_missing_worker(
     deploy(*new)
     deploy(old[0])  # jobs then get no currency, so the old worker fits them
     with receiver() as (url, messages):
-        assert await asyncio.to_thread(main, ["notify", "put", "on-call", url]) == 0
+        assert await asyncio.to_thread(main, ["notifications", "put", "on-call", url]) == 0
         async with AsyncClient() as client, Workers([new[1], old[0]]):
             await until_all_wait([await client.start("checkout")], "waits for a worker that fits")
 
@@ -132,7 +132,7 @@ async def test_a_notification_names_the_missing_worker(
                 return "fits version 0.0 of checkout" in str(messages)
 
             await async_until(is_reported, "the notification arrives", 2 * DEADLINE_SECONDS)
-        assert await asyncio.to_thread(main, ["notify", "delete", "on-call"]) == 0
+        assert await asyncio.to_thread(main, ["notifications", "delete", "on-call"]) == 0
 
 
 async def test_a_job_is_declined_only_for_its_values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

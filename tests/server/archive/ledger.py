@@ -213,13 +213,13 @@ class Servers(contextlib.ExitStack):
     def restore(self, backup: Path | str, name: str, count: int, *options: str) -> list[ServerProcess]:
         """Fills and starts a cluster with `lh backups restore`. Each server gets the addresses of the earlier ones."""
         plan = self._folder / f"{name}.plan"
-        rows = json.loads(run_lh("restore", backup, plan, "--servers", str(count), *options, "--output", "json"))[
-            "servers"
-        ]
+        rows = json.loads(
+            run_lh("backups", "restore", backup, plan, "--servers", str(count), *options, "--output", "json")
+        )["servers"]
         servers: list[ServerProcess] = []
         for number, row in enumerate(rows, 1):
             data_dir = self._folder / f"{name}-{number}"
-            run_lh("restore", backup, data_dir, "--plan", plan, "--server", str(number))
+            run_lh("backups", "restore", backup, data_dir, "--plan", plan, "--server", str(number))
             assert stored(data_dir) == set(row["shards"])
             others = ("--servers", ",".join(server.address for server in servers)) if servers else ()
             servers.append(self.start(data_dir.name, *others))

@@ -38,7 +38,7 @@ async def restore_moments(folder: Path, restores: int, kills: int, seconds: floa
     server.environment = SMALL_SEGMENTS
     server.start_seconds = START_SECONDS
     deploy(await asyncio.to_thread(server.start))
-    await asyncio.to_thread(run_lh, "backup", folder / "archive", "--follow", address=server.address)
+    await asyncio.to_thread(run_lh, "backups", "create", folder / "archive", "--follow", address=server.address)
     load = LoadClient(server.address, "count", "add-one", STEPS)
     try:
         await load.start(RUNS_IN_FLIGHT, 1, POLLERS)
@@ -66,7 +66,7 @@ def archived_until(address: str, moment_ms: int) -> tuple[int, int]:
     """Waits until the archive has everything before this time; returns the first and the last moment that it has."""
 
     def find() -> tuple[int, int] | None:
-        [server] = json.loads(run_lh("backup", "--output", "json", address=address))["servers"]
+        [server] = json.loads(run_lh("backups", "create", "--output", "json", address=address))["servers"]
         first, last = int(server.get("firstMs", 0)), int(server.get("lastMs", 0))
         return (first, last) if last >= moment_ms else None
 
@@ -94,7 +94,7 @@ def check_moment(folder: Path, recorded: Steps, moment_ms: int) -> int:
     """Restores a moment and compares all runs with the recorded steps; returns the number of these steps."""
     data_dir = folder / "restored"
     until = f"{moment_ms // 1000}.{moment_ms % 1000:03}"
-    run_lh("restore", folder / "archive", data_dir, "--until", until)
+    run_lh("backups", "restore", folder / "archive", data_dir, "--until", until)
     server = ServerProcess(data_dir, "--memory-limit", "64MiB")
     server.environment = SMALL_SEGMENTS
     server.start_seconds = START_SECONDS

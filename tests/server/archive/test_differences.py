@@ -62,7 +62,7 @@ def test_definitions_and_runs_are_compared(tmp_path: Path, monkeypatch: pytest.M
             client.put_limit(Limit("packers", task="pack", running=5))
             runs = {key: client.start("order", key=key, inputs={"tins": 1}) for key in ("same", "corrected")}
             eventually(lambda: all("no worker" in run.explain() for run in runs.values()), "both tasks are queued")
-            run_lh("backup", archive, "--follow", address=server.address)
+            run_lh("backups", "create", archive, "--follow", address=server.address)
             first = moment_after(archived_until(server.address, 1)[0])
             runs["corrected"].set_variable("tins", 2)
             client.put_limit(Limit("one", workflow="order", running=1))
@@ -73,7 +73,7 @@ def test_definitions_and_runs_are_compared(tmp_path: Path, monkeypatch: pytest.M
             archived_until(server.address, moment_after(first))
     finally:
         server.kill()
-    lines = run_lh("diff", "--archive", archive, "--from", text_of(first)).splitlines()
+    lines = run_lh("runs", "diff", "--archive", archive, "--from", text_of(first)).splitlines()
     [schedule] = [line for line in lines if line.startswith("The schedule ")]
     assert schedule.endswith("was created (starts order at 0 0 29 2 *).")
     assert sorted(line for line in lines[1:] if line and line != schedule) == [
@@ -86,9 +86,9 @@ def test_definitions_and_runs_are_compared(tmp_path: Path, monkeypatch: pytest.M
         "order: 1 changed",
     ]
     moments = "--from", text_of(first), "--until", text_of(first)
-    same = json.loads(run_lh("diff", "--archive", archive, *moments, "--output", "json"))
+    same = json.loads(run_lh("runs", "diff", "--archive", archive, *moments, "--output", "json"))
     assert same == {"definitions": [], "changes": [], "runs": []}
-    reversed_order = lh("diff", "--archive", archive, "--from", text_of(first), "--until", text_of(first - 1))
+    reversed_order = lh("runs", "diff", "--archive", archive, "--from", text_of(first), "--until", text_of(first - 1))
     assert (reversed_order.returncode, "is later than" in reversed_order.stderr) == (2, True)
 
 

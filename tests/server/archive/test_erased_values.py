@@ -36,12 +36,12 @@ def test_a_restored_server_compacts_erased_values_away(tmp_path: Path) -> None:
         ledger.stub.PutWfSpec(specs.wf_spec("account", lambda thread: thread.declare_str("key")))
         ledger.stub.RunWf(RunWfRequest(wf_spec_name="account", id="one", variables={"key": VariableValue(str=value)}))
         assert ledger.runs() == {"one"}
-        run_lh("backup", tmp_path / "archive", "--follow", address=server.address)
+        run_lh("backups", "create", tmp_path / "archive", "--follow", address=server.address)
         run_lh("erase", "--where", f"key={value}", address=server.address)
         # RocksDB compacts a table by itself if most of its entries are deletions.
         ledger.start(*map(str, range(LATER_RUNS)))
         moment_ms = time.time_ns() // 1_000_000
-        run_lh("backup", tmp_path / "backup", address=server.address)
+        run_lh("backups", "create", tmp_path / "backup", address=server.address)
         archived_until(server.address, moment_ms)
         server.kill()
 

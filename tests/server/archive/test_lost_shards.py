@@ -42,7 +42,7 @@ def _cluster(folder: Path, servers: Servers, ledger: Ledger, placed: dict[int, l
     first = servers.start("first", "--shards", str(len(placed)))
     ledger.connect(first)
     ledger.deploy()
-    run_lh("backup", folder / "empty", address=first.address)
+    run_lh("backups", "create", folder / "empty", address=first.address)
     first.kill()
     count = max(map(max, placed.values()))
     with pytest.MonkeyPatch.context() as patch:
@@ -70,14 +70,14 @@ def _preview(server: ServerProcess, *options: str | Path) -> str:
 
 def _archive(cluster: list[ServerProcess], archive: Path) -> None:
     """Writes an archive that ends now."""
-    run_lh("backup", archive, "--follow", address=cluster[0].address)
+    run_lh("backups", "create", archive, "--follow", address=cluster[0].address)
 
     def is_complete() -> bool:
         parts = [part.manifest for part in parts_of(archive)]
         return len(parts) == len(cluster) and all(it.copies and it.copies[0].first_ms <= it.last_ms for it in parts)
 
     eventually(is_complete, "all stores are copied", SECONDS)
-    run_lh("backup", "--no-follow", address=cluster[0].address)
+    run_lh("backups", "create", "--no-follow", address=cluster[0].address)
     eventually(lambda: not any((it.data_dir / "archive.json").exists() for it in cluster), "it has ended", SECONDS)
 
 
@@ -161,7 +161,7 @@ def test_a_shard_goes_back_to_a_backup(tmp_path: Path, has_pool: bool) -> None:
         ledger.start(*early)
         ledger.pay(*early[:4])
         eventually(lambda: ledger.permits() == (PERMITS, 4 - PERMITS), "four orders are paid", SECONDS)
-        run_lh("backup", tmp_path / "backup", address=cluster[0].address) if has_pool else _archive(
+        run_lh("backups", "create", tmp_path / "backup", address=cluster[0].address) if has_pool else _archive(
             cluster, tmp_path / "backup"
         )
 

@@ -32,7 +32,7 @@ def test_every_moment_of_a_split_is_restored(tmp_path: Path) -> None:
         server = servers.start("first", "--shards", "1")
         ledger.connect(server)
         ledger.deploy()
-        run_lh("backup", archive, "--follow", address=server.address)
+        run_lh("backups", "create", archive, "--follow", address=server.address)
 
         def note_moment() -> None:
             ledger.start(*(f"order-{len(ledger.started) + number}" for number in range(4)))
@@ -70,7 +70,7 @@ def test_old_entries_are_not_kept_and_earlier_parts_are_listed(tmp_path: Path) -
         ledger.deploy()
         ledger.start("long-ago")
         assert _log_has(server.data_dir, b"long-ago")
-        run_lh("backup", archive, "--follow", "--keep", "1h", address=server.address)
+        run_lh("backups", "create", archive, "--follow", "--keep", "1h", address=server.address)
         ledger.start("recently")
         moment_ms = _now_ms()
         first_part = archived_until(server.address, moment_ms)
@@ -82,7 +82,9 @@ def test_old_entries_are_not_kept_and_earlier_parts_are_listed(tmp_path: Path) -
         server.start()
 
         def two_parts() -> list[dict[str, str]] | None:
-            parts = json.loads(run_lh("backup", "--output", "json", address=server.address)).get("servers", [])
+            parts = json.loads(run_lh("backups", "create", "--output", "json", address=server.address)).get(
+                "servers", []
+            )
             return parts if len(parts) == 2 and all(int(part["firstMs"]) for part in parts) else None
 
         earlier, current = eventually(two_parts, "both parts are listed", SECONDS)

@@ -28,23 +28,30 @@ def test_mistakes_are_refused_in_words(tmp_path: Path) -> None:
     archive = tmp_path / "archive"
     try:
         for arguments, words in {
-            ("backup", "--follow"): "needs a directory",
-            ("backup", tmp_path / "data" / "archive", "--follow"): "is inside the data directory",
-            ("restore", tmp_path, tmp_path / "new", "--until", "1m"): "not an archive",
+            ("backups", "create", "--follow"): "needs a directory",
+            ("backups", "create", tmp_path / "data" / "archive", "--follow"): "is inside the data directory",
+            ("backups", "restore", tmp_path, tmp_path / "new", "--until", "1m"): "not an archive",
         }.items():
             failed = lh(*arguments, address=server.address)
             assert failed.returncode != 0
             assert words in failed.stderr, failed.stderr
-        run_lh("backup", archive, "--follow", "--keep", "7d", address=server.address)
-        assert str(archive) in run_lh("backup", address=server.address)
+        run_lh("backups", "create", archive, "--follow", "--keep", "7d", address=server.address)
+        assert str(archive) in run_lh("backups", "create", address=server.address)
         for arguments, words in {
-            ("restore", archive, tmp_path / "new"): "--until TIME",
-            ("restore", archive, tmp_path / "new", "--until", "2020-01-01"): "It can restore any moment from",
+            ("backups", "restore", archive, tmp_path / "new"): "--until TIME",
+            (
+                "backups",
+                "restore",
+                archive,
+                tmp_path / "new",
+                "--until",
+                "2020-01-01",
+            ): "It can restore any moment from",
         }.items():
             failed = lh(*arguments)
             assert (failed.returncode, words in failed.stderr) == (1, True), failed.stderr
-        run_lh("backup", "--no-follow", address=server.address)
-        shown = run_lh("backup", address=server.address)
+        run_lh("backups", "create", "--no-follow", address=server.address)
+        shown = run_lh("backups", "create", address=server.address)
         assert "not being archived" in shown
         assert str(archive) in shown, "its files still have the data"
     finally:

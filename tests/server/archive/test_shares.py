@@ -37,7 +37,7 @@ def test_a_cluster_is_restored_and_backed_up_by_share(tmp_path: Path, address: s
         ledger.deploy()
         ledger.start(*ORDERS)
         ledger.pay(*ORDERS[:6])
-        run_lh("backup", tmp_path / "whole", address=first.address)
+        run_lh("backups", "create", tmp_path / "whole", address=first.address)
         first.kill()
 
         cluster = servers.restore(tmp_path / "whole", "member", 4)
@@ -49,7 +49,7 @@ def test_a_cluster_is_restored_and_backed_up_by_share(tmp_path: Path, address: s
         with ledger.load("busy"):
             eventually(lambda: len(ledger.started) > 2 * len(ORDERS), "orders are started", SECONDS)
             started, paid = set(ledger.started), set(ledger.paid)
-            run_lh("backup", tmp_path / "pieces", address=cluster[0].address)
+            run_lh("backups", "create", tmp_path / "pieces", address=cluster[0].address)
         pieces = list((tmp_path / "pieces").glob("server-*"))
         assert sorted(shard for piece in pieces for shard in stored(piece)) == list(range(SHARDS))
         assert not any("has a replica now" in server.log() for server in cluster)
@@ -81,13 +81,13 @@ def test_servers_get_the_same_moment_as_a_single_one(tmp_path: Path) -> None:
         server = servers.start("first", "--shards", str(SHARDS))
         ledger.connect(server)
         ledger.deploy()
-        run_lh("backup", archive, "--follow", address=server.address)
+        run_lh("backups", "create", archive, "--follow", address=server.address)
         with ledger.load("busy"):
             eventually(lambda: len(ledger.started) > len(ORDERS), "orders are started", SECONDS)
             moment_ms, count = time.time_ns() // 1_000_000, len(ledger.started)
             eventually(lambda: len(ledger.started) > count + len(ORDERS), "more are started", SECONDS)
         archived_until(server.address, time.time_ns() // 1_000_000)
-        run_lh("backup", tmp_path / "other", address=server.address)
+        run_lh("backups", "create", tmp_path / "other", address=server.address)
     restore(archive, tmp_path / "alone", moment_ms)
     plan = _compare_with_members(archive, moment_ms, tmp_path / "alone")
     assert plan.stat().st_mode & 0o077 == 0
@@ -107,8 +107,8 @@ def test_servers_get_the_same_moment_as_a_single_one(tmp_path: Path) -> None:
 
 def _back_up_to_bucket(server: str, address: str) -> None:
     """The second backup deletes the expired first one, with its pieces."""
-    run_lh("backup", address, "--keep", "1s", address=server)
-    run_lh("backup", address, address=server)
+    run_lh("backups", "create", address, "--keep", "1s", address=server)
+    run_lh("backups", "create", address, address=server)
     [name] = Repository(Bucket(address)).names()
     pieces = Repository(Bucket(f"{address}/pieces")).names()
     assert len(pieces) > 1

@@ -52,13 +52,13 @@ def test_a_command_reaches_all_records(
         id = client.start(client.deploy("parent", parent)).id
         server.terminate()  # so that the store has the run
         client = Client(server.start(), loop_thread, "stored")
-        run_lh("backup", tmp_path / "archive", "--follow", address=server.address)
+        run_lh("backups", "create", tmp_path / "archive", "--follow", address=server.address)
         moment_after(archived_until(server.address, 1)[0])
         before = runs_of(client)
         change(client, id)
         after, moment_ms = runs_of(client), moment_after(time.time_ns() // 1_000_000)
         archived_until(server.address, moment_ms)
-        run_lh("restore", tmp_path / "archive", restored.data_dir, "--until", text_of(moment_ms))
+        run_lh("backups", "restore", tmp_path / "archive", restored.data_dir, "--until", text_of(moment_ms))
         assert runs_of(Client(restored.start(), loop_thread, "stored")) == after != before
     finally:
         server.kill()

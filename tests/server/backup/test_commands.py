@@ -37,7 +37,7 @@ def running(tmp_path: Path, proxy: FaultyProxy) -> Iterator[Running]:
 
 def restored_runs(script: Script, backup: str, data_dir: Path, *options: str) -> int:
     """Restores a backup, and counts the runs of a server that starts on it."""
-    run_lh("restore", backup, data_dir, *options)
+    run_lh("backups", "restore", backup, data_dir, *options)
     server = server_on(data_dir)
     server.start_seconds = WAIT_SECONDS
     try:
@@ -49,7 +49,7 @@ def restored_runs(script: Script, backup: str, data_dir: Path, *options: str) ->
 
 def listed(address: str) -> list[str]:
     """Returns the addresses of the backups in a bucket."""
-    return [it["directory"] for it in json.loads(run_lh("backup", address, "--list", "--output", "json"))["backups"]]
+    return [it["directory"] for it in json.loads(run_lh("backups", "list", address, "--output", "json"))["backups"]]
 
 
 @pytest.mark.slow
@@ -58,9 +58,9 @@ def test_backups_survive_a_kill_during_a_slow_upload(
 ) -> None:
     """The server works while the bucket does not answer. A backup of the stopped server goes to the same place."""
     server, script = running
-    run_lh("backup", address, address=server.address)
+    run_lh("backups", "create", address, address=server.address)
     [first] = listed(address)
-    assert first in run_lh("backup", address=server.address)
+    assert first in run_lh("backups", "create", address=server.address)
     script.start("count")
     is_held, is_released = threading.Event(), threading.Event()
 
@@ -73,7 +73,7 @@ def test_backups_survive_a_kill_during_a_slow_upload(
 
     proxy.fault = hold
     with ThreadPoolExecutor() as pool:
-        interrupted = pool.submit(lh, "backup", address, address=server.address)
+        interrupted = pool.submit(lh, "backups", "create", address, address=server.address)
         assert is_held.wait(WAIT_SECONDS)
         script.start("count")
         server.kill()
@@ -81,7 +81,7 @@ def test_backups_survive_a_kill_during_a_slow_upload(
         assert interrupted.result().returncode != 0
     proxy.fault = lambda _method, _path: None
     assert listed(address) == [first]
-    run_lh("backup", "--data-dir", tmp_path / "data", address)
+    run_lh("backups", "create", "--data-dir", tmp_path / "data", address)
     assert restored_runs(script, address, tmp_path / "latest") == 3
     assert restored_runs(script, first, tmp_path / "first") == 1
     server.start()
@@ -90,7 +90,7 @@ def test_backups_survive_a_kill_during_a_slow_upload(
     bucket = Bucket(address)
     for name, size in bucket.sizes("chunks").items():
         bucket.put(f"chunks/{name}", b"?" * size)
-    failed = lh("restore", address, tmp_path / "damaged")
+    failed = lh("backups", "restore", address, tmp_path / "damaged")
     assert (failed.returncode, "is damaged" in failed.stderr) == (1, True), failed.stderr
     assert not (tmp_path / "damaged").exists()
 
@@ -101,19 +101,21 @@ def test_an_archive_continues_after_an_outage_and_a_kill(
 ) -> None:
     """A moment within the outage can be restored afterwards. The server's log has no credentials."""
     server, script = running
-    run_lh("backup", address, "--follow", address=server.address)
+    run_lh("backups", "create", address, "--follow", address=server.address)
     archived_until(server.address, 1)
     proxy.fault = lambda _method, _path: "refuse"
     script.start("count")
     moment_ms = time.time_ns() // 1_000_000 + 1
-    eventually(lambda: "SlowDown" in run_lh("backup", address=server.address), "a problem is shown", WAIT_SECONDS)
+    eventually(
+        lambda: "SlowDown" in run_lh("backups", "create", address=server.address), "a problem is shown", WAIT_SECONDS
+    )
     script.start("count")
     server.kill()
     proxy.fault = lambda _method, _path: None
     archived_until(server.start(), moment_ms)
     server.kill()
     assert [secret for secret in (KEY_ID, SECRET) if secret in server.log()] == []
-    assert "archive covers the time from" in run_lh("backup", address, "--list")
+    assert "archive covers the time from" in run_lh("backups", "list", address)
     until = f"{moment_ms // 1000}.{moment_ms % 1000:03}"
     assert restored_runs(script, address, tmp_path / "restored", "--until", until) == 2
 
@@ -121,6 +123,6 @@ def test_an_archive_continues_after_an_outage_and_a_kill(
 @pytest.mark.parametrize("wrong", [f"s3://{KEY_ID}:{SECRET}@backups/a", f"https://example.invalid/a?key={SECRET}"])
 def test_an_address_with_a_secret_is_not_repeated(wrong: str, proxy: FaultyProxy, tmp_path: Path) -> None:
     """It is refused before any call, so no log of a server has it either."""
-    failed = lh("restore", wrong, tmp_path / "new")
+    failed = lh("backups", "restore", wrong, tmp_path / "new")
     assert (failed.returncode, "s3://BUCKET/PATH" in failed.stderr) == (2, True), failed.stderr
     assert SECRET not in failed.stdout + failed.stderr

@@ -41,15 +41,15 @@ def server_settings(wire: WireClient, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_limits_are_stored_shown_and_deleted(lh: Lh) -> None:
     """04/L-1: a number is a constant priority, all other texts are names."""
-    stored = lh("put limit urgency --task charge --priority urgency --fair-by customer")
+    stored = lh("limits put urgency --task charge --priority urgency --fair-by customer")
     assert stored.exit_code == 0, stored.err
-    assert lh("put limit nightly --workflow order --priority -3").exit_code == 0
-    rows = [line.split() for line in lh("get limit").out.splitlines()[1:]]
+    assert lh("limits put nightly --workflow order --priority -3").exit_code == 0
+    rows = [line.split() for line in lh("limits get").out.splitlines()[1:]]
     assert rows == [["nightly", "workflow", "order", "-3"], ["urgency", "task", "charge", "urgency", "customer"]]
-    assert json.loads(lh("get limit urgency -o json").out)["fairBy"] == "customer"
-    assert "is a whole number" in lh("put limit nightly --workflow order --priority 0.5").err
-    assert lh("delete limit nightly").exit_code == 0
-    refused = lh("get limit nightly")
+    assert json.loads(lh("limits get urgency -o json").out)["fairBy"] == "customer"
+    assert "is a whole number" in lh("limits put nightly --workflow order --priority 0.5").err
+    assert lh("limits delete nightly").exit_code == 0
+    refused = lh("limits get nightly")
     assert refused.exit_code != 0
     assert "Couldn't find the limit 'nightly'" in refused.err
 

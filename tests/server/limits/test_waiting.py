@@ -33,10 +33,10 @@ def test_a_task_says_what_it_waits_for(wire: WireClient, lh: Lh) -> None:
         text = "charge waits for its turn: 2 tasks of customer 4711 run"
         explains(runs[2], f"{text}, it is the next")
         explains(runs[4], f"{text}, 2 wait before it")
-        assert f"{text}, 2 wait before it" in lh(f"describe wf-run {runs[4].id}").out
-    rows = [line.split() for line in lh("list limits").out.splitlines()]
+        assert f"{text}, 2 wait before it" in lh(f"runs describe {runs[4].id}").out
+    rows = [line.split() for line in lh("limits list").out.splitlines()]
     assert rows == [["NAME", "RUNNING", "STARTED", "WAITING"], ["customer", "2", "0", "3"]]
-    rows = [line.split() for line in lh("list limits customer").out.splitlines()]
+    rows = [line.split() for line in lh("limits list customer").out.splitlines()]
     assert rows == [["CUSTOMER", "RUNNING", "STARTED", "WAITING"], ["4711", "2", "0", "3"]]
 
 
@@ -78,7 +78,7 @@ def test_a_rescued_child_says_that_its_parent_waits(wire: WireClient, lh: Lh) ->
         active = wire.take("charge")
         failed.rescue()
         child = task.task_run_id.wf_run_id
-        eventually(lambda: "1 run is active" in lh(f"describe wf-run {run_name(child)}").out, "the rescue waits")
+        eventually(lambda: "1 run is active" in lh(f"runs describe {run_name(child)}").out, "the rescue waits")
         assert (failed.status(), wire.stub.GetWfRun(child).status) == ("STARTING", STARTING)
         report(wire, active)
         report(wire, wire.take("charge"))

@@ -105,7 +105,7 @@ def test_a_server_reports_a_failing_webhook(tmp_path: Path) -> None:
         with socket.socket() as refusing, Client(server.start(), loop, "webhook") as client:
             refusing.bind(("127.0.0.1", 0))
             run_lh("put", "tenant", "default", "--changes", address=server.address)
-            run_lh("webhook", "put", "shop", f"http://127.0.0.1:{refusing.getsockname()[1]}", address=server.address)
+            run_lh("webhooks", "put", "shop", f"http://127.0.0.1:{refusing.getsockname()[1]}", address=server.address)
             client.run(client.deploy("empty", lambda _thread: None))
             eventually(is_reported, "the webhook is a problem", 2 * DEADLINE_SECONDS)
     finally:

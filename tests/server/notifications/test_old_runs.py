@@ -72,7 +72,7 @@ def test_the_failure_of_an_old_run_is_new(monkeypatch: pytest.MonkeyPatch) -> No
         assert not count(0).late_failures
         assert list(count(week_ms, only_late=True).late_failures) == [counted]
         assert not count(0, only_late=True).failures
-        assert main(["notify", "put", "on-call", url, "--about", "failures"]) == 0
+        assert main(["notifications", "put", "on-call", url, "--about", "failures"]) == 0
         [message] = eventually(lambda: messages, "the channel gets its first message")
         assert [f" in {late} fails" in problem["title"] for problem in message["problems"]] == [True]
         for name in (early, late):

@@ -38,7 +38,7 @@ def test_problems_reach_a_webhook(monkeypatch: pytest.MonkeyPatch, capsys: pytes
         for name, value in server.settings.items():
             monkeypatch.setenv(name, value)
         with Client(server.address, loop_thread, "notify") as client:
-            assert main(["notify", "put", "on-call", url, "--dashboard", "https://lh.example.com/"]) == 0
+            assert main(["notifications", "put", "on-call", url, "--dashboard", "https://lh.example.com/"]) == 0
             eventually(lambda: messages, "the first message shows that the channel works")
 
             def titles() -> list[str]:
@@ -86,9 +86,9 @@ def test_problems_reach_a_webhook(monkeypatch: pytest.MonkeyPatch, capsys: pytes
                 next(title for title in titles() if run in title),
             ]
             capsys.readouterr()
-            assert main(["notify", "list"]) == 0
+            assert main(["notifications", "list"]) == 0
             assert "on-call" in capsys.readouterr().out
-            assert main(["notify", "delete", "on-call"]) == 0
+            assert main(["notifications", "delete", "on-call"]) == 0
     loop_thread.close()
 
 
@@ -97,16 +97,18 @@ def test_a_trial_message_shows_the_answer(monkeypatch: pytest.MonkeyPatch, capsy
     with Server() as server, endpoint() as chat:
         for name, value in server.settings.items():
             monkeypatch.setenv(name, value)
-        assert main(["notify", "put", "chat", chat.url, "--format", "discord"]) == 0
+        assert main(["notifications", "put", "chat", chat.url, "--format", "discord"]) == 0
         secret = capsys.readouterr().out.split()[-1]
-        eventually(lambda: main(["notify", "list"]) == 0 and " 1 " in capsys.readouterr().out, "the first message")
-        assert main(["notify", "put", "chat", chat.url, "--quiet", "00:00-23:59"]) == 0
+        eventually(
+            lambda: main(["notifications", "list"]) == 0 and " 1 " in capsys.readouterr().out, "the first message"
+        )
+        assert main(["notifications", "put", "chat", chat.url, "--quiet", "00:00-23:59"]) == 0
         assert "first message" not in capsys.readouterr().out
-        assert main(["notify", "test", "chat"]) == 0
+        assert main(["notifications", "test", "chat"]) == 0
         _, headers, body = chat.requests[-1]
         assert "trial message" in Webhook(secret).verify(body, headers)["content"]
         chat.answers = [(403, {})]
-        assert main(["notify", "test", "chat"]) != 0
+        assert main(["notifications", "test", "chat"]) != 0
         assert "answered 403: invalid_token." in capsys.readouterr().err
-        assert main(["notify", "test", "unknown"]) != 0
+        assert main(["notifications", "test", "unknown"]) != 0
         assert "Couldn't find" in capsys.readouterr().err

@@ -34,8 +34,8 @@ def test_files_belong_to_their_owner(tmp_path: Path) -> None:
     data.chmod(0o755)
     server = ServerProcess(data, "--audit-log", str(audit), "--log-file", str(log))
     server.start()
-    run_lh("backup", tmp_path / "backup", address=server.address)
+    run_lh("backups", "create", tmp_path / "backup", address=server.address)
     assert server.terminate() == 0
-    run_lh("backup", "--data-dir", data, tmp_path / "offline")
-    run_lh("restore", tmp_path / "backup", tmp_path / "restored")
+    run_lh("backups", "create", "--data-dir", data, tmp_path / "offline")
+    run_lh("backups", "restore", tmp_path / "backup", tmp_path / "restored")
     assert not visible_to_others(data, log, audit, *(tmp_path / name for name in ("backup", "offline", "restored")))

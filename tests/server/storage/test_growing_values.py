@@ -190,11 +190,11 @@ def test_a_chat_continues_in_every_copy(tmp_path: Path, monkeypatch: pytest.Monk
         server.start()
         servers.command(server, "split", 0)
         eventually(lambda: servers.shards().get("1", {}).get("slots") == 512, "shard 1 has runs", JOIN_SECONDS)
-        run_lh("backup", tmp_path / "backup", address=server.address)
+        run_lh("backups", "create", tmp_path / "backup", address=server.address)
         assert server.terminate() == 0
     assert doctor(server.data_dir).returncode == 0
     assert "Nothing was lost" in lh("doctor", server.data_dir, "--salvage", tmp_path / "saved").stdout
-    run_lh("restore", tmp_path / "backup", tmp_path / "restored")
+    run_lh("backups", "restore", tmp_path / "backup", tmp_path / "restored")
     expected = result_of_chat(turns)
     for data_dir in (tmp_path / "saved", tmp_path / "restored"):
         server = ServerProcess(data_dir)

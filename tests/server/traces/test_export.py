@@ -122,7 +122,7 @@ def test_the_dashboard_and_describe_link_to_the_trace(
         host, _, port = server.address.rpartition(":")
         monkeypatch.setenv("LHC_API_HOST", host)
         monkeypatch.setenv("LHC_API_PORT", port)
-        assert main(["describe", "wf-run", traced]) == 0
+        assert main(["runs", "describe", traced]) == 0
     assert f"Trace: {url}" in "".join(capsys.readouterr())
 
 

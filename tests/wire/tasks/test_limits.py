@@ -15,7 +15,7 @@ def put_limit(client: Client, name: str, *flags: str) -> None:
     """Runs `lh limits put`, because the contract has no limits."""
     host, _, port = client.address.rpartition(":")
     environment = os.environ | {"LHC_API_HOST": host, "LHC_API_PORT": port}
-    subprocess.run([LH, "put", "limit", client.name(name), *flags], env=environment, check=True, timeout=60)
+    subprocess.run([LH, "limits", "put", client.name(name), *flags], env=environment, check=True, timeout=60)
 
 
 def test_a_worker_gets_no_more_tasks_than_allowed(client: Client) -> None:

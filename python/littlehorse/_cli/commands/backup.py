@@ -34,7 +34,6 @@ def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "directory", metavar="DIR", nargs="?", help="a directory that does not exist yet, or s3://BUCKET/PATH"
     )
-    parser.add_argument("--list", action="store_true", help="the same as `lh backups list`")
     parser.add_argument(
         "--follow",
         action=argparse.BooleanOptionalAction,
@@ -100,7 +99,7 @@ def list_backups(connection: Connection, arguments: argparse.Namespace) -> Comma
 def backup(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Has the running server write a backup, or copies the data directory of a stopped server."""
     is_bucket = buckets.is_address(arguments.directory)
-    if arguments.list or (arguments.follow, arguments.directory, arguments.data_dir) == (None, None, None):
+    if (arguments.follow, arguments.directory, arguments.data_dir) == (None, None, None):
         return list_backups(connection, arguments)
     if arguments.follow is not None:
         return archive.follow(connection, arguments, is_bucket=is_bucket)

@@ -29,7 +29,6 @@ from littlehorse._operations.rescue import execution, planning
 from littlehorse._operations.rescue.signed_skip import signature_refusal
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse._runs.declared.schemas import fetch_result_schema
-from littlehorse._runs.display.spelling import word
 from littlehorse._runs.display.terminal import one_line
 from littlehorse._runs.replays import lines_of, refusal_of
 from littlehorse._runs.story import describe_run, fetch_current_steps
@@ -333,7 +332,7 @@ def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> Comm
         if existed:
             deleted.results.append(wf_run_id)
         name = run_name(wf_run_id)
-        lines.append(f"Deleted {name}" if existed else f"There was no {word('run', 'WfRun')} {name}")
+        lines.append(f"Deleted {name}" if existed else f"There was no run {name}")
         if signatures:
             lines.append(f"Deleted {signatures} signature{'s' * (signatures != 1)} of {name}")
     return CommandResult(deleted, [], "\n".join(lines))

@@ -22,7 +22,6 @@ from littlehorse._connection.inbox_calls import with_inbox
 from littlehorse._connection.reads import ABSENT_CODES, find, if_permitted
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.declared.schemas import fetch_variable_schema
-from littlehorse._runs.display.spelling import is_current
 from littlehorse._runs.fallback.names import is_python
 from littlehorse._runs.story.run_data import fetch_program
 from littlehorse.model import COMPLETED, NodeRunId, TaskDefId, TaskRunId, VariableId
@@ -111,7 +110,7 @@ def variable(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     variable_id = VariableId(wf_run_id=parse_wf_run_id(text), thread_run_number=id_number(thread), name=name)
     reply = connection.call(RPC.GetVariable, variable_id)
     program = fetch_program(connection.call, reply.wf_spec_id)
-    schema = fetch_variable_schema(connection.call, variable_id.wf_run_id, name) if program and is_current() else None
+    schema = fetch_variable_schema(connection.call, variable_id.wf_run_id, name) if program else None
     return CommandResult(reply, show.variable(reply, program, schema or None))
 
 
@@ -120,7 +119,7 @@ def wf_spec(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     (name,) = id_parts(arguments.id, "NAME")
     reply = get_wf_spec(connection, name, arguments.major, arguments.revision)
     program = fetch_program(connection.call, reply.id) if is_python(reply) else None
-    is_for_people = is_current() and arguments.output != "json"
+    is_for_people = arguments.output != "json"
     owner = (
         ownership_blocks(connection, "workflow", name, program.deployed_by if program else "") if is_for_people else []
     )
@@ -131,7 +130,7 @@ def task_def(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     """Calls GetTaskDef."""
     (name,) = id_parts(arguments.id, "NAME")
     reply = connection.call(RPC.GetTaskDef, TaskDefId(name=name))
-    is_for_people = is_current() and arguments.output != "json"
+    is_for_people = arguments.output != "json"
     stored = find(connection.call, RPC.GetTaskDefSchema, reply.id, *ABSENT_CODES) if is_for_people else None
     blocks = show.task_def(reply, json.loads(stored.json) if stored and stored.json else None)
     owner = ownership_blocks(connection, "task", name) if is_for_people else []

@@ -24,7 +24,6 @@ from littlehorse._connection.admin.admin_pb2 import (
 )
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import WhenFull, has_numbers, is_pause, rate_text, subjects_of, when_full
-from littlehorse._runs.display.spelling import is_current
 from littlehorse._text.definition_names import definition_name
 from littlehorse.durable.limit import Limit as LimitDefinition
 
@@ -150,8 +149,7 @@ def list_use(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     uses = {use.limit: use for use in found.uses}
     unused = [LimitUse(limit=limit.name) for limit in limits.limits if limit.name not in uses and has_numbers(limit)]
     rows = [[use.limit, str(use.running), str(use.starts), str(use.waiting)] for use in [*found.uses, *unused]]
-    if is_current():
-        found.uses.extend(unused)
+    found.uses.extend(unused)
     return CommandResult(found, [Table(["NAME", "RUNNING", "STARTED", "WAITING"], rows)], _counting(limits.limits))
 
 

@@ -10,6 +10,7 @@ from typing import Any
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.commands.runs.reverse_search import newest_page
 from littlehorse._cli.display import show, show_user_task
+from littlehorse._cli.display.order import newest_first
 from littlehorse._cli.display.output import CommandResult, Table
 from littlehorse._cli.input.values import parse_wf_run_id
 from littlehorse._cli.parser import whole_number
@@ -18,7 +19,6 @@ from littlehorse._connection.inbox_calls import with_inbox
 from littlehorse._connection.reads import all_results, find
 from littlehorse._connection.rpc import AnyRpc, Page, Rpc
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._runs.display.spelling import newest_first
 from littlehorse._runs.story.program import Program
 from littlehorse._runs.story.run_data import fetch_program
 from littlehorse.model import (

@@ -29,7 +29,7 @@ from littlehorse._runs.declared.schemas import (
     fetch_receivers,
     fetch_version,
 )
-from littlehorse._runs.display.spelling import status_word
+from littlehorse._runs.display.statuses import status_word
 from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.notes.senders import typed_by_person

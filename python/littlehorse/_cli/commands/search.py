@@ -29,7 +29,6 @@ from littlehorse._connection.reads import PERMISSION_DENIED, find
 from littlehorse._connection.roles import named_versions
 from littlehorse._connection.rpc import AnyRpc, Rpc
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._runs.display.spelling import is_current, word
 from littlehorse._runs.display.statuses import task_status
 from littlehorse._runs.fallback.names import queue_title
 from littlehorse._text.run_ids import run_name
@@ -144,9 +143,9 @@ def _simple(connection: Connection, arguments: argparse.Namespace) -> CommandRes
         reply = _owned_page(connection, kind.rpc, request, "task", arguments.application)
     else:
         reply = _by_time(connection, kind.rpc, request) if kind.is_reversible else connection.call(kind.rpc, request)
-    if kind.details is None or not is_current():
+    if kind.details is None:
         # The queue of a workflow's own code is no task that people have written.
-        has_queues = kind.rpc == "SearchTaskDef" and is_current()
+        has_queues = kind.rpc == "SearchTaskDef"
         shown = [found for found in reply.results if not has_queues or queue_title(found.name) == found.name]
         return _result(reply, Table(kind.columns, [kind.row(found) for found in shown]))
     get, headings, cells_of = kind.details
@@ -176,12 +175,7 @@ def _owned_page(connection: Connection, rpc: AnyRpc, request: Any, kind: str, ap
 def _by_time[Request, Response](connection: Connection, rpc: Rpc[Request, Response], request: Request) -> Response:
     """Returns a page of a search whose results are ordered by time."""
     call = partial(with_inbox(connection.call), rpc)
-    return newest_page(call, request) if is_current() else call(request)
-
-
-def _with_error(cells: list[str], error: str) -> list[str]:
-    """Appends the column of errors, which the tables of the earlier spelling lack."""
-    return [*cells, error] if is_current() else cells
+    return newest_page(call, request)
 
 
 def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -189,7 +183,7 @@ def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     request = search_request(connection, arguments)
     request.MergeFrom(SearchWfRunRequest(**_page(arguments)))
     reply = _by_time(connection, RPC.SearchWfRun, request)
-    headings = _with_error(["WF RUN", "STATUS", "STARTED", "WF SPEC", "TOOK"], "ERROR")
+    headings = ["WF RUN", "STATUS", "STARTED", "WF SPEC", "TOOK", "ERROR"]
     return _with_objects(
         connection, arguments, reply, headings, lambda found: [run_name(found)], RPC.GetWfRun, _wf_run_cells
     )
@@ -199,7 +193,7 @@ def _wf_run_cells(run: WfRun) -> list[str]:
     took = between(run.start_time, run.end_time) if run.HasField("end_time") else ""
     cells = [LHStatus.Name(run.status), second_text(run.start_time), wf_spec_id(run.wf_spec_id), took]
     errors = (thread.error_message for thread in run.thread_runs if thread.number == 0)
-    return _with_error(cells, error_text(next(errors, "")))
+    return [*cells, error_text(next(errors, ""))]
 
 
 def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -216,7 +210,7 @@ def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         connection,
         arguments,
         reply,
-        _with_error(["WF RUN", "TASK RUN", "STATUS", "SCHEDULED"], "ERROR"),
+        ["WF RUN", "TASK RUN", "STATUS", "SCHEDULED", "ERROR"],
         lambda found: [run_name(found.wf_run_id), found.task_guid],
         RPC.GetTaskRun,
         _task_run_cells,
@@ -231,13 +225,13 @@ def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 def _task_run_cells(run: TaskRun) -> list[str]:
     results = [attempt for attempt in run.attempts if attempt.WhichOneof("result")]
     error = error_text(result_text(results[-1])) if results and not results[-1].HasField("output") else ""
-    return _with_error([TaskStatus.Name(run.status), second_text(run.scheduled_at)], error)
+    return [TaskStatus.Name(run.status), second_text(run.scheduled_at), error]
 
 
 def user_task_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls SearchUserTaskRun. The server requires at least one of the four filters (07/O-3)."""
     filters = arguments.status, arguments.user, arguments.group, arguments.user_task_def
-    if is_current() and all(it is None for it in filters):
+    if all(it is None for it in filters):
         raise CliError("Give at least one filter: --status (e.g. unassigned), --user, --group or --form.", exit_code=2)
     request = SearchUserTaskRunRequest(
         status=arguments.status,
@@ -316,8 +310,6 @@ def _with_objects(
     """Fetches each object, because searches return ids only. `ids` and `cells_of` return the cells of its row."""
     table = Table(headings, extras=1)
     result = _result(reply, table)
-    if arguments.output == "json" and not is_current():
-        return result
     objects: list[Any]
     try:
         with ThreadPoolExecutor(CALLS_AT_ONCE) as calls:
@@ -338,8 +330,7 @@ def _with_objects(
 def _result(reply: Any, table: Table) -> CommandResult:
     note = ""
     if reply.HasField("bookmark"):
-        lead = word("There are more results. For the next page, add", "There are more results; for the next page:")
-        note = f"{lead} --bookmark {base64.b64encode(reply.bookmark).decode()}"
+        note = f"There are more results. For the next page, add --bookmark {base64.b64encode(reply.bookmark).decode()}"
     return CommandResult(reply, [table], next_page=note)
 
 

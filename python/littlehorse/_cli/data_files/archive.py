@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterable
 
 from littlehorse._cli.access.connection import Connection
+from littlehorse._cli.display.order import newest_first
 from littlehorse._cli.display.output import CommandResult, FieldList, Table
 from littlehorse._cli.errors import CliError
 from littlehorse._connection.admin.admin_pb2 import (
@@ -18,7 +19,6 @@ from littlehorse._connection.admin.admin_pb2 import (
     StoredBackup,
 )
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._runs.display.spelling import newest_first
 from littlehorse._values.readers.durations import duration_text
 from littlehorse._values.readers.timestamps import from_milliseconds, time_text
 

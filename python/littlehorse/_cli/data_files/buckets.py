@@ -8,10 +8,10 @@ from pathlib import Path
 
 from littlehorse._cli.data_files.archive import backup_table
 from littlehorse._cli.data_files.copy_errors import explaining_copy_errors
+from littlehorse._cli.display.order import newest_first
 from littlehorse._cli.display.output import CommandResult
 from littlehorse._cli.errors import CliError
 from littlehorse._connection.admin.admin_pb2 import ListBackupsResponse, StoredBackup
-from littlehorse._runs.display.spelling import newest_first
 
 
 def is_address(text: str | None) -> bool:

@@ -14,7 +14,6 @@ from littlehorse._cli.data_files.copy_errors import explaining_copy_errors
 from littlehorse._cli.display.output import CommandResult, Sentences, struct_of
 from littlehorse._cli.display.value_pairs import from_first_difference
 from littlehorse._cli.errors import CliError
-from littlehorse._runs.display.spelling import word
 from littlehorse._runs.fallback.names import is_generated, node_title
 from littlehorse._runs.story.python_values import readable
 from littlehorse._text.run_ids import run_name
@@ -80,7 +79,7 @@ def _result(
     paragraphs = [
         [title, *([_sentence(it) for it in definitions] or ["No definition has changed."])],
         [f"{name}{_of(tenant)}: {count:,} {fate}" for (tenant, name, fate), count in counts] or ["No run has changed."],
-        [f"{word('Run', 'WfRun')} {run['id']}{_of(run['tenant'])} {'; '.join(run['changes'])}" for run in runs],
+        [f"Run {run['id']}{_of(run['tenant'])} {'; '.join(run['changes'])}" for run in runs],
     ]
     unlisted = summary.total() - len(runs)
     note = f"{unlisted:,} more runs have changed" if unlisted else ""

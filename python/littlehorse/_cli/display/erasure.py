@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 
 from littlehorse._cli.display.output import CommandResult, FieldList, Table, struct_of
 from littlehorse._connection.admin.admin_pb2 import ListBackupsResponse
-from littlehorse._runs.display.spelling import word
 from littlehorse._values.readers.durations import second_text
 from littlehorse._values.readers.timestamps import from_milliseconds
 
@@ -91,8 +90,7 @@ def _event_first(name: str) -> str:
 
 def _outcome(found: PersonalData, is_dry_run: bool) -> list[str]:
     """Says what was deleted, and what was not."""
-    run = word("run", "WfRun")
-    amount, their = (f"1 {run}", "its") if len(found.runs) == 1 else (f"{len(found.runs)} {run}s", "their")
+    amount, their = ("1 run", "its") if len(found.runs) == 1 else (f"{len(found.runs)} runs", "their")
     if is_dry_run:
         lines = [f"Nothing was deleted. Without --dry-run, the command deletes {amount} and all {their} data."]
     else:
@@ -112,7 +110,7 @@ def _outcome(found: PersonalData, is_dry_run: bool) -> list[str]:
         for name in sorted(found.shared_keys)[:MENTIONS_SHOWN]:
             lines.append(f"  lh correlated-events delete {shlex.quote(name)}")
     if missed := found.missed_events:
-        lines.append(f"These open {run}s {'would lose' if is_dry_run else 'lose'} events that they have not received:")
+        lines.append(f"These open runs {'would lose' if is_dry_run else 'lose'} events that they have not received:")
         lines += [f"  {id}, of the key {key}" for key, id in missed[:MENTIONS_SHOWN]]
         if len(missed) > MENTIONS_SHOWN:
             lines.append(f"The first {MENTIONS_SHOWN} are shown; --output json has all.")

@@ -1,7 +1,4 @@
-"""Prints the results of commands: tables for people, protobuf JSON for programs (08/K-2).
-
-The current spelling of a command is the one that the help lists, such as `lh runs get` (see `_cli/__init__.py`).
-"""
+"""Prints the results of commands: tables for people, protobuf JSON for programs (08/K-2)."""
 
 from __future__ import annotations
 
@@ -17,7 +14,7 @@ from google.protobuf.message import Message
 from google.protobuf.struct_pb2 import Struct
 
 from littlehorse._connection.admin.struct_form import has_struct_form, to_struct
-from littlehorse._runs.display.spelling import is_current, label, status_word
+from littlehorse._runs.display.statuses import status_word
 from littlehorse._runs.display.terminal import (
     ANYWHERE,
     Screen,
@@ -45,6 +42,35 @@ _CONTROL_CHARACTERS = re.compile(r"[\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u20
 def short_text(text: str) -> str:
     """Returns a value as part of a sentence."""
     return truncate(one_line(text), CELL_LENGTH_MAX)
+
+
+# The dashboard's names for the contract's fields and columns.
+# None of them can be the name of a variable, which may be a heading too.
+_LABELS = {
+    "WfRun": "Run",
+    "WfSpec": "Workflow",
+    "NodeRun": "Id",
+    "Node": "Step",
+    "TaskRun": "Task id",
+    "TaskDef": "Task",
+    "UserTaskRun": "User task",
+    "Arrived": "Started",
+    "Matures": "Until",
+    "WF RUN": "RUN",
+    "WF SPEC": "WORKFLOW",
+    "TASK RUN": "TASK ID",
+    "TASK DEF": "TASK",
+    "USER TASK RUN": "USER TASK",
+    "USER TASK DEF": "FORM",
+    "STRUCT DEF": "STRUCT",
+    "EXTERNAL EVENT DEF": "EVENT",
+    "WORKFLOW EVENT DEF": "EVENT",
+}
+
+
+def label(name: str) -> str:
+    """Returns the name of a field or a column, given that of the contract."""
+    return _LABELS.get(name, name)
 
 
 @dataclass(slots=True)
@@ -142,8 +168,8 @@ class CommandResult:
     """The result of a command: the response itself, and blocks that show it to people, separated by empty lines.
 
     `message` contains several responses by name if the command calls several RPCs. `details` are the objects
-    behind the table, if the response lacks them; the current spelling's JSON includes them. `next_page` says how
-    to continue a list; the current spelling prints it to standard error, so that a pipe gets only the table.
+    behind the table, if the response lacks them; the JSON includes them. `next_page` says how
+    to continue a list; it is printed to standard error, so that a pipe gets only the table.
     """
 
     message: Message | Mapping[str, Message]
@@ -168,10 +194,9 @@ def print_result(result: CommandResult, form: str) -> None:
         print(json_for(screen, _json_content(result)))
         return
     pieces = [block.render(screen) for block in result.blocks]
-    note = "\n".join(filter(None, [result.note, "" if is_current() else result.next_page]))
-    if text := "\n\n".join([*pieces, screen.finish(visible(note))] if note else pieces):
+    if text := "\n\n".join([*pieces, screen.finish(visible(result.note))] if result.note else pieces):
         print(text, flush=True)
-    if result.next_page and is_current():
+    if result.next_page:
         print(result.next_page, file=sys.stderr)
 
 
@@ -191,7 +216,7 @@ def _json_content(result: CommandResult) -> dict[str, Any]:
     if not isinstance(result.message, Message):
         return {name: _content(message) for name, message in result.message.items()}
     content = _content(result.message)
-    if result.details is not None and is_current():
+    if result.details is not None:
         content["details"] = [_content(message) for message in result.details]
     return content
 

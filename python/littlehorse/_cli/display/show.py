@@ -7,20 +7,19 @@ from collections.abc import Iterable
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse._cli.display.order import newest_first
 from littlehorse._cli.display.output import FieldList, Table
 from littlehorse._cli.display.python_types import inputs_table
 from littlehorse._cli.input.values import time_text, value_text
 from littlehorse._definitions.spec_extensions import INPUT_SCHEMAS
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._runs.display.named_files import with_named_files
-from littlehorse._runs.display.spelling import is_current, newest_first, word
 from littlehorse._runs.display.terminal import truncate
 from littlehorse._runs.fallback.messages import titled
 from littlehorse._runs.fallback.names import (
     is_branch,
     is_generated,
     is_internal,
-    is_node_name,
     is_python,
     named_variables,
     node_title,
@@ -63,7 +62,7 @@ _RESULT_LENGTH_MAX = 2000
 
 def wf_run(run: WfRun, reason: str = "", program: Program | None = None) -> list[Table | FieldList]:
     """A WfRun, and its threads unless it has a `program`; `reason` says what it waits for, or why it failed."""
-    threads = Table(["THREAD", word("NAME", "SPEC"), "STATUS", "STARTED", "TOOK", "ERROR"])
+    threads = Table(["THREAD", "NAME", "STATUS", "STARTED", "TOOK", "ERROR"])
     for thread in run.thread_runs:
         raised = raised_in(thread.output) if is_branch(thread) else None
         threads.rows.append(
@@ -88,7 +87,7 @@ def wf_run(run: WfRun, reason: str = "", program: Program | None = None) -> list
         ("Reason" if has_ended else "Now", reason),
         ("Result", truncate(value_text(results[0]), _RESULT_LENGTH_MAX) if results else ""),
     ]
-    return [FieldList(facts)] if program and is_current() else [FieldList(facts), threads]
+    return [FieldList(facts)] if program else [FieldList(facts), threads]
 
 
 def scheduled_wf_run(scheduled: ScheduledWfRun, details: list[tuple[str, str]]) -> list[Table | FieldList]:
@@ -107,9 +106,7 @@ def scheduled_wf_run(scheduled: ScheduledWfRun, details: list[tuple[str, str]]) 
 
 def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
     """NodeRuns, one per row. A Python workflow's generated nodes appear only if they are open or have failed."""
-    table = Table(
-        ["THREAD", "POSITION", word("STEP", "NODE"), "STATUS", word("STARTED", "ARRIVED"), "TOOK", "TASK RUN", "ERROR"]
-    )
+    table = Table(["THREAD", "POSITION", "STEP", "STATUS", "STARTED", "TOOK", "TASK RUN", "ERROR"])
     for run in runs:
         is_hidden = is_internal(run.node_name) or (is_generated(run.thread_spec_name) and not _is_branch_step(run))
         is_hidden |= bool(program and program.places) and run.HasField("entrypoint") and run.id.thread_run_number > 0
@@ -120,7 +117,7 @@ def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
             [
                 str(run.id.thread_run_number),
                 str(run.id.position),
-                _step_name(run, program),
+                node_title(run.node_name),
                 LHStatus.Name(run.status),
                 time_text(run.arrival_time),
                 between(run.arrival_time, run.end_time) if run.HasField("end_time") else "",
@@ -133,23 +130,19 @@ def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
 
 def _is_branch_step(run: NodeRun) -> bool:
     """Returns whether a node of a generated thread, such as a branch of `gather`, is listed as a step of the source."""
-    return is_current() and run.WhichOneof("node_type") not in ("entrypoint", "exit", "nop")
+    return run.WhichOneof("node_type") not in ("entrypoint", "exit", "nop")
 
 
 def _error(text: str, program: Program | None) -> str:
-    shown = titled("", text) if is_current() else text
+    shown = titled("", text)
     return without_edges(shown) if program else shown
-
-
-def _step_name(run: NodeRun, program: Program | None) -> str:
-    return node_title(run.node_name) if program or is_current() or is_internal(run.node_name) else run.node_name
 
 
 def node_run(run: NodeRun, program: Program | None = None) -> list[Table | FieldList]:
     """One NodeRun with its failures."""
     facts = [
         ("NodeRun", f"{run_name(run.id.wf_run_id)}/{run.id.thread_run_number}/{run.id.position}"),
-        ("Node", _step_name(run, program)),
+        ("Node", node_title(run.node_name)),
         ("Kind", (run.WhichOneof("node_type") or "nop").replace("_", " ")),
         ("Status", LHStatus.Name(run.status)),
         ("Arrived", time_text(run.arrival_time)),
@@ -166,11 +159,11 @@ def task_runs(runs: Iterable[TaskRun]) -> Table:
     """TaskRuns, one per row, with the result of the last attempt. A workflow's own code appears until it is done."""
     table = Table(["TASK RUN", "TASK DEF", "STATUS", "ATTEMPTS", "SCHEDULED", "RESULT"])
     for stored in runs:
-        if is_current() and is_activation(stored) and stored.status == TaskStatus.TASK_SUCCESS:
+        if is_activation(stored) and stored.status == TaskStatus.TASK_SUCCESS:
             continue
         run = task_run_as_call(stored)
         result = result_text(run.attempts[-1]) if run.attempts else ""
-        if is_current() and run.attempts and run.attempts[-1].HasField("error"):
+        if run.attempts and run.attempts[-1].HasField("error"):
             result = error_text(run.attempts[-1].error.message) or result
         table.rows.append(
             [
@@ -219,8 +212,7 @@ def variables(found: Iterable[Variable], program: Program | None = None) -> Tabl
     """Variables, one per row, without the temporary ones of a Python workflow."""
     table = Table(["THREAD", "NAME", "VALUE"])
     for variable in found:
-        is_kept = is_node_name(variable.id.name) and not is_current()
-        if (name := variable.id.name if is_kept else variable_title(program, variable.id.name)) is not None:
+        if (name := variable_title(program, variable.id.name)) is not None:
             value = with_named_files(readable(variable.value)) if program else variable.value
             table.rows.append([str(variable.id.thread_run_number), name, value_text(value)])
     return table
@@ -233,7 +225,7 @@ def _value(variable: Variable, program: Program | None) -> str:
 def variable(found: Variable, program: Program | None = None, schema: Schema | None = None) -> list[Table | FieldList]:
     """One Variable. Of a Python workflow, it has a type only if there is the schema of its annotation."""
     kind = (found.value.WhichOneof("value") or "null").upper()
-    if program and is_current():
+    if program:
         kind = annotation_text(schema) if schema else ""
     return [
         FieldList(
@@ -283,7 +275,7 @@ def workflow_events(events: Iterable[WorkflowEvent]) -> Table:
 def correlated_event(event: CorrelatedEvent) -> list[Table | FieldList]:
     """The newest event of a key, and the runs that have received it. The contract does not show earlier ones."""
     reached = [run_name(found.wf_run_id) for found in event.external_events]
-    unreached = f"no {word('run', 'WfRun')} yet (this is the newest event of the key; any earlier ones may have)"
+    unreached = "no run yet (this is the newest event of the key; any earlier ones may have)"
     return [
         FieldList(
             [
@@ -313,7 +305,7 @@ def workflow_event(event: WorkflowEvent) -> list[Table | FieldList]:
 
 def wf_spec(spec: WfSpec, program: Program | None = None) -> list[Table | FieldList]:
     """A WfSpec: its variables, and the nodes of each thread unless they are generated from Python."""
-    if is_current() and is_python(spec) and (schemas := schemas_of(spec)):
+    if is_python(spec) and (schemas := schemas_of(spec)):
         return _python_workflow(spec, schemas)
     facts = [
         ("WfSpec", wf_spec_id(spec.id)),
@@ -322,7 +314,7 @@ def wf_spec(spec: WfSpec, program: Program | None = None) -> list[Table | FieldL
         ("Parent", spec.parent_wf_spec.wf_spec_name),
     ]
     declared = Table(["VARIABLE", "THREAD", "TYPE", "REQUIRED", "SEARCHABLE", "ACCESS"])
-    nodes = Table(["THREAD", word("STEP", "NODE"), "KIND", "THEN"])
+    nodes = Table(["THREAD", "STEP", "KIND", "THEN"])
     for name in sorted(spec.thread_specs.keys() - {INPUT_SCHEMAS}):
         thread = spec.thread_specs[name]
         title = thread_title(program, name)
@@ -347,7 +339,7 @@ def wf_spec(spec: WfSpec, program: Program | None = None) -> list[Table | FieldL
             node = thread.nodes[node_name]
             kind = (node.WhichOneof("node") or "").replace("_", " ")
             then = ", ".join(_edge(edge, labels) for edge in node.outgoing_edges)
-            nodes.rows.append([title if is_current() else name, label, kind, then])
+            nodes.rows.append([title, label, kind, then])
     return [FieldList(facts), declared, *([] if is_python(spec) else [nodes])]
 
 
@@ -424,8 +416,6 @@ def error_text(error: str) -> str:
 
 def _node_labels(names: list[str]) -> dict[str, str]:
     """Returns the text for each node of a thread. Steps with the same title are numbered, so that edges stay exact."""
-    if not is_current():
-        return {name: name for name in names}
     totals = Counter(map(node_title, names))
     seen: Counter[str] = Counter()
     labels = {}

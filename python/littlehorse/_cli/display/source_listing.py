@@ -6,7 +6,6 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from littlehorse._runs.display.spelling import is_current
 from littlehorse._runs.display.terminal import ANYWHERE, Screen, faint, heading, one_line, problem, visible
 from littlehorse._runs.story.model import Story
 from littlehorse._runs.story.positions import Position, positions
@@ -15,7 +14,6 @@ from littlehorse._runs.story.program import Function, Program
 # Of a longer function, only the lines around the marks are shown.
 _LINES_MAX = 40
 _CONTEXT_LINES = 4
-_NAMED_THREADS_MAX = 5
 
 
 @dataclass(slots=True)
@@ -74,11 +72,7 @@ def _threads(found: list[Position]) -> str:
         by_state[position.state].append(position.thread)
     parts = []
     for state, numbers in by_state.items():
-        if is_current():
-            # The positions of an ended run are the path of one failure, through the threads that have passed it on.
-            is_single = len(numbers) == 1 or state not in ("running", "stopped")
-            parts.append(state if is_single else f"{state} in {len(numbers):,} branches")
-            continue
-        named = f"thread{'s' if len(numbers) > 1 else ''} {', '.join(map(str, numbers))}"
-        parts.append(f"{state} in {named if len(numbers) <= _NAMED_THREADS_MAX else f'{len(numbers)} threads'}")
+        # The positions of an ended run are the path of one failure, through the threads that have passed it on.
+        is_single = len(numbers) == 1 or state not in ("running", "stopped")
+        parts.append(state if is_single else f"{state} in {len(numbers):,} branches")
     return "; ".join(parts)

@@ -1,7 +1,8 @@
 """Names the commands of `lh` for people: a noun and a verb, such as `lh runs stop`, or a single word.
 
-`daily.py` and `administration.py` declare each command in one row: its summary, an example, its code, and the alias of
-an earlier release, such as `lh stop`. Nouns are plural, because `lh run list` starts a workflow named "list".
+`daily.py` and `administration.py` declare each command in one row: its summary, an example, its code, and for a command
+that lhctl has too, an alias in its order of words, such as `lh get wf-run`.
+Nouns are plural, because `lh run list` starts a workflow named "list".
 """
 
 from __future__ import annotations

@@ -30,6 +30,8 @@ _VERBS = {
     "ui web": ("dashboard",),
     "serve": ("server",),
     "jobs activities": ("tasks",),
+    "notify alerts": ("notifications",),
+    "bulk batch": ("bulk-jobs",),
 }
 _MEANINGS = {word: verbs for words, verbs in _VERBS.items() for word in words.split()}
 

@@ -30,7 +30,7 @@ class Verb(NamedTuple):
     code: Code | None = None
     """None for a command that has a parser of its own."""
     alias: str = ""
-    """The words of an earlier release, which still work but are not listed."""
+    """The words in the order of lhctl, which work too but are not listed."""
 
 
 class Noun(NamedTuple):

@@ -12,7 +12,6 @@ import grpc
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.parameters import Parameters, fetch_parameters
-from littlehorse._runs.display.spelling import is_current
 from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse._values.readers.composites import type_text
 from littlehorse.model import VariableDef, WfRunVariableAccessLevel, WfSpec
@@ -37,7 +36,7 @@ def required_inputs(connection: Connection, wf_spec: WfSpec, given: Collection[s
         and variable.access_level != WfRunVariableAccessLevel.INHERITED_VAR
         and variable.var_def.name not in given
     ]
-    parameters = fetch_parameters(connection, wf_spec) if missing and is_current() else None
+    parameters = fetch_parameters(connection, wf_spec) if missing else None
     return " ".join(f"--var {it.name}={shlex.quote(_placeholder(it, parameters))}" for it in missing)
 
 
@@ -45,7 +44,7 @@ def raise_if_inputs_are_missing(
     connection: Connection, wf_spec: WfSpec, given: Collection[str], error: grpc.RpcError
 ) -> None:
     """Raises CliError with the flags to add, if the server has refused a start or a schedule for lack of them."""
-    is_about_inputs = is_current() and refusal_reason(error).code == "MISSING_INPUT"
+    is_about_inputs = refusal_reason(error).code == "MISSING_INPUT"
     if is_about_inputs and (missing := required_inputs(connection, wf_spec, given)):
         raise CliError(f"Workflow {wf_spec.id.name} needs more inputs: add {missing}") from error
 

@@ -8,7 +8,6 @@ from collections.abc import Hashable, Iterator, Sequence
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse._runs.display.repetitions import folded
-from littlehorse._runs.display.spelling import word
 from littlehorse._runs.display.step_tree import draw_step, short_value
 from littlehorse._runs.display.terminal import faint, one_line, problem, status, visible
 from littlehorse._runs.display.tree import Branch
@@ -81,7 +80,7 @@ class RunTree:
         if thread.raised is not None:
             branch.add(problem(visible(f"raised {thread.raised.told}")))
         for reason in thread.halted_by:
-            branch.add(f"{word('stopped', 'halted')}: {one_line(reason)}")
+            branch.add(f"stopped: {one_line(reason)}")
         for variable in thread.variables:
             branch.add(f"{one_line(variable.name)} = {short_value(variable.value)}")
         if thread.output is not None:

@@ -33,6 +33,11 @@ _OF_RUNS = {"FAILED": "ERROR", "STOPPED": "HALTED", "STOPPING": "HALTING"}
 _OF_TASKS = {word.upper(): name for name, word in STATUS_WORDS.items() if name.startswith("TASK_")}
 
 
+def status_word(name: str) -> str:
+    """Returns the word for a status of the contract; any other text unchanged."""
+    return STATUS_WORDS.get(name, name)
+
+
 def typed_status(name: str) -> str:
     """Returns a status of the contract as one word for a command line; any other text unchanged."""
     if name.startswith("BULK_JOB_"):

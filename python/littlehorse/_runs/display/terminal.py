@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TextIO
 
-from littlehorse._runs.display.spelling import status_word
+from littlehorse._runs.display.statuses import status_word
 
 # Control characters except \n, marks that change the text direction, Unicode line separators, surrogates.
 _UNPRINTABLE = re.compile(r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")

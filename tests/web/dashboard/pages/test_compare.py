@@ -105,7 +105,7 @@ def test_the_steps_of_child_runs_are_compared(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """`lh diff` names the child runs that part, or says that it has not compared them."""
+    """`lh runs diff` names the child runs that part, or says that it has not compared them."""
 
     def parent(thread: WorkflowThread) -> None:
         thread.wait_for_child_wf(thread.run_wf(basket, {"items": thread.declare_json_arr("items")}))
@@ -115,10 +115,10 @@ def test_the_steps_of_child_runs_are_compared(
     host, _, port = server.address.rpartition(":")
     monkeypatch.setenv("LHC_API_HOST", host)
     monkeypatch.setenv("LHC_API_PORT", port)
-    assert main(["diff", one, other]) == 0
+    assert main(["runs", "diff", one, other]) == 0
     assert re.search(rf"{one}_\S+\s+had\s+an\s+exception", capsys.readouterr().out)
     monkeypatch.setattr(compare, "CHILD_RUNS_MAX", 0)
-    assert main(["diff", one, other]) == 0
+    assert main(["runs", "diff", one, other]) == 0
     output = capsys.readouterr().out
     assert "as far as they were compared" in output
     assert "1 of the child runs were not compared" in output

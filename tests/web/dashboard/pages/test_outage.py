@@ -47,7 +47,7 @@ def test_the_outage_is_noticed_and_each_order_is_paid_once(lh_server: Server, pa
         assert "charge has been failing since" in page.locator("main h1").inner_text()
         card = page.locator(".card.bad").inner_text()
         assert all(text in card for text in ("200", "ConnectionError: the bank does not answer", "payment", "Began"))
-        assert main(["notify", "put", "on-call", url]) == 0
+        assert main(["notifications", "put", "on-call", url]) == 0
         until(lambda: messages, seconds=SECONDS)
         assert [problem["title"] for problem in messages[0]["problems"]] == ["charge keeps failing (200 calls)"]
         assert CARD not in page.content() + str(messages)

@@ -16,7 +16,6 @@ from littlehorse._cli.waiting_work import work_that_needs
 from littlehorse._connection.admin.client import request_class
 from littlehorse._connection.reads import if_permitted
 from littlehorse._connection.rpc import AnyRpc, Rpc
-from littlehorse._runs.display.spelling import word
 from littlehorse.model import (
     ExternalEventDefId,
     PrincipalId,
@@ -83,7 +82,7 @@ def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     remark = _check_task_def(connection, parts[0]) if arguments.kind == "task-def" and not arguments.force else ""
     rpc: AnyRpc = Rpc(f"Delete{kind.name}")
     reply = connection.call(rpc, request_class(rpc)(id=kind.to_id(*parts)))
-    return CommandResult(reply, [], f"Deleted {word(kind.noun, kind.name)} {'/'.join(parts)}{remark}")
+    return CommandResult(reply, [], f"Deleted {kind.noun} {'/'.join(parts)}{remark}")
 
 
 def _check_task_def(connection: Connection, name: str) -> str:

@@ -41,7 +41,6 @@ from littlehorse._cli.parser import add_override
 from littlehorse._cli.user_code import output_to_stderr, with_user_location
 from littlehorse._connection.reads import Call
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._runs.display.spelling import is_current, spelled, word
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     PutWfSpecRequest,
@@ -193,7 +192,7 @@ def _deploy_json(connection: Connection, path: str) -> CommandResult:
 
 
 def _row(spec: WfSpec) -> list[str]:
-    return [word("workflow", "wf-spec"), spec.id.name, f"{spec.id.major_version}.{spec.id.revision}"]
+    return ["workflow", spec.id.name, f"{spec.id.major_version}.{spec.id.revision}"]
 
 
 def _next_step(connection: Connection, spec: WfSpec) -> str:
@@ -223,8 +222,7 @@ def deploy_module(
     with _refusals(source, module):
         columns = _masked_columns()
     decorated.resets_release = resets_release
-    # Scripts may parse the contract's words for the workflows of the builder.
-    with spelled(is_current=is_current() or not workflows), _rare_collections():
+    with _rare_collections():
         result = _register(connection, source, module, workflows, decorated, is_forced=is_forced, prunes=prunes)
     next_step = "Next: lh tasks start TASK" if has_workers else f"Next: lh work {source}"
     return replace(result, note="\n".join([*columns, result.note or next_step]))
@@ -282,9 +280,7 @@ def _register(
         plan = decorated.register(config, decorated.tasks if is_dev else findings.replaced_tasks)
     if plan.releases.is_superseded:
         return CommandResult(registered, [], "Nothing was deployed.")
-    table.rows += [
-        [word("task", "task-def"), name, ""] for name, task in sorted(decorated.tasks.items()) if not task.is_external
-    ]
+    table.rows += [["task", name, ""] for name, task in sorted(decorated.tasks.items()) if not task.is_external]
     limits = decorated.limits.by_name.items() if plan.is_current else ()
     stored = StoredDefinitions(connection.call)
     stored.read_ahead(RPC.GetLatestWfSpec, (workflow.name for workflow in decorated.workflows))
@@ -297,7 +293,7 @@ def _register(
             if function is not None:
                 with with_user_location(f"The function of task {name}", module.__file__):
                     redefinition.register_task(name, partial(create_task_def, function, name, config))
-                table.rows.append([word("task", "task-def"), name, ""])
+                table.rows.append(["task", name, ""])
             elif find(connection, RPC.GetTaskDef, TaskDefId(name=name)) is None:
                 raise CliError(
                     f"Workflow {request.name} uses task {name!r}, which is neither registered nor defined in "

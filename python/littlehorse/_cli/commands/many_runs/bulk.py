@@ -9,12 +9,12 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.commands.many_runs.repair import ENDED
+from littlehorse._cli.display.order import newest_first
 from littlehorse._cli.display.output import CommandResult, FieldList, Table
 from littlehorse._cli.lookup import find
 from littlehorse._connection.reads import all_results
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._runs.display.spelling import is_current, newest_first, status_word, word
-from littlehorse._runs.display.statuses import run_status, status_words
+from littlehorse._runs.display.statuses import run_status, status_word, status_words
 from littlehorse._values.readers.durations import second_text
 from littlehorse._values.readers.timestamps import earliest, latest, time_text
 from littlehorse.model import (
@@ -88,12 +88,11 @@ def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     return _result(connection.call(RPC.GetBulkJob, GetBulkJobRequest(id=BulkJobId(id=arguments.id))))
 
 
-def list_all(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+def list_all(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
     """Calls SearchBulkJob, and GetBulkJob for each job."""
     found = BulkJobIdList(results=all_results(connection.call, RPC.SearchBulkJob, SearchBulkJobRequest()))
-    table = Table(["JOB", "STATUS", "WF SPEC", word("DELETES", "OF"), "CREATED"])
-    ids = found.results if is_current() or arguments.output != "json" else []
-    fetched: list[BulkJob] = [connection.call(RPC.GetBulkJob, GetBulkJobRequest(id=id)) for id in ids]
+    table = Table(["JOB", "STATUS", "WF SPEC", "DELETES", "CREATED"])
+    fetched: list[BulkJob] = [connection.call(RPC.GetBulkJob, GetBulkJobRequest(id=id)) for id in found.results]
     jobs = newest_first(fetched, lambda job: job.created_at.ToNanoseconds())
     for job in jobs:
         deletion = job.bulk_delete_wf_run
@@ -111,7 +110,7 @@ def forget(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 def _result(job: BulkJob) -> CommandResult:
     deletion = job.bulk_delete_wf_run
     parts = sum(part.status == BULK_JOB_COMPLETED for part in job.subprocesses)
-    runs = f"{status_word(LHStatus.Name(deletion.wf_run_status))} {word('runs', 'WfRuns')}"
+    runs = f"{status_word(LHStatus.Name(deletion.wf_run_status))} runs"
     facts = [
         ("Job", job.id.id),
         ("Status", _status(job)),

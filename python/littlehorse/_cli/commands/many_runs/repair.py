@@ -46,8 +46,7 @@ from littlehorse._connection.reads import if_permitted
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import repairs
 from littlehorse._operations.migrate.stored_plans import put_plans_of_failed_runs
-from littlehorse._runs.display.spelling import status_word, word
-from littlehorse._runs.display.statuses import run_status, status_words
+from littlehorse._runs.display.statuses import run_status, status_word, status_words
 from littlehorse._runs.fallback.names import node_title
 from littlehorse._runs.versions import counted
 from littlehorse._values.readers.durations import second_text
@@ -261,8 +260,7 @@ def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult
 def list_all(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
     """Calls ListRepairs."""
     reply: ListRepairsResponse = connection.call_admin(RPC.ListRepairs, ListRepairsRequest(brief=True))
-    counts = word("SUCCEEDED", "GOOD"), word("OTHERS", "NOT")
-    table = Table(["REPAIR", "STATE", word("ACTION", "DOES"), "WF SPEC", "CREATED", *counts])
+    table = Table(["REPAIR", "STATE", "ACTION", "WF SPEC", "CREATED", "SUCCEEDED", "OTHERS"])
     for repair in reply.repairs:
         good, failed = repair.good - repair.pending, repair.same + repair.other + repair.refused + repair.pending
         state = _state(repair)
@@ -281,19 +279,19 @@ def _after_trial(connection: Connection, repair: Repair) -> CommandResult:
 
 def _state(repair: Repair) -> str:
     state = "INCOMPLETE" if is_incomplete(repair) else STATES[repair.state]
-    return word(state.lower(), state)
+    return state.lower()
 
 
 def _result(repair: Repair) -> CommandResult:
     words = RESULTS | RESULTS_OF.get(repair.does, {})
     if repair.does == "rescue":
-        words["good"] = word("rescued", words["good"])
+        words["good"] = "rescued"
     filters = [f"{name} {text}" for name, text in (("failure", repair.failure), ("cause", repair.cause)) if text]
     counts = {result: getattr(repair, result) for result in RESULTS} | {"good": repair.good - repair.pending}
     facts = [
         ("Repair", repair.id),
         ("State", _state(repair)),
-        (word("Action", "Does"), _action(repair)),
+        ("Action", _action(repair)),
         ("WfSpec", repair.wf_spec),
         ("Node", node_title(repair.node)),
         ("Only", ", ".join(filters)),
@@ -303,7 +301,7 @@ def _result(repair: Repair) -> CommandResult:
         ("Sets", ", ".join(repair.variables)),
         *_preview(repair),
         ("Created", _time(repair)),
-        ("Rate", f"{repair.rate} {word('runs', 'WfRuns')} per second"),
+        ("Rate", f"{repair.rate} runs per second"),
         *((words[result].capitalize(), str(count or "")) for result, count in counts.items()),
         (PENDING.capitalize(), str(repair.pending or "")),
         ("Still open", str(len(repair.watched) or "")),
@@ -325,7 +323,7 @@ def _result(repair: Repair) -> CommandResult:
 
 def _action(repair: Repair) -> str:
     choices = {
-        f"skips the failed {word('step', 'node')}": repair.skips,
+        "skips the failed step": repair.skips,
         "forced": repair.force,
         "with the latest version": repair.migrates,
         "with `finally` blocks": repair.cleanup,

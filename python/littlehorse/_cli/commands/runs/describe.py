@@ -25,7 +25,6 @@ from littlehorse._runs.calls.log import run_log
 from littlehorse._runs.calls.records import RunRecords
 from littlehorse._runs.display.call_tree import folded_tree, log_line, whole_tree
 from littlehorse._runs.display.run_tree import RunTree, unclaimed_events
-from littlehorse._runs.display.spelling import is_current
 from littlehorse._runs.display.step_tree import short_value
 from littlehorse._runs.display.terminal import heading, one_line
 from littlehorse._runs.failed_handlers import advice_for, state_of
@@ -86,7 +85,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     traceback = failure_traceback(connection.call, story)
     source = [*listings(story, arguments.all), *([Listing.of_error(traceback)] if traceback else [])]
     head = _head(story, data)
-    if is_current() and story.program is not None:
+    if story.program is not None:
         wf_spec = find(connection.call, RPC.GetWfSpec, story.wf_spec, *ABSENT_CODES) or WfSpec()
         head.pairs += _input_and_result(story, fetch_inputs(connection.call, story.id, wf_spec))
         steps = _calls(data, history, story, wf_spec, has_all_rows=arguments.all)
@@ -133,7 +132,7 @@ def _calls(data: RunData, history: WfRunHistory, story: Story, wf_spec: WfSpec, 
 
 def _threads(data: RunData, story: Story, *, has_all_steps: bool) -> tuple[list[Block], list[str]]:
     """Returns the trees of the threads, and notes about what they lack."""
-    tree = RunTree(story, has_all_steps, folds_loops=is_current() and not has_all_steps)
+    tree = RunTree(story, has_all_steps, folds_loops=not has_all_steps)
     blocks: list[Block] = list(tree.trees())
     notes = []
     if data.left_out:
@@ -162,7 +161,7 @@ def _notes(story: Story, history: WfRunHistory, about_steps: list[str]) -> list[
         notes.append(f"Trace: {history.trace_url or history.trace_id}")
     has_failed = story.status == "ERROR"
     advice = repair_advice(run_name(story.id), history, has_failed=has_failed, is_python=story.program is not None)
-    if is_current() and advice:
+    if advice:
         notes.append(advice)
     if history.key and not history.HasField("origin"):
         notes.append(f"It has followed an earlier run with the key {history.key}")
@@ -180,7 +179,7 @@ def _head(story: Story, data: RunData) -> FieldList:
             ("Started", time_text(story.started)),
             ("Ended", end_text(story.started, story.ended)),
             ("Now" if story.ended is None else "Reason", reasons(story)),
-            ("Cause", root.cause_id if is_current() and (root := root_failure(data.run, data.nodes)) else ""),
+            ("Cause", root.cause_id if (root := root_failure(data.run, data.nodes)) else ""),
             ("Code", _activations(data)),
         ]
     )

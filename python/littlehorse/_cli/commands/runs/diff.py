@@ -9,14 +9,14 @@ from typing import Any
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.data_files.buckets import is_address
 from littlehorse._cli.data_files.moments import compare_moments
-from littlehorse._cli.display.output import CommandResult, Sentences, short_text, struct_of
+from littlehorse._cli.display.output import CommandResult, Sentences, struct_of
 from littlehorse._cli.display.value_pairs import value_pair
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.values import parse_wf_run_id
 from littlehorse._cli.lookup import find
 from littlehorse._connection.channel_clients import ChannelClients
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._runs.display.spelling import is_current, status_word, word
+from littlehorse._runs.display.statuses import status_word
 from littlehorse._runs.story.python_values import readable
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.readers.timestamps import latest
@@ -101,7 +101,7 @@ def _of_runs(connection: Connection, one: str, other: str | None) -> CommandResu
         raise CliError(
             f"No other run of {found['one']['workflow']} has completed yet: name the run to compare it with."
         )
-    for variable in found["variables"] if is_current() else ():
+    for variable in found["variables"]:
         variable |= {side: _whole_value(connection, found[side]["id"], variable, side) for side in _SIDES}
     return CommandResult(message, [Sentences(sentences(found))])
 
@@ -118,8 +118,7 @@ def sentences(found: dict[str, Any]) -> list[str]:
     """Returns what differs between two runs, one sentence each, from the data of the dashboard's page."""
     one, other = found["one"]["id"], found["other"]["id"]
     lines = [
-        f"{run['id']} of {run['workflow']} {run['version']} {word('has the status', 'is')} "
-        f"{status_word(run['status'])}."
+        f"{run['id']} of {run['workflow']} {run['version']} has the status {status_word(run['status'])}."
         for run in (found["one"], found["other"])
     ]
     if found["parting"] is None:
@@ -128,18 +127,12 @@ def sentences(found: dict[str, Any]) -> list[str]:
         after = f"After {found['parting']['after']}, " if found["parting"]["after"] else "From the start, "
         lines.append(after + ", and ".join(_side(found["parting"][key]) for key in ("one", "other")) + ".")
     if result := found["result"]:
-        values = _values(result)
+        values = value_pair(result["one"], result["other"])
         lines.append(f"{result['step']} returned {values[0]} for {one}, and {values[1]} for {other}.")
     for variable in found["variables"]:
-        values = _values(variable)
+        values = value_pair(variable["one"], variable["other"])
         lines.append(f"{variable['name']} is {values[0]} in {one}, and {values[1]} in {other}.")
     return [*lines, *found.get("gaps", ())]
-
-
-def _values(pair: dict[str, Any]) -> list[str]:
-    if is_current():
-        return value_pair(pair["one"], pair["other"])
-    return ["nothing" if pair[side] is None else short_text(pair[side]["text"]) for side in _SIDES]
 
 
 def _side(side: dict[str, Any]) -> str:

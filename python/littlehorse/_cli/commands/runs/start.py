@@ -33,7 +33,7 @@ from littlehorse._connection.start_fields import unknown_inputs_of, with_key
 from littlehorse._definitions.calls import BINDING_INPUT, omitted_inputs
 from littlehorse._definitions.spec_extensions import INPUT_SCHEMAS
 from littlehorse._definitions.spec_schemas import inputs_schema_of
-from littlehorse._runs.display.spelling import is_current, status_word, word
+from littlehorse._runs.display.statuses import status_word
 from littlehorse._runs.display.terminal import Screen, visible
 from littlehorse._runs.fallback.names import named_task
 from littlehorse._runs.fallback.refusals import refusal_reason
@@ -91,7 +91,7 @@ class RunProgress:
     def print_id(self) -> None:
         """Prints the id, once."""
         if not self._is_id_printed:
-            self._write(f"{word('Run', 'WfRun')} {self._name} has started")
+            self._write(f"Run {self._name} has started")
         self._is_id_printed = True
 
     def print_wait_reasons(self, connection: Connection, wf_run: WfRun) -> None:
@@ -284,7 +284,7 @@ def declaring_inputs(connection: Connection, arguments: argparse.Namespace) -> W
 def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: WfSpec) -> dict[str, VariableValue]:
     """Returns the values of --input and --var, in the types that the WfSpec declares."""
     from_file = {} if arguments.input is None else json_file.read_object(arguments.input)
-    parameters = fetch_parameters(connection, wf_spec) if is_current() and (from_file or arguments.var) else None
+    parameters = fetch_parameters(connection, wf_spec) if from_file or arguments.var else None
     if parameters is not None:
         assigned = [trimmed(text.partition("=")[0]) for text in arguments.var if "=" in text]
         from_file = parameters.with_binding(from_file)

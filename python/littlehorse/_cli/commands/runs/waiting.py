@@ -18,7 +18,7 @@ from littlehorse._cli.lookup import find
 from littlehorse._connection.reads import if_permitted
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_schemas import schemas_of
-from littlehorse._runs.display.spelling import status_word
+from littlehorse._runs.display.statuses import status_word
 from littlehorse._runs.display.terminal import ANYWHERE, Screen
 from littlehorse._text.digits import dump_with_digits, read_with_digits
 from littlehorse._text.run_ids import run_name

@@ -12,7 +12,6 @@ from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse._runs.display.call_tree import folded_tree
 from littlehorse._runs.display.named_files import with_named_files
 from littlehorse._runs.display.run_tree import RunTree
-from littlehorse._runs.display.spelling import spelled
 from littlehorse._runs.fallback.messages import in_own_words, titled
 from littlehorse._runs.story import RunData, describe_run, fetch_newest_steps, fetch_run_data
 from littlehorse._runs.story.attempts import equal_attempts, repeats_attempt
@@ -134,13 +133,12 @@ def _fetch(client: ServerClient, query: Query) -> tuple[RunData, int]:
 def view_text(client: ServerClient, query: Query) -> dict[str, str]:
     """Returns the history as `lh runs describe` formats it, to read, search or share it."""
     run: WfRun = client.call(RPC.GetWfRun, query.run_id())
-    with spelled(is_current=True):
-        if client.program(run.wf_spec_id) is not None:
-            with run_calls(client, run.id) as calls:
-                text = folded_tree(calls.tree().root).render()
-        else:
-            story = describe_run(_fetch(client, query)[0])
-            text = "\n".join(tree.render() for tree in RunTree(story, has_all_steps=False).trees())
+    if client.program(run.wf_spec_id) is not None:
+        with run_calls(client, run.id) as calls:
+            text = folded_tree(calls.tree().root).render()
+    else:
+        story = describe_run(_fetch(client, query)[0])
+        text = "\n".join(tree.render() for tree in RunTree(story, has_all_steps=False).trees())
     return {"text": to_json_value(text, DETAIL_TEXT_MAX)}
 
 

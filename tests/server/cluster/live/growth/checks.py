@@ -74,7 +74,7 @@ def restored(load: Load, source: Path, cut: Span) -> Iterator[Path]:
     server = ServerProcess(source.with_name("restored"), *MEMORY, "--split", "off")
     server.start_seconds = JOIN_SECONDS
     until = ("--until", "{}.{:03}".format(*divmod(cut.first_ms, 1000))) if cut.first_ms == cut.last_ms else ()
-    outcome = lh("restore", source, server.data_dir, *until)
+    outcome = lh("backups", "restore", source, server.data_dir, *until)
     assert outcome.returncode == 0, f"{source.name} of {cut} is not restored: {outcome.stderr}"
     try:
         server.start()

@@ -62,13 +62,13 @@ class Disasters:
     def begin_archive(self) -> None:
         """Makes all servers archive their logs."""
         self._known_to_worker = self._servers.members
-        self._run_lh("backup", self._archive, "--follow")
+        self._run_lh("backups", "create", self._archive, "--follow")
         self._restored_ms = self._await_archive()
 
     def restore(self, choices: random.Random) -> None:
         """Restores a new backup, and a random moment since the previous call."""
         backup, began_ms = self._folder / "backup", now_ms()
-        self._run_lh("backup", backup)
+        self._run_lh("backups", "create", backup)
         self._check_restore(Span(began_ms, now_ms()), backup)
         shutil.rmtree(backup)
         self.counts["backups"] += 1

@@ -69,10 +69,12 @@ def back_up(scene: Scene, customers: Customers, _rng: random.Random) -> None:
 
         def make() -> Path | None:
             backup = Path(tempfile.mkdtemp(dir=scratch)) / "backup"
-            return backup if lh("backup", backup, address=scene.addresses).returncode == 0 else None
+            return backup if lh("backups", "create", backup, address=scene.addresses).returncode == 0 else None
 
         restored = ServerProcess(Path(scratch) / "restored", *MEMORY, "--split", "off")
-        run_lh("restore", eventually(make, "a backup succeeds", JOIN_SECONDS, BACKUP_PAUSE), restored.data_dir)
+        run_lh(
+            "backups", "restore", eventually(make, "a backup succeeds", JOIN_SECONDS, BACKUP_PAUSE), restored.data_dir
+        )
         try:
             with connect(restored.start()) as config, Client(config) as client:
                 lacking = acknowledged.difference(search(client))

@@ -107,7 +107,7 @@ def test_a_client_leaves_a_server_whose_interpreter_hangs(
     with Client() as client, grpc.insecure_channel(sick.address) as channel, ThreadPoolExecutor(1) as thread:
         assert len(list(client.runs("nap"))) == 1
         hang_from_checkpoint(servers, 0)
-        backup = thread.submit(lh, "backup", tmp_path / "backup", address=sick.address)
+        backup = thread.submit(lh, "backups", "create", tmp_path / "backup", address=sick.address)
         try:
             eventually(lambda: not Path(f"{sick.data_dir}.delay.next").exists(), "the checkpoint begins")
             assert probe_channel(channel, 1) is Health.SILENT

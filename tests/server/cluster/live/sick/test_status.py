@@ -119,7 +119,7 @@ def test_a_disk_that_stops_the_interpreter_is_named(scene: Scene, tmp_path: Path
     sick = scene.servers.servers[2]
     hang_from_checkpoint(scene.servers, 2)
     with ThreadPoolExecutor(1) as thread:
-        backup = thread.submit(lh, "backup", tmp_path / "backup", address=sick.address)
+        backup = thread.submit(lh, "backups", "create", tmp_path / "backup", address=sick.address)
         try:
             scene.await_status(r"Server 3: the disk has been busy with one write(.|\n)*lacks the problems of server 3")
         finally:
