@@ -18,7 +18,7 @@ Lh = Callable[[str], Result]
 
 # What is typed -> what the Tab key completes.
 CASES = {
-    "lh s": ["schedules", "server", "signatures", "steps", "structs"],
+    "lh s": ["schedule", "schedules", "search", "server", "signatures", "steps", "stop", "structs"],
     "lh runs re": ["rerun", "rescue", "result", "resume", "retry-now"],
     "lh runs list --status sto": ["stopped", "stopping"],
     "lh server ": ["start"],
@@ -27,7 +27,7 @@ CASES = {
     "lh tasks search charge --status t": ["timed-out"],
     "lh run order -o ": ["json", "table"],
     "lh run order --id ": [],
-    "lh context ": ["add", "list", "remove", "use"],
+    "lh contexts ": ["add", "list", "remove", "use"],
     "lh login --d": ["--device"],
     "lh completion ": ["bash", "fish", "zsh"],
 }
@@ -42,19 +42,31 @@ async def greeting(tone: Literal["warm", "cool"] = "warm") -> None: ...
 BASH = """
 source "$1"; shift
 for line in "$@"; do
-    read -ra COMP_WORDS <<< "$line"
-    [[ $line == *' ' ]] && COMP_WORDS+=("")
-    COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
     COMP_LINE=$line COMP_POINT=${#line}
     COMPREPLY=(); _lh; echo "${COMPREPLY[*]}"
 done
 """
+# Its completion works only in the line editor, so a second shell gets the keys through a terminal.
 ZSH = """
-compdef() { : }
-source "$1"; shift
-compadd() { local -a given=("$@"); print -rn -- "${(@M)given[${given[(i)--]}+1,-1]:#${words[CURRENT]}*}" }
-_describe() { local -a offered=("${(@)found%%:*}"); print -rn -- "${(@M)offered:#${words[CURRENT]}*}" }
-for line in "$@"; do words=("${(@s: :)line}"); CURRENT=$#words; _lh; print; done
+script=${1:A}; shift
+cat > $script.setup <<'END'
+autoload -U compinit; compinit -D -u
+compadd() {
+    local -a hits
+    (( ${@[(I)-[OAD]]} )) || { builtin compadd -O hits "$@"; offered+=($hits) }
+    builtin compadd "$@"
+}
+record() { offered=(); zle complete-word; print -r -- ${(u)offered} >> $script.out; BUFFER= }
+zle -N record; bindkey '^I' record; unsetopt autolist
+source $script
+END
+zmodload zsh/zpty
+zpty shell zsh -f -i
+zpty -w shell "script=$script; source $script.setup"
+for line in "$@"; do zpty -wn shell "$line"$'\\t'; done
+zpty -w shell exit
+zpty -r shell > /dev/null
+cat $script.out
 """
 FISH = """
 source $argv[1]
@@ -77,7 +89,8 @@ def test_the_tab_key_knows_commands_and_flags(shell: str, lh: Lh, tmp_path: Path
     script.write_text(result.out)
     done = subprocess.run([*SHELLS[shell], script, *CASES], capture_output=True, text=True, check=True, timeout=60)
     assert done.stderr == ""
-    assert [sorted(line.split()) for line in done.stdout.splitlines()] == list(CASES.values())
+    offered = [sorted(word.removesuffix("=") for word in line.split()) for line in done.stdout.splitlines()]
+    assert offered == list(CASES.values())
 
 
 @pytest.mark.parametrize("shell", variants(SHELLS, quick=["bash"]))
@@ -102,18 +115,15 @@ def test_the_tab_key_asks_the_server_for_names(shell: str, real_lh: Lh, tmp_path
 
 @pytest.mark.parametrize("shell", SHELLS)
 def test_the_tab_key_completes_after_an_equals_sign(shell: str, lh: Lh, tmp_path: Path) -> None:
-    """Bash passes `--status=fa` as three words, and zsh removes the prefix with `compset`."""
+    """Bash passes `--status=fa` as three words."""
     if shutil.which(shell) is None:
         pytest.skip(f"{shell} is not installed")
-    compset = "compset() { words[CURRENT]=${words[CURRENT]#*=} }\n" if shell == "zsh" else ""
-    (tmp_path / "script").write_text(compset + lh(f"completion {shell}").out)
+    (tmp_path / "script").write_text(lh(f"completion {shell}").out)
     cases = {"lh runs list --status=fa": ["failed"], "lh runs list --output=": ["json", "table"]}
-    if shell != "zsh":
-        (tmp_path / "small.json").touch()
-        cases["lh runs start order --input=sm"] = ["small.json"]
-    lines = [line.replace("=", " = ").strip() if shell == "bash" else line for line in cases]
+    (tmp_path / "small.json").touch()
+    cases["lh runs start order --input=sm"] = ["small.json"]
     done = subprocess.run(
-        [*SHELLS[shell], "./script", *lines], cwd=tmp_path, capture_output=True, text=True, check=True
+        [*SHELLS[shell], "./script", *cases], cwd=tmp_path, capture_output=True, text=True, check=True
     )
     offered = [sorted(word.rpartition("=")[2] for word in line.split()) for line in done.stdout.splitlines()]
     assert offered == list(cases.values())
