@@ -317,14 +317,7 @@ SAVED = {
     "old line ends": PROPERTIES.replace("\n", "\r").encode(),
     "UTF-16": PROPERTIES.encode("utf-16"),
     "UTF-16, the other order": b"\xfe\xff" + PROPERTIES.encode("utf-16-be"),
-    "UTF-16 without a mark": PROPERTIES.encode("utf-16-le"),
-    "UTF-16 without a mark, the other order": PROPERTIES.encode("utf-16-be"),
-    "UTF-32": PROPERTIES.encode("utf-32"),
-    "a legacy code page, in a comment only": PROPERTIES.encode("cp1252"),
     "hard spaces": PROPERTIES.replace("org ", "org\u00a0").encode(),
-    "quotes": PROPERTIES.replace("acme", '"acme"').encode(),
-    "as a script for PowerShell": PROPERTIES.replace("LHC_TENANT_ID=acme", '$env:LHC_TENANT_ID = "acme"').encode(),
-    "as a shell script": PROPERTIES.replace("LHC_TENANT", "export LHC_TENANT").encode(),
 }
 
 
@@ -341,8 +334,16 @@ def test_properties_files_as_they_are_saved(content: bytes, tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("content", "cause"),
     [
-        ("LHC_TENANT_ID=tenänt".encode("cp1252"), "is not in UTF-8, so LHC_TENANT_ID cannot be read"),
-        ("LHC_TENANT_ID=acme".encode("utf-16")[:-1], "neither UTF-8 nor UTF-16"),
+        ("LHC_TENANT_ID=tenänt".encode("cp1252"), r"is not in UTF-8 \(byte 18\)"),
+        ("LHC_TENANT_ID=acme".encode("utf-16")[:-1], "is not in UTF-8"),
+        (b"L\0H\0C\0", "it has zero bytes"),
+        (PROPERTIES.encode("utf-32"), "it has zero bytes"),
+        (b"export LHC_TENANT_ID=acme", "line 1 of .* is a command of a shell"),
+        (b'$env:LHC_TENANT_ID = "acme"', "is a command of a shell"),
+        (b'\nLHC_CODE_KEY = "secret"', "line 2 of .* has quotes"),
+        (b"LHC_CA_CERT=ca.pem  # of the company", "has a # after the value"),
+        (b"LHC_CA_CERT=c#/ca.pem # of the company", "has a # after the value"),
+        (b"LHC_CA_CERT=C:\\new\\ca.pem", "has a path with single backslashes"),
         (b"LHC_API_HOST=a\nLHC_TENANT_ID=\\u12", "not a properties file"),
     ],
 )
@@ -353,16 +354,6 @@ def test_files_that_cannot_be_understood(content: bytes, cause: str, tmp_path: P
     with pytest.raises(ValueError, match=cause) as refused:
         LHConfig().load(path)
     assert str(path) in str(refused.value)
-
-
-def test_paths_of_windows(tmp_path: Path) -> None:
-    """A backslash starts an escape in these files, except after a drive letter; doubled ones mean the same."""
-    path = tmp_path / "client.properties"
-    path.write_text("LHC_CA_CERT=C:\\users\\new\\ca.pem\nLHC_CLIENT_KEY=C:\\\\users\\\\new\\\\key.pem\n")
-    config = LHConfig()
-    config.load(path)
-    assert config.get("LHC_CA_CERT") == "C:\\users\\new\\ca.pem"
-    assert config.get("LHC_CLIENT_KEY") == "C:\\users\\new\\key.pem"
 
 
 def test_files_of_the_home_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -27,8 +27,6 @@ def file(tmp_path: Path) -> Path:
         ("LCH_TENANT_ID=acme", "write LHC_TENANT_ID"),
         ("LHW_TENANT_ID=acme", "write LHC_TENANT_ID"),
         ("LHC_COLOUR=red", "LHC_COLOUR in .* has no effect$"),
-        ("LHC_TENANT_ID=acme #shop", "includes the text after #"),
-        ("LHC_OAUTH_CLIENT_SECRET=top # secret", "includes the text after #"),
     ],
 )
 def test_mistakes_are_logged(file: Path, line: str, warning: str, caplog: pytest.LogCaptureFixture) -> None:
@@ -54,29 +52,16 @@ def test_misspelt_variables_are_logged_once(file: Path, caplog: pytest.LogCaptur
 @pytest.mark.parametrize(
     ("text", "value"),
     [
-        ("ca.pem  # of the company", "ca.pem"),
-        ("ca.pem\t## it's old", "ca.pem"),
-        ("ca.pem #", "ca.pem"),
-        ("# none yet", ""),
-        ('"a # b.pem"', "a # b.pem"),
-        ('"a # b.pem"  #the "new" one', "a # b.pem"),
         ("c#/ca.pem", "c#/ca.pem"),
-        ("C:\\new\\ca.pem # Windows", "C:\\new\\ca.pem"),
+        ("a \\# b.pem", "a # b.pem"),
+        ('\\"a".pem', '"a".pem'),
+        ("C:\\\\new\\\\ca.pem", "C:\\new\\ca.pem"),
     ],
 )
-def test_a_comment_is_no_part_of_a_value(file: Path, text: str, value: str, caplog: pytest.LogCaptureFixture) -> None:
-    """Unless it is in quotes."""
+def test_escapes_keep_a_character(file: Path, text: str, value: str, caplog: pytest.LogCaptureFixture) -> None:
+    """These are the remedies that the refusals name."""
     file.write_text(f"LHC_CA_CERT={text}\n")
     assert (read_settings_file(file), caplog.messages) == ({"LHC_CA_CERT": value}, [])
-
-
-def test_an_existing_path_keeps_its_comment(file: Path, caplog: pytest.LogCaptureFixture) -> None:
-    """A server that has its data in such a directory must not start with an empty one."""
-    folder = file.with_name("data # large disk")
-    folder.mkdir()
-    file.write_text(f"LHC_CA_CERT={folder}\n")
-    assert read_settings_file(file) == {"LHC_CA_CERT": str(folder)}
-    assert "includes the text after #" in caplog.text
 
 
 def test_the_command_line_shows_the_warning(file: Path) -> None:

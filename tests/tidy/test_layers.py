@@ -162,8 +162,6 @@ LAYERS: dict[str, Sequence[str]] = {
         "membership",
     ),
 }
-# Programs that nothing imports, and that assemble layers above their folder.
-PROGRAMS = ("_web.dashboard.__main__",)
 # Packages whose `__init__.py` exports names of their parts.
 FACADES = ("durable.__init__", "durable.compiler.__init__", "worker.__init__")
 
@@ -194,7 +192,6 @@ def package_imports(*, with_types: bool = True) -> Imports:
     return {
         module: {other for name in python_imports(source) if (other := module_of(name))}
         for module, source in sources.items()
-        if module not in PROGRAMS
     }
 
 

@@ -1,100 +1,57 @@
-"""Reads properties files as editors, shells and Windows save them."""
+"""Reads Java's properties files."""
 
 from __future__ import annotations
 
 import codecs
-import os
 import re
 from collections.abc import Callable, Collection
 from pathlib import Path
 
 from littlehorse._text.typed_text import trimmed
-from littlehorse.logs import Log
 
-_BYTE_ORDER_MARKS = (  # UTF-32 first, because its little-endian mark begins with that of UTF-16
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
+_NAME = r"\w++[ \t]*+[=:]?[ \t]*+"
+# Lines that mean something else than their author probably thinks. A wrong key or data directory would go unnoticed.
+_MISLEADING = (
+    (r"(?i:export[ \t]|set[ \t]|\$env:)", "is a command of a shell: write only NAME=value"),
+    (_NAME + "[\"'“„‘]", "has quotes, which would be part of the value: remove them, or write \\ before the first"),
+    (r"\w.*[ \t]#", "has a # after the value: put a comment on a line of its own, or write \\#"),
+    (_NAME + r"[A-Za-z]:\\(?!\\)", "has a path with single backslashes, which begin escapes: write / or \\\\"),
 )
-_QUOTES = ('""', "''", "“”", "„“", "‘’")
-# Shell syntax before a variable: export, set, $env:
-_SHELL_WORD = re.compile(r"^[ \t]*(?:export[ \t]+|set[ \t]+|\$env:)(?=\w+[ \t]*=)", re.MULTILINE | re.IGNORECASE)
-# A backslash begins an escape in these files. After a drive letter, a single one is part of a Windows path instead.
-_WINDOWS_PATH = re.compile(r"^([ \t]*+\w++[ \t]*+[=:]?[ \t]*+[\"']?)([A-Za-z]:\\(?!\\).*)$", re.MULTILINE)
-# A `#` that begins a word is a comment in shells, but part of the value in Java. As a word of its own, it is a comment.
-_HASH = re.compile(r"\s#")
-_COMMENT = re.compile(r"(?:^|\s)#+(?:\s|$)")
-_log = Log("settings")
 
 
 def read_properties(
     path: str | Path, prefixes: tuple[str, ...], check_names: Callable[[Collection[str], str], None] | None = None
 ) -> dict[str, str]:
-    """Returns the entries whose names begin with one of the prefixes, without spaces, quotes and comments around the
-    values. `check_names` gets the names of all entries, and the path.
+    """Returns the entries whose names begin with one of the prefixes. `check_names` gets all names, and the path.
 
     Raises OSError if the file cannot be read, and ValueError that names the cause if it is invalid.
     """
     from jproperties import Properties, PropertyError
 
-    text, is_unicode = decode_text(Path(path).read_bytes(), path)
-    text = _WINDOWS_PATH.sub(lambda found: found[1] + found[2].replace("\\", "\\\\"), _SHELL_WORD.sub("", text))
+    text = read_text(path)
+    for number, line in enumerate(text.splitlines(), 1):
+        for pattern, problem in _MISLEADING if any(prefix in line for prefix in prefixes) else ():
+            if re.match(pattern, line.lstrip()):
+                raise ValueError(f"line {number} of {path} {problem}")
     properties = Properties()
     try:
-        properties.load(text.encode(), "utf-8")
+        properties.load(text)
     except PropertyError as error:
         reason = str(error).replace("<unknown>:", "line ")
-        raise ValueError(f"{path} is not a properties file ({reason}): write \\ for a backslash") from error
+        raise ValueError(f"{path} is not a properties file ({reason}): write \\\\ for a backslash") from error
     if check_names is not None:
         check_names(properties.properties.keys(), str(path))
-    entries = {key: _value(key, text, path) for key, text in properties.properties.items() if key.startswith(prefixes)}
-    for key, value in entries.items():
-        if not is_unicode and not value.isascii():
-            raise ValueError(f"{path} is not in UTF-8, so {key} cannot be read: save the file as UTF-8")
-    return entries
+    return {key: trimmed(value) for key, value in properties.properties.items() if key.startswith(prefixes)}
 
 
-def decode_text(content: bytes, path: str | Path) -> tuple[str, bool]:
-    """Returns the text, and whether its encoding is known. Otherwise only ASCII characters are reliable."""
+def read_text(path: str | Path) -> str:
+    """Reads a file in UTF-8, or in UTF-16 if its byte-order mark says so. Raises OSError and ValueError."""
+    content = Path(path).read_bytes()
+    encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
     try:
-        for mark, encoding in _BYTE_ORDER_MARKS:
-            if content.startswith(mark):
-                return content[len(mark) :].decode(encoding), True
-        if b"\0" in content:  # UTF-16 without a byte-order mark: every second byte of ASCII letters is zero
-            is_little = content[1::2].count(0) > content[::2].count(0)
-            return content.decode("utf-16-le" if is_little else "utf-16-be"), True
+        text = content.decode(encoding)
     except UnicodeDecodeError as error:
-        raise ValueError(f"{path} is neither UTF-8 nor UTF-16 ({error.reason}): save the file as UTF-8") from error
-    try:
-        return content.decode("utf-8"), True
-    except UnicodeDecodeError:
-        return content.decode("latin-1"), False
-
-
-def _value(key: str, text: str, path: str | Path) -> str:
-    """Returns a value without its quotes and a comment behind it. Warns if a part of it may be a comment."""
-    text = trimmed(text)
-    for quotes in _QUOTES:
-        value, is_closed, rest = text[1:].partition(quotes[1])
-        if text.startswith(quotes[0]) and is_closed and trimmed(rest).startswith("#") and rest != trimmed(rest):
-            return trimmed(value)
-    if len(text) > 1 and text[0] + text[-1] in _QUOTES:
-        return trimmed(text[1:-1])
-    comment = _COMMENT.search(text)
-    # The comment is kept in two cases: a secret may contain any character, and an earlier release may have created a
-    # data directory whose name includes the comment.
-    if (
-        comment
-        and not any(word in key for word in ("SECRET", "PASSWORD", "CODE_KEY"))
-        and not os.path.exists(os.path.expanduser(text))
-    ):
-        text = trimmed(text[: comment.start()])
-    if _HASH.search(text):
-        _log.warning(
-            "The value of %s in %s includes the text after #: put the value in quotes, or a comment on its own line",
-            key,
-            path,
-        )
+        raise ValueError(f"{path} is not in UTF-8 (byte {error.start + 1}): save the file as UTF-8") from error
+    if "\0" in text:
+        raise ValueError(f"{path} is not in UTF-8 (it has zero bytes): save the file as UTF-8")
     return text

@@ -1,4 +1,4 @@
-"""Declares the flags that `lh dashboard` and `python -m littlehorse.dashboard` share, and reads them."""
+"""Declares the flags of `lh dashboard`, and reads them."""
 
 from __future__ import annotations
 

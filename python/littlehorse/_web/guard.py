@@ -72,7 +72,7 @@ class Guard:
         self._server = server
         settings = server.settings
         public = urlsplit(settings.url or "")
-        hosts = (settings.listen, public.netloc, *settings.names)
+        hosts = (settings.listen, public.netloc)
         self._names = {request_checks.host_name(host) for host in hosts if host}
         self._prefix = public.path.removesuffix("/")
         self._requests = 0

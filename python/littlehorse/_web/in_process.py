@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection
 
 from littlehorse._web.application import start_listener
 from littlehorse._web.dashboard.response import RequestError
@@ -27,13 +26,13 @@ class Dashboard:
         self._listener.close()
 
 
-def serve(address: str, server: str | ServerTarget, names: Collection[str] = ()) -> Dashboard | None:
+def serve(address: str, server: str | ServerTarget) -> Dashboard | None:
     """Serves the dashboard of a server to this machine; see `serve_with`.
 
-    A `server` given as HOST:PORT is called without TLS. `names` are the host names of proxies in front of it.
+    A `server` given as HOST:PORT is called without TLS.
     """
     target = server if isinstance(server, ServerTarget) else ServerTarget(server)
-    return serve_with(WebSettings(target, parse_dashboard_address(address), names=tuple(names)))
+    return serve_with(WebSettings(target, parse_dashboard_address(address)))
 
 
 def serve_with(settings: WebSettings) -> Dashboard | None:

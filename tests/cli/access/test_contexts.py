@@ -144,7 +144,7 @@ def test_settings_of_a_file_become_a_context(lh: Lh, home: Path, tmp_path: Path)
     """Flags override settings of the file, and relative certificate paths become absolute."""
     (tmp_path / "ca.pem").write_text("-----BEGIN CERTIFICATE-----")
     old = tmp_path / "old.config"
-    old.write_text(f"export LHC_API_HOST='old.example.com'\nLHC_TENANT_ID=acme\nLHC_CA_CERT={tmp_path}/ca.pem\n")
+    old.write_text(f"LHC_API_HOST=old.example.com\nLHC_TENANT_ID=acme\nLHC_CA_CERT={tmp_path}/ca.pem\n")
     assert lh(f"contexts add prod --config-file {old} --address [::1]:5").exit_code == 0
     assert (home / ".config/littlehorse.contexts/prod.config").read_text().splitlines() == [
         "LHC_API_HOST=::1",

@@ -159,5 +159,4 @@ def _settings(arguments: argparse.Namespace) -> dict[str, str]:
 
 def _escaped(value: str) -> str:
     """Escapes a value for a properties file."""
-    escaped = value.replace("\\", "\\\\")
-    return f'"{escaped}"' if "#" in value else escaped
+    return re.sub(r"""[\\#"'“„‘]""", r"\\\g<0>", value)

@@ -19,7 +19,7 @@ from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.errors import CliError
 from littlehorse._process.own_version import own_version
 from littlehorse._runs.display.terminal import Screen, visible
-from littlehorse._text.properties_file import decode_text
+from littlehorse._text.properties_file import read_text
 from littlehorse.config import LHConfig
 
 DEFAULT_ADDRESS = "127.0.0.1:8090"
@@ -117,7 +117,7 @@ def _token(arguments: argparse.Namespace) -> str:
     """
     if arguments.token_file is not None:
         try:
-            token = decode_text(arguments.token_file.read_bytes(), arguments.token_file)[0].strip()
+            token = read_text(arguments.token_file).strip()
         except (OSError, ValueError) as error:
             raise CliError(f"{arguments.token_file} cannot be read: {error}.") from error
         if len(token) < TOKEN_LENGTH_MIN or not token.isprintable():

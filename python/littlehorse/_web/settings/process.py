@@ -55,8 +55,6 @@ class WebSettings:
     listen: str = DEFAULT_ADDRESS
     url: str | None = None
     """The address that browsers use, as `parse_public_url` returns it."""
-    names: tuple[str, ...] = ()
-    """Host names of proxies on this machine that decide by themselves which users may pass."""
     certificate: Path | None = None
     key: Path | None = None
     provider: ProviderSettings | None = None

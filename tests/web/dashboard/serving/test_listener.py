@@ -6,8 +6,6 @@ import contextlib
 import logging
 import re
 import socket
-import subprocess
-import sys
 import time
 from typing import Any
 from urllib.parse import urlsplit
@@ -128,18 +126,6 @@ def test_connections_are_bounded(unused_address: str, monkeypatch: pytest.Monkey
     dashboard.close()
 
 
-def test_the_name_of_a_proxy_is_accepted(server: ServerProcess) -> None:
-    """Its pages may then read and change data; others still may not."""
-    dashboard = serve("127.0.0.1:0", server.address, ["engine.example"])
-    assert dashboard is not None
-    browser = Browser(dashboard.url)
-    proxied = {"host": "Engine.example", "origin": "https://Engine.example"}
-    assert browser.request("GET", "/api/view/workflows", host="engine.example").status == 200
-    assert browser.change("StopWfRun", {"wfRunId": {"id": "none"}}, **proxied).json["error"] == "NOT_FOUND"
-    assert browser.request("GET", "/api/view/workflows", host="evil.example").status == 421
-    dashboard.close()
-
-
 def test_a_lack_of_file_descriptors_causes_no_busy_loop(
     unused_address: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -160,26 +146,6 @@ def test_a_lack_of_file_descriptors_causes_no_busy_loop(
     dashboard.close()
     assert refusals[2] - refusals[0] >= 0.09
     assert "Too many open files" in caplog.text
-
-
-def test_it_serves_a_remote_server(server: ServerProcess) -> None:
-    """`python -m littlehorse.dashboard --server HOST:PORT` prints its address, and stops on a signal."""
-    command = [
-        sys.executable,
-        "-m",
-        "littlehorse._web.dashboard",
-        "--server",
-        server.address,
-        "--listen",
-        "127.0.0.1:0",
-    ]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        assert process.stdout is not None
-        word, url = process.stdout.readline().split()
-        assert word == "dashboard"
-        assert Browser(url).request("GET", "/api/view/workflows").status == 200
-        process.terminate()
-    assert process.returncode == 0
 
 
 def test_every_server_has_a_dashboard(server: ServerProcess) -> None:
