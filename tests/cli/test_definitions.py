@@ -35,10 +35,10 @@ def test_a_version_of_a_wf_spec_is_deleted(lh: Lh, canned: CannedServer) -> None
 
 def test_a_missing_definition_is_reported(lh: Lh, canned: CannedServer) -> None:
     """With the message of the server."""
-    canned.replies = {"DeleteStructDef": (grpc.StatusCode.NOT_FOUND, "There is no struct 'car' version 3.")}
+    canned.replies = {"DeleteStructDef": (grpc.StatusCode.NOT_FOUND, "Couldn't find StructDef 'car' version 3.")}
     result = lh("delete struct-def car 3")
     assert (result.exit_code, result.out) == (1, "")
-    assert "Couldn't find StructDef 'car' version 3." in result.err
+    assert "There is no struct 'car' version 3." in result.err
 
 
 @pytest.mark.parametrize("typed", ["wf-spec order", "wf-spec order 3", "user-task-def form x"])

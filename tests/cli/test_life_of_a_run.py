@@ -442,7 +442,7 @@ def test_the_lifecycle_of_a_user_task(client: Client, real_lh: Lh) -> None:
     check_refused(real_lh("search user-task-run"), "at least one", 2)
 
     check_refused(real_lh(f"user-tasks assign {task}"), "--user, --group, or both", exit_code=2)
-    check_refused(real_lh(f"user-tasks claim {run.id.id}/nothing --user bob"), "There is no ")
+    check_refused(real_lh(f"user-tasks claim {run.id.id}/nothing --user bob"), "NOT_FOUND")
     check_refused(
         real_lh(f"user-tasks complete {task} --user bob --result colour=red"), "has no field 'colour'; it has"
     )
