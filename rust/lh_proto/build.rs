@@ -103,7 +103,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.Command.kind.change_schedule").boxed(".lhinternal.Command.kind.start_wf_run");
     config.boxed(".lhinternal.RunHistory.starter").boxed(".lhinternal.RunWf.starter");
     config.boxed(".lhinternal.UserTaskCommand.account").boxed(".lhinternal.InboxCommand.account");
-    config.boxed(".lhinternal.RunHistory.signed_values");
+    config.boxed(".lhinternal.RunHistory.signed_values").boxed(".lhinternal.RunHistory.successor");
+    config.boxed(".lhinternal.RunHistory.predecessor").boxed(".lhinternal.RunWf.predecessor");
     config.boxed(".lhinternal.RunRecord.kept_signature").boxed(".lhinternal.RunRecord.signature_ledger");
     for message in ["RunHistory", "RunWf", "RerunWfRun"] {
         config.boxed(format!(".lhinternal.{message}.unsampled_trace"));

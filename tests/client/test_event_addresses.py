@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import json
-import logging
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -99,17 +98,12 @@ def test_a_correlation_key_that_no_wait_can_have_is_refused(client: Client) -> N
         client.start(contract).send_event("answer", True, correlation_key="")
 
 
-def test_a_sender_learns_that_no_run_has_its_key(
-    lh_server: Server, client: Client, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_sender_learns_that_no_run_has_its_key(lh_server: Server, client: Client) -> None:
     """09/E-6403"""
-    with lh_server.workers(refund), caplog.at_level(logging.WARNING):
+    with lh_server.workers(refund):
         with pytest.raises(NotFound):
-            client.run("r-1").send_event("approval", "refused", if_missing="raise")
+            client.run("r-1").send_event("approval", "refused")
         client.run("r-1").send_event("approval", "kept", if_missing="keep")
-        assert "There is no run" not in caplog.text
-        client.run("r-1").send_event("approval", "later")
-        assert "There is no run r-1" in caplog.text
         assert client.start(refund, key="r-1").result(timeout=60) == "kept"
 
 
@@ -138,8 +132,8 @@ def test_lh_parses_a_value_for_its_receiver(
         assert [run.result(timeout=60) for run in runs] == ["false", json.dumps(False)]
     assert main(["post", "event", "later", "approval", "false"]) != 0
     assert "in different types" in capsys.readouterr().err
-    assert main(["post", "event", "later", "approval", "false", "--type", "BOOL"]) == 0
-    assert main(["post", "event", "later", "approval", "yes"]) == 0
+    assert main(["post", "event", "later", "approval", "false", "--type", "BOOL", "--if-missing", "keep"]) == 0
+    assert main(["post", "event", "later", "approval", "yes", "--if-missing", "keep"]) == 0
 
 
 def test_the_http_api_parses_a_value_for_its_receiver(lh_server: Server, client: Client) -> None:

@@ -460,7 +460,8 @@ async def rivals(has_watchdog: bool, crowd: int) -> str:
 
 @workflow
 async def after_a_race() -> None:
-    await asyncio.wait([asyncio.create_task(do("never"))])
+    await asyncio.wait([ignored := asyncio.create_task(do("never"))])
+    ignored.exception()
     try:
         await asyncio.create_task(do("x"))
     finally:
@@ -510,4 +511,5 @@ async def late() -> None:
 async def collected() -> list[str]:
     calls = [asyncio.create_task(do(name)) for name in "xya"]
     await asyncio.wait(calls)
-    return [it.result() for it in calls]
+    await calls[0]  # it may be skipped, and then has no result
+    return [it.result() for it in calls[1:]]

@@ -185,7 +185,8 @@ def test_handlers_await_and_end_with_their_run(site: Site, caplog: pytest.LogCap
         run.send_event("book", number)
     failed(site, run, 1)
     run.rescue(skip=True)  # on a server, the failed handler waits until it is dismissed
-    assert run.result(timeout=SECONDS) == [2]
+    with pytest.raises(RunFailed, match="its handler of the event book still waits"):
+        run.result(timeout=SECONDS)
 
 
 def test_a_run_that_continues_as_new_loses_no_event(site: Site) -> None:
@@ -336,13 +337,12 @@ def test_a_rescue_repeats_only_a_refused_renewal(site: Site) -> None:
     assert run.result(timeout=SECONDS) == "2 EUR"
 
 
-def test_a_follower_is_warned_that_events_may_be_missing(site: Site) -> None:
+def test_a_follower_gets_the_events_of_every_generation(site: Site) -> None:
     run = site.client.start(programs.ticker, 0)
     events = run.events(follow=True)
     assert next(events).content == 0
     run.send_event("go")
-    with pytest.warns(RuntimeWarning, match="has continued as new"):
-        assert [each.content for each in events] == [1]
+    assert [each.content for each in events] == [1]
 
 
 @workflow
@@ -359,7 +359,7 @@ def test_a_run_continues_only_as_its_own_workflow() -> None:
 
 def test_an_id_has_at_most_80_parts(site: Site) -> None:
     """03/E-1166."""
-    assert site.client.run_by_id("_".join(["deep"] * 80)).send_event("number", 1)
+    assert site.client.run_by_id("_".join(["deep"] * 80)).send_event("number", 1, if_missing="keep")
     with pytest.raises(InvalidRequest, match="80 WfRuns above each other"):
         site.client.run_by_id("_".join(["deep"] * 81)).send_event("number", 1)
 
@@ -374,7 +374,7 @@ def test_runs_nest_80_deep(site: Site) -> None:
         deepest = site.client.run_by_id(f"{deepest.id}_{children[0].child_wf_run_id.id}")
     assert deepest.id.count("_") == 79
     assert deepest.story().threads
-    assert deepest.send_event("number", 1)
+    assert deepest.send_event("number", 1, if_missing="keep")
     deepest.delete()
 
 

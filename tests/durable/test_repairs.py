@@ -278,7 +278,7 @@ def test_a_rerun_keeps_what_a_rescue_has_achieved(site: Site, skips: bool) -> No
     if skips:
         assert run.wait(SECONDS) == "ERROR"
         run = run.rerun("do")
-    assert run.result(timeout=SECONDS) == [None if skips else "x", "y", "a"]
+    assert run.result(timeout=SECONDS) == ["y", "a"]
     assert sorted(DONE) == ["a", *["x"] * (not skips), "y"]
 
 
@@ -391,8 +391,8 @@ def test_what_does_not_reach_the_calls_of_each_is_reported(site: Site, caplog: p
     run.set_variable("names", ["y", "a"])
     assert "Calls that `each` or `gather` has already made from names keep their items" in caplog.text
     run.rescue(skip=True)
-    run.wait(SECONDS)
-    assert f"do was skipped in the run {run.id}, so its result is None" in caplog.text
+    with pytest.raises(RunFailed, match="do was skipped, so it has no result"):
+        run.result(timeout=SECONDS)
 
 
 def test_a_correction_says_that_a_wait_keeps_its_key(site: Site, caplog: pytest.LogCaptureFixture) -> None:
@@ -416,13 +416,13 @@ def test_a_step_can_be_retried_if_the_workflow_needs_its_skipped_result(site: Si
     assert run.result(timeout=SECONDS) == "X"
 
 
-def test_a_handler_that_is_cut_off_is_reported(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_handler_that_is_cut_off_fails_its_run(site: Site) -> None:
     run = site.client.start(programs.leaving)
     run.send_event("go")
     eventually(lambda: DONE)
     run.send_event("leave")
-    run.result(timeout=SECONDS)
-    assert f"event go was cancelled before its end, because the workflow of the run {run.id} has ended" in caplog.text
+    with pytest.raises(RunFailed, match="its handler of the event go still waits"):
+        run.result(timeout=SECONDS)
 
 
 def test_a_request_outlasts_an_error_of_its_run(site: Site) -> None:

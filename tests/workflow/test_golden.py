@@ -45,6 +45,7 @@ OTHERWISE = {
     "mistakes: index of a thread": "SerdeException",  # at the call, not when the expression is used
     "values: to nan in list": "SerdeException",  # the server rejects it
     "values: there and back nan in list": "SerdeException",
+    "mistakes: release without group": "ValueError",  # the deadline would have no effect
     "mistakes: task of number": "TypeError",  # as for all names that are not text
     "mistakes: struct of nothing": "TypeError",  # as for every class that is not a struct
 } | {

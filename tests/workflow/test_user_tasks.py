@@ -84,28 +84,22 @@ def test_the_result_is_a_node_output() -> None:
     )
 
 
-def test_describing_a_task_again_drops_what_was_scheduled(caplog: pytest.LogCaptureFixture) -> None:
-    """06/U-82, 02/C-13: as in the published client, but with a warning; the safe order retains everything."""
+def test_describing_a_task_again_keeps_what_was_scheduled() -> None:
+    """06/U-82, 02/C-13: the published client needs the second order."""
 
-    def dropped(thread: WorkflowThread) -> None:
+    def notes_last(thread: WorkflowThread) -> None:
         task = thread.assign_user_task("form", user_id="ada")
         task.with_on_cancellation_exception("denied")
         thread.cancel_user_task_run_after(task, 5)
         task.with_notes("please")
 
-    def kept(thread: WorkflowThread) -> None:
+    def notes_first(thread: WorkflowThread) -> None:
         task = thread.assign_user_task("form", user_id="ada")
         task.with_notes("please").with_on_cancellation_exception("denied")
         thread.cancel_user_task_run_after(task, 5)
 
-    node = nodes_of(dropped)["1-form-USER_TASK"].user_task
-    assert (node.HasField("notes"), node.HasField("on_cancellation_exception_name"), len(node.actions)) == (
-        True,
-        False,
-        0,
-    )
-    assert [record.levelname for record in caplog.records] == ["WARNING", "WARNING"]
-    node = nodes_of(kept)["1-form-USER_TASK"].user_task
+    node = nodes_of(notes_last)["1-form-USER_TASK"].user_task
+    assert node == nodes_of(notes_first)["1-form-USER_TASK"].user_task
     assert (node.HasField("notes"), node.HasField("on_cancellation_exception_name"), len(node.actions)) == (
         True,
         True,

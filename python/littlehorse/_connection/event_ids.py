@@ -17,6 +17,9 @@ OTHER_CONTENT = "This id has already sent an event with other content."
 BY_KEY: EventMetadata = (("lh-by-key", "true"),)
 """Metadata of PutExternalEvent for the latest run of a key: an event that an earlier run has got is a repetition."""
 
+OPEN_RUN: EventMetadata = (("lh-open-run", "true"),)
+"""Metadata of PutExternalEvent with which the server refuses an event that no run can take (05/E-7520)."""
+
 
 def event_metadata(event_id: str | None = None) -> EventMetadata:
     """Returns the metadata for a call of PutCorrelatedEvent. Without an id, the event is a new one."""

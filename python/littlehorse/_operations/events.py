@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from littlehorse._connection.event_ids import BY_KEY, event_metadata, with_correlation_key
+from littlehorse._connection.event_ids import BY_KEY, OPEN_RUN, event_metadata, with_correlation_key
 from littlehorse._connection.rpc import AnyRpc
 from littlehorse._connection.rpc_table import RPC
 from littlehorse.model import PutCorrelatedEventRequest, PutExternalEventRequest
@@ -28,13 +28,16 @@ class EventCall(NamedTuple):
         return method
 
 
-def plan_for_run(request: PutExternalEventRequest, *, is_by_key: bool, correlation_key: str | None) -> EventCall:
+def plan_for_run(
+    request: PutExternalEventRequest, *, is_by_key: bool, correlation_key: str | None, keeps: bool = False
+) -> EventCall:
     """Returns the call that sends an event to one run.
 
     With `is_by_key`, the sender has named the run by its key, so an event that an earlier run of that key has got
-    counts as a repetition. A `correlation_key` chooses among the waits of the run.
+    counts as a repetition. A `correlation_key` chooses among the waits of the run. Unless the sender `keeps`
+    the event, the call fails if the run has ended or does not exist.
     """
-    metadata: tuple[tuple[str, str], ...] = BY_KEY if is_by_key else ()
+    metadata: tuple[tuple[str, str], ...] = (*(BY_KEY if is_by_key else ()), *(() if keeps else OPEN_RUN))
     if correlation_key is not None:
         request, metadata = with_correlation_key(request, correlation_key, metadata)
     return EventCall(RPC.PutExternalEvent, request, metadata)

@@ -38,6 +38,17 @@ def unawaited_calls(
     return [node for node in ast.walk(tree) if isinstance(node, ast.Call) and not uses.may_await(node)]
 
 
+def only_counted_calls(tree: ast.AST) -> Iterator[ast.Call]:
+    """Yields the calls in a list that a variable holds, if the code only counts, tests or prints that list."""
+    uses = _Uses(tree, lambda call: False, ())
+    for node in ast.walk(tree):
+        match node:
+            case ast.Assign([ast.Name() as target], ast.ListComp() | ast.List() | ast.Tuple() as items):
+                if uses.only_counts(target):
+                    parts = [items.elt] if isinstance(items, ast.ListComp) else items.elts
+                    yield from (part for part in parts if isinstance(part, ast.Call))
+
+
 class _Uses:
     """What a tree does with the values of its expressions."""
 
@@ -77,6 +88,19 @@ class _Uses:
         if isinstance(parent, _COMPREHENSIONS):
             return self._may_await_items(parent)
         return not isinstance(parent, _COMPUTING + _TESTING)
+
+    def only_counts(self, target: ast.Name) -> bool:
+        """Returns whether nothing reads the items of a local variable."""
+        scopes = [node for node in self._ancestors(target) if isinstance(node, (*_FUNCTIONS, ast.ClassDef))]
+        if not scopes or isinstance(scopes[0], ast.ClassDef):
+            return False
+        function = [scope for scope in scopes if isinstance(scope, _FUNCTIONS)][-1]
+        readers = (self._parents.get(use) for use in self._uses_in(function)[target.id])
+        return all(
+            isinstance(reader, (ast.If, ast.FormattedValue))
+            or (isinstance(reader, ast.Call) and _name_of(reader.func) in _READERS)
+            for reader in readers
+        )
 
     def _may_await_items(self, comprehension: ast.AST) -> bool:
         parent = self._parents.get(comprehension)

@@ -55,9 +55,9 @@ class SentEvent(_Truth):  # type: ignore[misc]
     """Ids of the runs that have taken the event, as in `run.id`."""
 
     is_lost: bool | None
-    """Whether the run has ended for good without taking the event. None if that is unknown, e.g. because there is no
-    such run, or because the sender has not waited for the workflow's code. An event for a correlation key is never
-    lost: it waits for a run."""
+    """Whether the run has ended for good without taking the event, which raises Conflict unless the sender has passed
+    `if_missing="keep"`. None if that is unknown, e.g. because the sender has not waited for the workflow's code. An
+    event for a correlation key is never lost: it waits for a run."""
 
     def __new__(
         cls, is_new: bool, is_taken: bool | None = None, runs: tuple[str, ...] = (), is_lost: bool | None = False
@@ -103,9 +103,22 @@ class SentEvent(_Truth):  # type: ignore[misc]
         return cls(is_new, event.claimed, (run_name(event.id.wf_run_id),) if event.claimed else (), is_lost)
 
 
+def require_not_lost(sent: SentEvent, id: WfRunId, name: str) -> SentEvent:
+    """Returns the result of sending an event. Raises Conflict if its run has ended without taking it."""
+    if sent.is_lost:
+        raise Conflict(f"Run {run_name(id)} has ended, so it will never take the event {name}")
+    return sent
+
+
 def repeated_event(request: PutExternalEventRequest, conflict: Conflict) -> ExternalEventId:
-    """Returns the id of the event that a refused one repeats. Another run of its key may have it (03/E-1810)."""
-    other = refusal_reason(conflict.__cause__).parameters.get("run")
+    """Returns the id of the event that a refused one repeats. Another run of its key may have it (03/E-1810).
+
+    Raises `conflict` if the event was refused because its run has ended.
+    """
+    reason = refusal_reason(conflict.__cause__)
+    if reason.code == "RUN_ENDED":
+        raise conflict
+    other = reason.parameters.get("run")
     run = WfRunId(id=other) if other else request.wf_run_id
     return ExternalEventId(wf_run_id=run, external_event_def_id=request.external_event_def_id, guid=request.guid)
 

@@ -9,10 +9,12 @@ from littlehorse.model import WfRunId
 
 IfMissing = Literal["keep", "raise"]
 
-MISSING_RUN = (
-    "There is no run %s, so the event %s is kept until one starts. The key of a child run counts only within its "
-    'parent: use the id of such a run. Pass if_missing="keep" or if_missing="raise" to say what should happen'
-)
+
+def is_kept(if_missing: IfMissing) -> bool:
+    """Returns whether the server stores an event even if no run is open. Raises ValueError."""
+    if if_missing not in ("keep", "raise"):
+        raise ValueError(f'if_missing is "keep" or "raise", not {if_missing!r}')
+    return if_missing == "keep"
 
 
 class Recipient(NamedTuple):
@@ -35,12 +37,10 @@ class OutgoingEvent:
         *,
         event_id: Key | None,
         correlation_key: Key | None,
-        if_missing: IfMissing | None,
+        if_missing: IfMissing,
     ) -> None:
-        if if_missing not in (None, "keep", "raise"):
-            raise ValueError(f'if_missing is "keep" or "raise", not {if_missing!r}')
         self.name = name
         self.content = content
         self.id = id_of_event(event_id)
         self.correlation_key = correlation_key
-        self.if_missing = if_missing
+        self.keeps = is_kept(if_missing)

@@ -6,26 +6,22 @@ import copy
 import logging
 
 from littlehorse._connection.admin.admin_pb2 import (
-    CancelWfRunRequest,
     RerunWfRunRequest,
     RescuePlan,
 )
 from littlehorse._connection.admin.workflow_activation_pb2 import ReplayStatus
-from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
-from littlehorse._operations import cancel, replays, rerun
-from littlehorse._operations.cancel import skipped_cleanup
+from littlehorse._connection.reads import Call
+from littlehorse._operations import replays, rerun
 from littlehorse._operations.correct.effects import warn
 from littlehorse._operations.rescue import execution, planning
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse._runs.replays import AWAITS_WORKER
-from littlehorse._runs.story.run_data import fetch_history
 from littlehorse._runs.versions import version_of_rerun
 from littlehorse._text.run_ids import run_name
 from littlehorse.client.errors import InvalidRequest, as_conflict
 from littlehorse.client.other_versions import adapt_result
 from littlehorse.client.values import to_sent_value
 from littlehorse.model import (
-    EXCEPTION,
     TypeDefinition,
     VariableValue,
     WfRun,
@@ -116,12 +112,3 @@ def report_version_of_rerun(call: Call, run: WfRun) -> None:
     """Warns if a rerun has not the latest version of its workflow."""
     if version := version_of_rerun(call, run.wf_spec_id):
         _log.warning("Run %s was started. %s", run_name(run.id), version)
-
-
-def cancel_run(call: Call, request: CancelWfRunRequest) -> None:
-    """Cancels a run, and warns if it had failed with pending `finally` blocks."""
-    run = cancel.execute(call, request)
-    if run.status == EXCEPTION and len(run.thread_runs) > 1 and not (request.force or request.cleanup):
-        with ignoring(*ABSENT_CODES):
-            if places := fetch_history(call, run.id).pending_cleanup:
-                _log.warning("Run %s was cancelled without cleanup=True. %s", run_name(run.id), skipped_cleanup(places))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import warnings
 from collections.abc import Callable
 from typing import TypedDict, Unpack
 
@@ -25,7 +24,7 @@ class TaskDefaults(TypedDict, total=False):
 
 
 _NAMES_MAX = 5
-"""Number of the tasks that a warning names."""
+"""Number of the tasks that an error names."""
 
 _defaults: dict[str, TaskDefaults] = {}
 """The defaults by the modules that have set them, in the order of the calls."""
@@ -41,7 +40,7 @@ def set_task_defaults(**options: Unpack[TaskDefaults]) -> None:
     Call it once, before any task is defined, in a module that workers, deployments and clients all import, such as the
     `__init__.py` of your package. Give a task that must never run twice `retries=0`. External tasks are not affected.
     In a module of an application, it affects only the tasks of that application.
-    Raises TypeError or ValueError for an invalid option, and warns if tasks exist that do not get the options.
+    Raises TypeError or ValueError for an invalid option, and RuntimeError if tasks exist that would not get them.
 
     Args:
         retries: How many times the server retries a task after a technical failure, a timeout or a worker's death.
@@ -66,7 +65,7 @@ def set_task_defaults(**options: Unpack[TaskDefaults]) -> None:
         names = ", ".join(missed[:_NAMES_MAX])
         if len(missed) > _NAMES_MAX:
             names += " and others"
-        warnings.warn(f"set_task_defaults does not affect {names}: call it before tasks are defined", stacklevel=2)
+        raise RuntimeError(f"set_task_defaults would not affect {names}: call it before tasks are defined")
     _defaults.pop(module, None)
     _defaults[module] = options
 

@@ -28,7 +28,7 @@ from littlehorse.client.synchronous.bulk_start import CONCURRENCY_DEFAULT, BulkS
 from littlehorse.client.synchronous.named_inputs import wrapped_inputs
 from littlehorse.client.synchronous.prepared import JobStart, NamedStart, PreparedStart
 from littlehorse.client.synchronous.run_of_key import latest_of_key
-from littlehorse.client.synchronous.sending import follow_event, post_to_run, send_to_key, warn_if_lost
+from littlehorse.client.synchronous.sending import post_to_run, send_to_key
 from littlehorse.client.values import read, to_request_value
 from littlehorse.config import LHConfig
 from littlehorse.durable.deploying.job_workflow import Job
@@ -133,9 +133,8 @@ class Sender:
             send_to_key(self.connection, message.name, message.key, content, schema, message.id)
             return
         run_id = latest_of_key(self.connection, WfRunId(id=id_of_key(message.key)))
-        event, is_new = post_to_run(self.connection, run_id, message.name, content, schema, message.id, by_key=True)
-        if is_new:
-            warn_if_lost(follow_event(self.connection, event, is_new), run_id, message.name)
+        keeps = "if_missing" in message.options_of_key
+        post_to_run(self.connection, run_id, message.name, content, schema, message.id, by_key=True, keeps=keeps)
 
 
 def _update_holds(holds: Holds, messages: dict[int, Message], outcomes: Outcomes) -> None:

@@ -20,6 +20,7 @@ from littlehorse._values.registry.hooks import orm
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_run_id
 from littlehorse.client.other_versions import event_schema, has_records, own_inputs, record_type
+from littlehorse.client.outgoing_events import IfMissing, is_kept
 from littlehorse.client.starts.job_call import JobCall, PlainFunction, Task
 from littlehorse.client.starts.start_options import IfEnded, check_options
 from littlehorse.client.starts.workflow_call import AnyWorkflow, inputs_of_call, require_clear_options, workflow_name
@@ -231,12 +232,15 @@ class OutboxRun:
         self._write = write
         self._key = key
 
-    def send_event(self, name: str, content: Any = None, *, event_id: Key | None = None) -> None:
+    def send_event(
+        self, name: str, content: Any = None, *, event_id: Key | None = None, if_missing: IfMissing = "raise"
+    ) -> None:
         """After the commit, sends an event to the latest run of the key.
 
-        Events with the same `event_id` count as one.
+        Events with the same `event_id` count as one. If no run is open, the row stays in the outbox as refused, unless
+        `if_missing` is `"keep"`: the server then stores the event for a run that starts later.
         """
-        self._write(_event_message, "run-event", name, self._key, content, event_id)
+        self._write(_event_message, "run-event", name, self._key, content, event_id, is_kept(if_missing))
 
 
 def _start_message(
@@ -288,11 +292,13 @@ def _has_same_data(first: VariableValue, second: VariableValue) -> bool:
     return bool(MessageToDict(first) == MessageToDict(second))
 
 
-def _event_message(kind: Kind, name: str, key: str, content: Any, event_id: Key | None) -> Message:
+def _event_message(kind: Kind, name: str, key: str, content: Any, event_id: Key | None, keeps: bool = False) -> Message:
     id_of_key(key)
     name = event_name(name)
     message = Message(kind, name, key, to_request_values({name: content}))
     message.id = id_of_event(event_id) or message.id
+    if keeps:
+        message.options_of_key = {"if_missing": "keep"}
     if record := record_type(content):
         message.schema = json.dumps(event_schema(name, record))
     return message

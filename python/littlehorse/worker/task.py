@@ -37,10 +37,10 @@ from littlehorse.worker.task_definition import (
     KnownTask,
     contract_type,
     function_name,
+    refuse_hidden_options,
     remember_task,
     resolved_signature,
     unsupported_reason,
-    warn_of_hidden_options,
 )
 from littlehorse.worker.task_registration import type_text
 
@@ -76,7 +76,7 @@ class LHTask:
         """The workflow whose built-in steps it executes; empty if it takes every task of its TaskDef."""
         self.resources: Any = None
         """What the lifespan of its workers has yielded."""
-        warn_of_hidden_options(callable)
+        refuse_hidden_options(callable)
         signature = resolved_signature(callable)
         parameters = list(signature.parameters.values())
         _check_parameters(parameters)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 import re
-import warnings
 from abc import ABC, abstractmethod
 from annotationlib import Format
 from collections.abc import Callable, Iterable, Mapping
@@ -86,8 +85,8 @@ def implementation_of(function: Callable[..., Any]) -> Callable[..., Any]:
     return function.implementation if isinstance(function, DeclaredTask) else function
 
 
-def warn_of_hidden_options(function: Callable[..., Any]) -> None:
-    """Warns of a wrapper or a `partial` around a task with options, which do not apply to it (09/E-1887)."""
+def refuse_hidden_options(function: Callable[..., Any]) -> None:
+    """Raises TypeError for a wrapper or a `partial` around a task with options, which it would drop (09/E-1887)."""
 
     def is_task(it: object) -> bool:
         return isinstance(it, DeclaredTask) or bool(traits_of(it).schemas)  # the latter is an `implementation`
@@ -96,11 +95,9 @@ def warn_of_hidden_options(function: Callable[..., Any]) -> None:
     while isinstance(inner, partial) and not is_task(inner):
         inner = inspect.unwrap(inner.func, stop=is_task)
     if inner is not function and isinstance(inner, DeclaredTask) and inner.given_options:
-        warnings.warn(
+        raise TypeError(
             f"A wrapper around the task {inner.name} hides its options ({', '.join(sorted(inner.given_options))}): "
-            "put @task above all other decorators, and apply it after functools.partial",
-            RuntimeWarning,
-            stacklevel=1,  # so that each task is named once
+            "put @task above all other decorators, and apply it after functools.partial"
         )
 
 
@@ -319,7 +316,7 @@ def put_task_def_request(function: Callable[..., Any], name: str) -> PutTaskDefR
 
     Raises ValueError if the function cannot be a task, or if a type in its signature is not supported.
     """
-    warn_of_hidden_options(function)
+    refuse_hidden_options(function)
     reason = unsupported_reason(function)
     if reason is not None:
         raise ValueError(f"{function_name(function)} cannot be a task: {reason}")
@@ -386,7 +383,7 @@ def task_def_name(function: Callable[..., Any], listed: Mapping[str, Any] | None
     """
     if isinstance(function, DeclaredTask):
         return function.name
-    warn_of_hidden_options(function)
+    refuse_hidden_options(function)
     plain = inspect.unwrap(function)  # the registered function may be a wrapper
     known_tasks = _known_tasks.copy()  # other threads may register tasks
     names = [name for name, known in known_tasks.items() if inspect.unwrap(known.function) == plain]

@@ -39,7 +39,7 @@ from littlehorse.worker.serving.retrying_workers import (
     RetryingWorker,
 )
 from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
-from littlehorse.worker.task_definition import DeclaredTask, implementation_of, task_methods, warn_of_hidden_options
+from littlehorse.worker.task_definition import DeclaredTask, implementation_of, refuse_hidden_options, task_methods
 from littlehorse.worker.task_worker import LHTaskWorker
 
 _log = Log("worker")
@@ -77,7 +77,7 @@ def functions_of(definitions: Iterable[Definition | object]) -> dict[str, Callab
 def _served_as(function: Callable[..., Any], name: str) -> Callable[..., Any]:
     """Returns what the worker of a TaskDef calls (09/E-1611)."""
     if not isinstance(function, DeclaredTask):
-        warn_of_hidden_options(function)
+        refuse_hidden_options(function)
         return function
     if warning := function.uncovered_by_limits(name):
         _log.warning("%s", warning)

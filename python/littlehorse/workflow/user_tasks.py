@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from typing import Any
 
@@ -15,8 +14,6 @@ from littlehorse.workflow.outputs import NodeOutput
 from littlehorse.workflow.task_calls import task_call, task_options
 from littlehorse.workflow.thread_graph import ThreadGraph
 from littlehorse.workflow.variables import WfRunVariable
-
-_log = logging.getLogger(__name__)
 
 Task = str | Callable[..., Any]
 """The name of a TaskDef, or the function of a task."""
@@ -43,45 +40,25 @@ class UserTaskOutput(NodeOutput):
         notes: str | WfRunVariable | LHFormatString | None = None,
         on_cancellation_exception_name: Owner | None = None,
     ) -> None:
+        # The published client has this signature. The node already has all these values.
         super().__init__(node_name)
         self._thread = thread
-        self._user_task_def_name = user_task_def_name
-        self._user_id = user_id
-        self._user_group = user_group
-        self._notes = notes
-        self._exception_name = on_cancellation_exception_name
 
     def with_notes(self, notes: str | WfRunVariable | LHFormatString) -> UserTaskOutput:
         """Sets notes for the assignee; returns self. Raises ValueError if other nodes were added since."""
-        self._rebuild(to_variable_assignment(notes), _optional(self._exception_name))
-        self._notes = notes
+        self._node().notes.CopyFrom(to_variable_assignment(notes))
         return self
 
     def with_on_cancellation_exception(self, exception_name: Owner) -> UserTaskOutput:
         """Sets the business exception that a cancellation raises; returns self. Raises ValueError as `with_notes`."""
-        self._rebuild(_optional(self._notes), to_variable_assignment(exception_name))
+        self._node().on_cancellation_exception_name.CopyFrom(to_variable_assignment(exception_name))
         return self
 
-    def _rebuild(self, notes: VariableAssignment | None, exception_name: VariableAssignment | None) -> None:
-        """Replaces the description of the node.
-
-        Like the published client, this drops the actions that were scheduled before, and `with_notes` also drops an
-        exception that was set before. Otherwise, the compiled workflow would differ (PY-51, C-13).
-        """
+    def _node(self) -> UserTaskNode:
         node = self._thread.last_node()
         if node.name != self.node_name:
             raise ValueError("tried to mutate stale UserTaskOutput!")
-        if node.user_task().actions:
-            _log.warning("%s: actions scheduled before its description are dropped; schedule them after", node.name)
-        if exception_name is None and node.user_task().HasField("on_cancellation_exception_name"):
-            _log.warning("%s: call with_notes before with_on_cancellation_exception, which is dropped", node.name)
-        node.sub_node = UserTaskNode(
-            user_task_def_name=self._user_task_def_name,
-            user_id=_optional(self._user_id),
-            user_group=_optional(self._user_group),
-            notes=notes,
-            on_cancellation_exception_name=exception_name,
-        )
+        return node.user_task()
 
 
 class UserTasks(ThreadGraph):
@@ -137,12 +114,12 @@ class UserTasks(ThreadGraph):
     def release_to_group_on_deadline(self, user_task: UserTaskOutput, deadline_seconds: int | WfRunVariable) -> None:
         """Releases the task from its user to its group this long after it was assigned.
 
-        Without a group, this has no effect.
+        Raises ValueError if the task has no group.
         """
         self.check_active()
         node = self._current_user_task(user_task)
         if not node.HasField("user_group"):
-            _log.warning("%s: it has no group that it could be released to", user_task.node_name)
+            raise ValueError(f"{user_task.node_name} has no group that it could be released to: give it a user_group")
         node.actions.add(
             reassign=UTActionTrigger.UTAReassign(user_group=node.user_group),
             delay_seconds=to_variable_assignment(deadline_seconds),

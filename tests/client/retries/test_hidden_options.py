@@ -29,9 +29,8 @@ def logged(function: Any) -> Any:
 async def remind() -> None: ...
 
 
-@pytest.mark.filterwarnings("error::RuntimeWarning")
 @pytest.mark.parametrize("wrap", [logged, functools.partial, lambda it: logged(functools.partial(logged(it)))])
-def test_a_wrapper_that_hides_options_causes_a_warning(wrap: Any) -> None:
+def test_a_wrapper_that_hides_options_is_refused(wrap: Any) -> None:
     """09/E-1887."""
     hidden = wrap(task(retries=3)(remind))
     for use in (
@@ -41,7 +40,7 @@ def test_a_wrapper_that_hides_options_causes_a_warning(wrap: Any) -> None:
         lambda: JobCall(hidden, (), {}, {}, True),
         lambda: Workflow("reminder", lambda thread: thread.execute(hidden)).compile(),
     ):
-        with pytest.warns(RuntimeWarning, match=r"hides its options \(retries\): put @task above"):
+        with pytest.raises(TypeError, match=r"hides its options \(retries\): put @task above"):
             use()
     for harmless in (wrap(task(remind)), task(name="remind")(logged(task(retries=3)(remind))).implementation):
         assert put_task_def_request(harmless, "remind").name == "remind"

@@ -52,8 +52,11 @@ def test_an_event_stays_unfinished_when_it_is_passed_on(lh_server: Server) -> No
     """03/E-1800: to the next generation, to a handler that is registered later, and to a rerun."""
 
     async def fate(run: Any, wait: float = 0.01) -> tuple[bool, bool]:
-        sent = await run.send_event("item", 900, event_id="it", wait=wait)
+        sent = await run.send_event("item", 900, event_id="it", wait=wait, if_missing="keep")
         return sent.is_taken, sent.is_lost
+
+    async def is_lost(run: Any) -> bool:
+        return (await fate(run))[1]
 
     async def test() -> None:
         async with AsyncClient() as client:
@@ -73,9 +76,13 @@ def test_an_event_stays_unfinished_when_it_is_passed_on(lh_server: Server) -> No
                 assert not wait_reasons(await renewed._current_story(stale))
                 for run in runs:
                     await run.send_event("go", 0)
-                assert [await run.wait(timeout=30) for run in runs] == ["COMPLETED", "COMPLETED", "ERROR"]
+                assert [await run.wait(timeout=30) for run in runs] == ["COMPLETED", "ERROR", "ERROR"]
                 assert await renewed.result() == 900
-                await (await failed.rerun("ship", force=True)).result(timeout=30)
+                rerun = await failed.rerun("ship", force=True)
+                for run in (late, rerun):  # a return does not cancel their handlers
+                    assert await run.wait(timeout=30) == "ERROR"
+                    await run.cancel()
+                    await async_until(lambda run=run: is_lost(run))
             fates |= {"renewed": await fate(renewed), "late": await fate(late), "rerun": await fate(failed)}
         lost = False, True
         assert fates == {"waiting": (False, False), "renewed": (True, False), "late": lost, "rerun": lost}

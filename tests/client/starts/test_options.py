@@ -125,7 +125,8 @@ def test_a_rescue_or_a_rerun_never_works_beside_a_later_run(client: Client, lh_s
     for repair in (followed.rescue, lambda: followed.rerun("0:1")):
         with pytest.raises(Conflict, match=r"The run \S+ has taken over"):
             repair()
-    assert followed.send_event("number", 1).is_lost
+    with pytest.raises(Conflict, match="has ended"):
+        followed.send_event("number", 1)
     assert rescued.send_event("number", 1).is_lost is False
     rescued.rescue()
     assert (again("rescued").id, rescued.result()) == ("rescued", 1)
@@ -145,10 +146,11 @@ def test_a_key_outlives_its_first_run_and_is_freed_with_its_latest(client: Clien
     assert client.run("k").send_event("number", 7).runs == (second.id,)
     assert [run.result() for run in client.as_completed([client.run("k")])] == [7]
     lh_server.skip(timedelta(seconds=61))
-    assert first.send_event("number", 8).is_lost
+    with pytest.raises(NotFound, match="was deleted"):
+        first.send_event("number", 8)
     third = client.start("brief", key="k")
     assert (third.id, third.is_new) == ("k", True)
-    assert first.send_event("number", 8).is_lost
+    assert first.send_event("number", 8, if_missing="keep").is_lost
     assert third.send_event("number", 9).is_taken
     assert third.result() == 9
 
@@ -176,7 +178,9 @@ def test_a_start_with_an_event_inherits_queued_events(client: Client, lh_server:
     queue = {key: client.workflow("inbox", key=key, if_ended="return").prepare() for key in ("failed", "rerun")}
     for start in queue.values():
         assert start.start_with_event("number", 1, event_id="a")[1].is_lost is False
-    heirs = client.workflow("inbox", key="failed").prepare().start_with_event("number", 2)[0], rerun.rerun("0:1")
+    with pytest.raises(Conflict, match="will never take"):  # the inherited event ends the new run
+        client.workflow("inbox", key="failed").prepare().start_with_event("number", 2)
+    heirs = client.start("inbox", key="failed"), rerun.rerun("0:1")
     for old, heir in zip((failed, rerun), heirs, strict=True):
         assert heir.result() == 1
         for sent in (
@@ -198,7 +202,8 @@ def test_a_later_run_takes_over_from_the_children_too(client: Client, lh_server:
     lh_server.skip(timedelta(seconds=3601))
     (child,) = until(lambda: list(client.runs("inbox", status="ERROR")))
     assert client.workflow("parent", key="k", if_ended="start")().is_new
-    assert child.send_event("number", 1).is_lost
+    with pytest.raises(Conflict, match="has ended"):
+        child.send_event("number", 1)
 
 
 def test_an_event_starts_a_run_if_necessary(client: Client, caplog: pytest.LogCaptureFixture) -> None:
@@ -215,10 +220,10 @@ def test_an_event_starts_a_run_if_necessary(client: Client, caplog: pytest.LogCa
         found, sent = start.start_with_event("number", run.result(), event_id=event_id)
         assert (found.id, bool(sent), sent.is_taken) == (run.id, False, True)
     assert not caplog.records
-    assert client.workflow("inbox", key="k", if_ended="return").prepare().start_with_event("number", 4)[1].is_lost
-    assert client.run("k").send_event("number", 5).is_lost
-    assert [it.getMessage().count("will never take the event number") for it in caplog.records] == [1, 1]
-    assert client.run("missing").send_event("number", 6).is_lost is None
+    with pytest.raises(Conflict, match="will never take the event number"):
+        client.workflow("inbox", key="k", if_ended="return").prepare().start_with_event("number", 4)
+    assert client.run("k").send_event("number", 5, if_missing="keep").is_lost
+    assert client.run("missing").send_event("number", 6, if_missing="keep").is_lost is None
 
 
 def test_a_delayed_run_waits_without_a_permit(client: Client, lh_server: Server) -> None:
@@ -303,9 +308,12 @@ def test_concurrent_senders_share_the_runs_of_a_python_workflow(lh_server: Serve
     async def test() -> None:
         async with lh_server.workers(basket, shopper), AsyncClient() as client:
             start = client.workflow(basket, key="basket").prepare(4)
-            outcomes = await asyncio.gather(*(start.start_with_event("item", 1, wait=30) for _ in range(6)))
+            sends = [start.start_with_event("item", 1, wait=30) for _ in range(6)]
+            answers = await asyncio.gather(*sends, return_exceptions=True)
+            assert all("will never take" in str(it) for it in answers if isinstance(it, BaseException))
+            outcomes = [it for it in answers if not isinstance(it, BaseException)]
             assert [run.id for run, _ in outcomes if run.is_new].count("basket") == 1
-            assert all(sent.is_taken != sent.is_lost for _, sent in outcomes)
+            assert all(sent.is_taken for _, sent in outcomes)
             assert sum("basket" in sent.runs for _, sent in outcomes) == 4
             assert await client.run_by_id("basket").result(timeout=30) == 8
             latest = await client.workflow(basket, key="basket", if_open="replace", if_ended="start")(1)
@@ -341,8 +349,9 @@ def test_an_event_that_loses_the_race_with_a_timeout_is_lost(lh_server: Server) 
             assert (sent.is_taken, sent.is_lost) == (False, False)
             async with lh_server.workers(impatient):
                 result = await run.result(timeout=30)
-            _, sent = await start.start_with_event("item", 1, event_id="late")
-            assert (result, sent.is_taken, sent.is_lost) == (0, False, True)
+            assert result == 0
+            with pytest.raises(Conflict, match="will never take the event item"):
+                await start.start_with_event("item", 1, event_id="late")
 
     asyncio.run(test())
 
@@ -361,7 +370,7 @@ async def hasty() -> list[int]:
 
 
 def test_an_event_is_taken_when_its_handler_has_finished(lh_server: Server) -> None:
-    """03/E-1671: the return cancels the handler of the earlier event."""
+    """03/E-1671: the handler of the earliest event never finishes."""
 
     async def test() -> None:
         async with lh_server.workers(hasty), AsyncClient() as client:
@@ -372,7 +381,8 @@ def test_an_event_is_taken_when_its_handler_has_finished(lh_server: Server) -> N
             await lh_server.async_skip(timedelta(seconds=61))
             assert (await run.send_event("item", 60, event_id=60, wait=30)).is_taken
             await run.send_event("stop", 0)
-            assert await run.result(timeout=30) == [0, 60]
-            assert (await run.send_event("item", 900, event_id=900)).is_lost
+            assert await run.wait(timeout=30) == "ERROR"
+            await run.cancel()
+            assert (await run.send_event("item", 900, event_id=900, wait=30, if_missing="keep")).is_lost
 
     asyncio.run(test())

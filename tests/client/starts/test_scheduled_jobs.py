@@ -17,10 +17,9 @@ async def archive_patiently() -> None: ...
 async def archive() -> None: ...
 
 
-def test_unused_options_are_named(lh_server: Server, caplog: pytest.LogCaptureFixture) -> None:
+def test_unused_options_are_refused(lh_server: Server) -> None:
     with LHConfig() as config, Client() as client:
         config.stub().PutTaskDef(PutTaskDefRequest(name="archive"))
         client.schedule(archive, "0 0 1 1 *")
-        assert "scheduled jobs" not in caplog.text
-        client.schedule(archive_patiently, "0 0 1 1 *")
-    assert "archive do not get the retries and timeout of its declaration" in caplog.text
+        with pytest.raises(TypeError, match="archive would not get the retries and timeout of its declaration"):
+            client.schedule(archive_patiently, "0 0 1 1 *")

@@ -67,7 +67,8 @@ class TypedClient(Interface):
             self._run(client, run).send_event(EVENT, self._value(claim))
 
     def send_early_event(self, run: Address, claim: Sample) -> None:
-        self.send_event(run, claim)
+        with self._client() as client:
+            self._run(client, run).send_event(EVENT, self._value(claim), if_missing="keep")
 
     def send_keyed_event(self, key: str, claim: Sample) -> None:
         with self._client() as client:

@@ -74,7 +74,7 @@ class CommandLine(Interface):
         self._lh("events send", _name(run), EVENT, text_of(claim.json()))
 
     def send_early_event(self, run: Address, claim: Sample) -> None:
-        self.send_event(run, claim)
+        self._lh("events send", _name(run), EVENT, text_of(claim.json()), "--if-missing=keep")
 
     def send_keyed_event(self, key: str, claim: Sample) -> None:
         self._lh("correlated-events send", key, EVENT, text_of(claim.json()))

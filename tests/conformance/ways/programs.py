@@ -81,7 +81,9 @@ class Outbox(Interface):
             outbox.run(run.key).send_event(EVENT, claim.python())
 
     def send_early_event(self, run: Address, claim: Sample) -> None:
-        self.send_event(run, claim)
+        assert run.key is not None, "an outbox knows a run only by its key"
+        with self._transaction() as outbox:
+            outbox.run(run.key).send_event(EVENT, claim.python(), if_missing="keep")
 
     def send_keyed_event(self, key: str, claim: Sample) -> None:
         with self._transaction() as outbox:

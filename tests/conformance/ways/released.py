@@ -71,7 +71,7 @@ class ReleasedClient(Interface):
     start = _forwarded("start")
     schedule = _forwarded("schedule")
     send_event = _forwarded("send_event")
-    send_early_event = _forwarded("send_early_event")
+    send_early_event = _forwarded("send_event")  # that release keeps every event
     send_keyed_event = _forwarded("send_keyed_event")
     request = _forwarded("request")
     answer = _forwarded("answer")

@@ -14,7 +14,7 @@ from littlehorse._connection.admin.client import AdminClient
 from littlehorse._web.dashboard import ServerTarget
 from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse._web.dashboard.views import overview
-from littlehorse.client import Conflict, Run
+from littlehorse.client import Run
 from tests.durable.activation import handler_programs as programs
 from tests.durable.waiting_server import Site, site_with
 from tests.support.driver import eventually
@@ -95,18 +95,15 @@ def test_the_run_goes_on_meanwhile(site: Site, run: Run[Any]) -> None:
 
 
 @pytest.mark.parametrize(("how", "error"), [("undone", "the bank is down"), ("by a bug", "ZeroDivisionError")])
-def test_a_paused_handler_ends_with_its_generation(site: Site, run: Run[Any], how: str, error: str) -> None:
-    """03/E-2320, E-2321, E-2322, E-3020: the next one only has its record."""
+def test_a_paused_handler_holds_up_the_next_generation(site: Site, run: Run[Any], how: str, error: str) -> None:
+    """03/E-2320, E-2322, E-3020, E-7504"""
     run.send_event("paid", how)
     [handler] = failed(site, run, 1)
     assert (error in handler.message, handler.is_held) == (True, True)
     run.send_event("close", "renew", wait=SECONDS)
-    assert closed(run) == []
-    [ended] = failed(site, run, 1)
-    assert (ended.event, ended.message, ended.is_held) == (handler.event, handler.message, False)
-    with pytest.raises(Conflict, match="Send their events again"):
-        run.rescue()
+    assert failed(site, run, 1)[0].is_held
     run.rescue(skip=True)
+    assert closed(run) == []
     assert failed(site, run, 0) == []
 
 

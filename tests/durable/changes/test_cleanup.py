@@ -1,7 +1,8 @@
-"""The cancellation of a failed run executes its pending `finally` blocks on request, and otherwise names them."""
+"""The cancellation of a failed run executes its pending `finally` blocks, unless it is forced."""
 
 import pytest
 
+from littlehorse.client import NotFound
 from littlehorse.testing import async_until
 from tests.durable.changes.company import WORLD, Company, Edits, failure_of
 
@@ -62,21 +63,36 @@ async def test_the_machine_is_returned(company: Company, edits: Edits) -> None:
     """03/E-2420"""
     run = await failed_training(company, edits)
     async with company.workers(edits):
-        await company.lh("runs", "cancel", run.id, "--cleanup", "--reason", "no storage")
+        await company.lh("runs", "cancel", run.id, "--reason", "no storage")
         await async_until(has_given_back, "the machine is returned")
         assert "no storage" in await failure_of(run)
     assert [service for service, _ in WORLD.calls] == ["rent", "storage", "give back"]
 
 
-async def test_the_skipped_blocks_are_named(company: Company, caplog: pytest.LogCaptureFixture) -> None:
+async def test_only_force_skips_the_blocks(company: Company) -> None:
     """03/E-2421"""
     run = await failed_training(company, {})
-    assert f"lh runs cancel {run.id} --cleanup" in await company.lh("runs", "describe", run.id)
-    assert "were not executed: train (" in await company.lh("runs", "cancel", run.id)
-    async with company.workers():
-        await (await company.failed_run()).cancel()
-    assert "were not executed: train (" in caplog.text
+    assert "the `finally` blocks of train (" in await company.lh("runs", "describe", run.id)
+    await company.lh("runs", "cancel", run.id, "--force")
+    assert await run.status() == "EXCEPTION"
     assert not WORLD.subjects("give back")
+
+
+async def test_a_repair_cleans_up_before_it_deletes(company: Company) -> None:
+    """03/E-7512"""
+    run = await failed_training(company, {})
+
+    async def is_gone() -> bool:
+        try:
+            await run.status()
+        except NotFound:
+            return True
+        return False
+
+    async with company.workers():
+        await company.repair("delete", company.workflow, "--status", "error")
+        await async_until(is_gone, "the run is deleted")
+    assert len(WORLD.subjects("give back")) == 1
 
 
 async def test_many_runs_clean_up(company: Company) -> None:
@@ -84,7 +100,7 @@ async def test_many_runs_clean_up(company: Company) -> None:
     first = await failed_training(company, {})
     async with company.workers():
         second = await company.failed_run()
-        await company.repair("cancel", company.workflow, "--status", "error", "--cleanup")
+        await company.repair("cancel", company.workflow, "--status", "error")
         for run in (first, second):
             await failure_of(run)
     assert len(WORLD.subjects("give back")) == 2

@@ -85,9 +85,9 @@ def test_a_run_finds_the_line_if_it_chooses_the_function(body: str, tmp_path: Pa
     "body",
     [
         "try:\n    for call in [charge(-1), charge(2)]:\n        await call\nexcept ValueError:\n    pass",
-        "later = charge()\nif await charge():\n    return 'done'\nawait later",
+        "later = charge()\nif await charge():\n    later.close()\n    return 'done'\nawait later",
         "maybe = charge() if await charge() else None\nif maybe:\n    await charge()\n    await maybe",
-        "calls = [charge(), charge()]\ncalls.pop()\nawait calls[0]",
+        "calls = [charge(), charge()]\ncalls.pop().close()\nawait calls[0]",
         "charge().close()",
         "kept = []\ndef keep(call):\n    kept.append(call)\n    return call\nkeep(charge())\nawait kept[0]",
         "asyncio.create_task(charge())\nawait charge()",

@@ -1,12 +1,10 @@
 """A call that is never started cannot pass for a result (03/E-6420)."""
 
-import asyncio
 from pathlib import Path
 from types import ModuleType
 
 import pytest
 
-from littlehorse._cli.main import main
 from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.durable import deploy
 from littlehorse.worker import Workers
@@ -107,11 +105,10 @@ def test_a_call_may_be_tested_before_it_is_awaited(
         "pending = check_twice()\nawait grant()\nif await check():\n    await pending",
     ],
 )
-def test_any_other_lost_call_gets_one_warning(
-    body: str, mode: Mode, tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    assert simulate(program(f"{body}\nreturn 'done'", tmp_path).main, mode=mode) == "done"
-    assert caplog.text.count("' was never awaited") == 1
+def test_any_other_lost_call_fails_the_run_too(body: str, mode: Mode, tmp_path: Path) -> None:
+    """03/E-7503"""
+    with pytest.raises(Failed, match=r"check\w*\(\) is never awaited"):
+        simulate(program(f"{body}\nreturn 'done'", tmp_path).main, mode=mode)
 
 
 def test_the_record_of_a_call_does_not_keep_its_generators_open(tmp_path: Path) -> None:
@@ -136,7 +133,7 @@ def test_the_record_of_a_call_does_not_keep_its_generators_open(tmp_path: Path) 
 
 @pytest.mark.anyio
 @pytest.mark.usefixtures("lh_server")
-async def test_a_server_shows_the_failure_and_the_warning(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+async def test_a_server_shows_the_line_of_the_call(tmp_path: Path) -> None:
     source = HELPERS + main_with("if not is_eligible():  # here\n    return 'declined'\nawait grant()")
     source += "@workflow\nasync def forgetful() -> None:\n    Decision(check())  # dropped\n    await grant()\n"
     module = module_of(source, tmp_path)
@@ -145,7 +142,6 @@ async def test_a_server_shows_the_failure_and_the_warning(tmp_path: Path, capsys
         with pytest.raises(RunFailed, match=rf"flows.py:{marked_line(module)}: check\(\) is never awaited"):
             await (await client.start(module.main)).result(timeout=60)
         assert module.EFFECTS == []
-        run = await client.start(module.forgetful)
-        await run.result(timeout=60)
-        assert await asyncio.to_thread(main, ["runs", "logs", run.id]) == 0
-    assert f"flows.py:{line_of(module, '# dropped')}: coroutine 'check' was never awaited" in capsys.readouterr().out
+        with pytest.raises(RunFailed, match=rf"flows.py:{line_of(module, '# dropped')}: check\(\) is never awaited"):
+            await (await client.start(module.forgetful)).result(timeout=60)
+        assert module.EFFECTS == []

@@ -226,9 +226,9 @@ class Operator:
         run = failure.run
         earlier = {node.id.SerializeToString() for node in await asyncio.to_thread(self._nodes, run.wf_run_id)}
         if failure.draw.random() < 0.5:
-            await asyncio.to_thread(lh, ["runs", "cancel", run.id, "--cleanup", "-o", "json"])
+            await asyncio.to_thread(lh, ["runs", "cancel", run.id, "-o", "json"])
         else:
-            await run.cancel(cleanup=True)
+            await run.cancel()
         try:
             ending = repr(await run.result(timeout=RUN_SECONDS_MAX))
         except RunFailed as error:

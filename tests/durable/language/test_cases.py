@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import hashlib
-import logging
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any
@@ -84,25 +83,24 @@ async def stubborn() -> AsyncIterator[int]:
 
 @workflow
 async def leaves_things_behind() -> int:
-    await anext(stubborn())
     async for _ in leased("abandoned"):
         break
     async for _ in leased("exhausted"):
         await echo(1)
-    ignored, read = asyncio.create_task(echo(-1)), asyncio.create_task(echo(-2))
-    await asyncio.wait([ignored, read])
+    await asyncio.wait([read := asyncio.create_task(echo(-2))])
     return await echo(len(str(read.exception())))
 
 
+@workflow
+async def leaves_a_stubborn_generator() -> None:
+    await anext(stubborn())
+
+
 @pytest.mark.parametrize("mode", Mode)
-def test_the_end_of_a_run_closes_generators_and_logs_exceptions_that_nothing_has_read(
-    mode: Mode, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_the_end_of_a_run_closes_generators_and_fails_if_one_of_them_does(mode: Mode) -> None:
+    """03/E-7501"""
     RELEASED.clear()
-    with caplog.at_level(logging.ERROR, "asyncio"):
-        assert simulate(leaves_things_behind, mode=mode) == len("negative -2")
+    assert simulate(leaves_things_behind, mode=mode) == len("negative -2")
     assert RELEASED == ["exhausted", "abandoned"]
-    assert [str(each.exc_info[1]) for each in caplog.records if each.exc_info and each.name == "asyncio"] == [
-        "negative -1",
-        "async generator ignored GeneratorExit",
-    ]
+    with pytest.raises(Failed, match="async generator ignored GeneratorExit"):
+        simulate(leaves_a_stubborn_generator, mode=mode)

@@ -60,14 +60,6 @@ def cases_of(path: str) -> list[Scene]:
     return [scene(name) for name, value in vars(module).items() if isinstance(value, WorkflowDefinition)]
 
 
-ONLY_WARNED = (
-    "(item, await echo(1))[0]",
-    "table[key * 2] = await echo(1)",
-    "future.set_result(await call)",
-    "return await echo(n)",
-)
-"""Code that drops a call without using it. As in Python, only a warning tells that its effect is missing."""
-
 STILL_EXECUTED = ("await asyncio.gather(attend(1)", "await asyncio.gather(call,", "    await call")
 """Code whose calls begin without this `await`. All effects remain, and the result changes as it does in Python."""
 
@@ -185,7 +177,7 @@ def affected(scenes: list[Scene], module: ModuleType, original: list[Any], may_c
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("path", SCENES)
-def test_no_removed_await_goes_unnoticed(path: str, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_no_removed_await_goes_unnoticed(path: str, tmp_path: Path) -> None:
     source = (ROOT / path).read_text()
     awaits = list(awaits_of_workflows(ast.parse(source)))
     with imported(source, tmp_path / "original" / "program.py") as module:
@@ -195,9 +187,7 @@ def test_no_removed_await_goes_unnoticed(path: str, tmp_path: Path, caplog: pyte
     unnoticed = []
     for number, removed in enumerate(random.Random(path).sample(awaits, min(COUNT, len(awaits)))):
         line = source.splitlines()[removed.lineno - 1]
-        caplog.clear()
         with imported(without(source, removed), tmp_path / str(number) / "program.py") as module:
             changes = list(affected(SCENES[path], module, original, any(text in line for text in STILL_EXECUTED)))
-        if not (any(text in line for text in ONLY_WARNED) and "was never awaited" in caplog.text):
-            unnoticed += [f"{path}:{removed.lineno}: {change}" for change in changes]
+        unnoticed += [f"{path}:{removed.lineno}: {change}" for change in changes]
     assert not unnoticed, "\n".join(unnoticed)

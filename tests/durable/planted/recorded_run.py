@@ -197,6 +197,7 @@ class RecordedRun(MemoryRun):
     def _replays(self, release: Release, is_forced: bool) -> Iterator[tuple["RecordedRun", Release, ActivationResult]]:
         history = self._history
         request = ActivationRequest(run_id=self.id, now_ms=next(_clock_ms), paused_branches=self.paused_branches)
+        request.first_version = self.first_version
         request.migration.nodes.update(self._release.nodes_in(release))
         choices = request.migration.replay
         choices.is_forced = is_forced

@@ -127,7 +127,14 @@ class KeyCallers:
     def _send(self, request: Request) -> None:
         starter = self._client.workflow(WORKFLOW, key=request.key, request_id=request.id, **request.options)
         if request.has_event:
-            run, sent = starter.prepare(request=request.id).start_with_event(EVENT)
+            try:
+                run, sent = starter.prepare(request=request.id).start_with_event(EVENT)
+            except Conflict as conflict:
+                if "will never take the event" not in conflict.message:
+                    raise
+                run = self._client.run_by_id(conflict.message.split()[1])
+                request.run, request.is_new, request.notice = run.id, run.variable("request") == request.id, "lost"
+                return
             request.notice = _notice(sent)
         else:
             run = starter(request=request.id)
@@ -160,7 +167,9 @@ class KeyCallers:
         runs = _until_known(lambda: list(self._client.runs(WORKFLOW)))
         for request in self.history.requests.values():
             if request.has_event and request.run is not None and not request.notice:
-                request.notice = _notice(self._client.run_by_id(request.run).send_event(EVENT, event_id=request.id))
+                request.notice = _notice(
+                    self._client.run_by_id(request.run).send_event(EVENT, event_id=request.id, if_missing="keep")
+                )
         self.history.runs = [self._read(run.id) for run in runs]
         return self.history
 

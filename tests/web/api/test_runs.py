@@ -53,7 +53,9 @@ def test_a_follower_sees_the_step_that_an_event_ends(api: httpx.Client) -> None:
     assert api.get(f"/runs/{run}/follow", headers={"Last-Event-ID": "end"}).status_code == 204
     assert not ok(api.post(send, json={"content": "Ada"}, headers=key))["is_new"]
     assert "other content" in problem(api.post(send, json={"content": "Bob"}, headers=key), 422)
-    late = ok(api.post(send, json={"content": "Bob"}), 201)
+    assert "has ended" in problem(api.post(send, json={"content": "Bob"}), 409)
+    assert "does not exist" in problem(api.post("/runs/unknown/events/signed", json={"content": "Bob"}), 404)
+    late = ok(api.post(f"{send}?if_missing=keep", json={"content": "Bob"}), 201)
     assert (late["is_taken"], late["is_lost"]) == (False, True)
 
 

@@ -235,7 +235,7 @@ def test_a_start_has_options_for_its_key_and_may_carry_an_event(api: httpx.Clien
     assert (sent["run"], sent["is_new_run"], sent["is_taken"]) == (second, False, True)
     assert ok(api.get(f"/runs/{second}?wait=50"))["result"] == "Ada"
     assert ok(api.post(send, json=event, headers={"Idempotency-Key": "b"})) == sent | {"is_new": False}
-    assert ok(api.post(f"{send}?if_ended=return", json=event), 201)["is_lost"]
+    assert "will never take" in problem(api.post(f"{send}?if_ended=return", json=event), 409)
     assert ok(api.post(send, json=event | {"inputs": {"size": 1}}), 422)["pointer"].startswith("/inputs")
     assert ok(api.post(send, json=event), 201)["is_new_run"]
     assert ok(api.post(f"{send}?wait=50", json=event | {"key": 0}), 201)["run"] == "0"

@@ -53,7 +53,7 @@ def test_a_late_call_names_the_tasks_that_it_misses() -> None:
     @task
     def early() -> None: ...
 
-    with pytest.warns(UserWarning, match="does not affect .*early"):
+    with pytest.raises(RuntimeError, match=r"would not affect .*early"):
         set_task_defaults(retries=1)
 
 

@@ -58,7 +58,11 @@ def variable(**arguments: Any) -> Any:
 
 
 def user_task(thread: WorkflowThread) -> Any:
-    name = thread.add_node(name="form", sub_node=model.UserTaskNode(user_task_def_name="form"))
+    owners = {"user_id": to_variable_assignment("u"), "user_group": to_variable_assignment("g")}
+    node = model.UserTaskNode(
+        user_task_def_name="form", on_cancellation_exception_name=to_variable_assignment("e"), **owners
+    )
+    name = thread.add_node(name="form", sub_node=node)
     described = {"notes": "n", "on_cancellation_exception_name": "e", "user_id": "u", "user_group": "g"}
     made = UserTaskOutput(node_name=name, thread=thread, user_task_def_name="form", **described)
     return made.with_notes("other").node_name

@@ -20,8 +20,7 @@ def entrypoint(thread: WorkflowThread) -> None:
     second.with_notes("please").with_on_cancellation_exception("cancelled")
     thread.release_to_group_on_deadline(second, 5)
     third = thread.assign_user_task("form", user_group="sales")
-    thread.schedule_reminder_task(third, 1, "dropped-by-the-next-line")
-    third.with_on_cancellation_exception(user).with_notes(thread.format("for {0}", user))
+    third.with_notes(thread.format("for {0}", user)).with_on_cancellation_exception(user)
     thread.assign_user_task("form", user_id="a").with_notes(user)
     thread.execute("use", first.with_json_path("$.answer"), second)
 

@@ -69,9 +69,11 @@ def add_cancel_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--reason", default="", metavar="TEXT", help="the reason, which is kept in the history of the run"
     )
-    blocks = parser.add_mutually_exclusive_group()
-    blocks.add_argument("--force", action="store_true", help="do not run the `finally` blocks of a Python workflow")
-    blocks.add_argument("--cleanup", action="store_true", help="also run the pending `finally` blocks of a failed run")
+    _add_force(parser)
+
+
+def _add_force(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--force", action="store_true", help="do not run the `finally` blocks of a Python workflow")
 
 
 def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
@@ -112,6 +114,7 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
 def add_delete_wf_run_arguments(runs: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh runs delete`."""
     runs.add_argument("wf_run", nargs="+", metavar="RUN", help="id of a run; several may be given")
+    _add_force(runs)
     add_override(runs, "also delete its signatures, which otherwise stay for its retention")
 
 
@@ -170,32 +173,16 @@ def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         wf_run_id=parse_wf_run_id(arguments.wf_run),
         reason=arguments.reason,
         force=arguments.force,
-        cleanup=arguments.cleanup,
     )
-    before = if_permitted(lambda: find_run(connection.call, request.wf_run_id), otherwise=None)
-    has_failed = before is not None and before.status == ERROR
-    pending = (
-        cancelling.pending_cleanup(connection.call, request.wf_run_id) if has_failed and not request.cleanup else []
-    )
-    if pending and not request.force:
-        request.cleanup = _wants_cleanup(pending)
     reply = cancelling.execute(connection.call_admin, request)
     notes = [f"Next: lh runs describe {arguments.wf_run}"]
     if reply.status != EXCEPTION:
         notes[:0] = ["The run will end after its `finally` blocks. With --force, it ends immediately."]
-    elif pending and not request.cleanup:
-        notes[:0] = [f"{cancelling.skipped_cleanup(pending)} For other runs, pass --cleanup to execute them."]
     if arguments.output != "json":
         notes[:0] = if_permitted(lambda: _work_of_children(connection, reply.id), otherwise=list[str]())
     return CommandResult(
         reply, run_status(connection, reply, arguments.output, obstacle(connection, reply, arguments)), "\n".join(notes)
     )
-
-
-def _wants_cleanup(pending: list[str]) -> bool:
-    """Asks the user at a terminal whether to execute the pending `finally` blocks of a failed run."""
-    blocks = one_line(", ".join(pending))
-    return can_ask() and agrees(f"The run has failed with pending `finally` blocks: {blocks}. Execute them?")
 
 
 def _work_of_children(connection: Connection, wf_run_id: WfRunId) -> list[str]:
@@ -326,9 +313,9 @@ def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> Comm
         existed = find(connection, RPC.GetWfRun, wf_run_id) is not None
         signatures = 0
         if arguments.override_signatures:
-            signatures = delete_with_signatures(connection.call, wf_run_id)
+            signatures = delete_with_signatures(connection.call, wf_run_id, force=arguments.force)
         else:
-            delete_run(connection.call, wf_run_id)
+            delete_run(connection.call, wf_run_id, force=arguments.force)
         if existed:
             deleted.results.append(wf_run_id)
         name = run_name(wf_run_id)

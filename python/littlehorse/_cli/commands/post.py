@@ -69,6 +69,12 @@ def add_post_event_arguments(event: argparse.ArgumentParser) -> None:
         "--guid", help="id of the event: the server refuses a second event with the same id and other content"
     )
     event.add_argument("--correlation-key", metavar="KEY", help="send it only to the wait that has this key")
+    event.add_argument(
+        "--if-missing",
+        choices=("raise", "keep"),
+        default="raise",
+        help="keep: store the event even if no run is open, for one that starts later with this id",
+    )
     event.add_argument("--thread", type=whole_number, metavar="N", help="send it only to this thread")
     event.add_argument(
         "--node", type=whole_number, metavar="N", help="send it only to the step at this position of --thread"
@@ -109,7 +115,12 @@ def post_event(connection: Connection, arguments: argparse.Namespace) -> Command
         thread_run_number=arguments.thread,
         node_run_position=arguments.node,
     )
-    put = plan_for_run(request, is_by_key=arguments.is_by_key, correlation_key=arguments.correlation_key)
+    put = plan_for_run(
+        request,
+        is_by_key=arguments.is_by_key,
+        correlation_key=arguments.correlation_key,
+        keeps=arguments.if_missing == "keep",
+    )
     try:
         reply: ExternalEvent = connection.call(put.rpc, put.request, metadata=put.metadata)
     except grpc.RpcError as error:  # only a duplicate id has this status (05/E-13)
@@ -147,7 +158,7 @@ def _event_id(arguments: argparse.Namespace) -> str | None:
 
 
 def _event_state(connection: Connection, event: ExternalEvent) -> str:
-    """Describes the state of a posted event. The server accepts events for any id, even of missing runs (05/E-19)."""
+    """Describes the state of a posted event, which the sender may have kept for a missing run."""
     name = run_name(event.id.wf_run_id)
     run: WfRun | None = find(connection, RPC.GetWfRun, event.id.wf_run_id)
     if run is None:
@@ -156,7 +167,9 @@ def _event_state(connection: Connection, event: ExternalEvent) -> str:
     current: ExternalEvent = connection.call(RPC.GetExternalEvent, event.id)
     if current.claimed:
         return next_step
-    if run.status in (COMPLETED, ERROR, EXCEPTION):
+    if run.status == ERROR:
+        return f"Run {name} has failed. The event is kept until it is rescued. {next_step}"
+    if run.status in (COMPLETED, EXCEPTION):
         status = status_word(LHStatus.Name(run.status))
         return f"Run {name} has ended ({status}), so no step will take the event. {next_step}"
     return f"Run {name} is not waiting for this event. The event is kept until a step takes it. {next_step}"

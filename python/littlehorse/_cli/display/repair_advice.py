@@ -26,7 +26,7 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_pytho
     lines = [f"It could not move to a later version. {history.migration_refusal}"] if history.migration_refusal else []
     if history.pending_cleanup:
         blocks = ", ".join(history.pending_cleanup)
-        lines.append(f"To give up, and execute the `finally` blocks of {blocks}: lh runs cancel {run} --cleanup")
+        lines.append(f"To give up, and execute the `finally` blocks of {blocks}: lh runs cancel {run}")
     if plan.refusal:
         lines.append(plan.refusal)
     is_forced = history.HasField("forced_rescue")

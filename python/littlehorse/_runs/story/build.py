@@ -78,6 +78,7 @@ def describe_run(data: RunData) -> Story:
         ),
         turn=turn_of(data),
         starts_at=data.starts_at,
+        starts_after=data.starts_after,
         cancellation=cancellation_of(run),
         program=data.program(run.wf_spec_id),
         outcome=outcome_of(run, data.nodes),

@@ -356,3 +356,5 @@ class Story:
     outcome: RunOutcome = field(default_factory=RunOutcome)
     starts_at: Timestamp | None = None
     """The end of the delay of its start, while it lasts."""
+    starts_after: str = ""
+    """The run that it has replaced, as long as it waits for the cleanup of that."""

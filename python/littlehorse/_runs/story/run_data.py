@@ -114,6 +114,8 @@ class RunData:
     permit_waits: dict[str, GetPermitWaitResponse] = field(default_factory=dict)
     # The end of the delay of its start, while it lasts.
     starts_at: Timestamp | None = None
+    starts_after: str = ""
+    """The run that it has replaced, as long as it waits for the cleanup of that."""
     # By task guid; only after `fetch_checkpoints`.
     checkpoints: dict[str, tuple[CheckpointLog, ...]] = field(default_factory=dict)
     # Number of older archived threads that were not fetched.
@@ -413,6 +415,7 @@ def fetch_permit_waits(call: Call, data: RunData) -> None:
                 data.permit_waits[guid] = wait
             elif not guid:
                 history = call(RPC.GetWfRunHistory, data.run.id)
+                data.starts_after = history.starts_after.id
                 data.starts_at = history.starts_at if history.HasField("starts_at") else None
 
 

@@ -68,6 +68,9 @@ def wait_reasons(story: Story) -> tuple[WaitReason, ...]:
         return ()
     if story.status in FAILED:
         return tuple(_failures(story))
+    if story.starts_after:
+        text = f"it starts when the run that it has replaced has cleaned up: {story.starts_after}"
+        return (WaitReason("run", story.starts_after, text, 0, 0, story.started),)
     if story.starts_at is not None:
         return (WaitReason("sleep", "start", "its start is delayed until", 0, 0, story.started, story.starts_at),)
     if story.turn is not None and story.status == "STARTING":

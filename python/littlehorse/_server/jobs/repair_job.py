@@ -149,8 +149,6 @@ class RepairJob:
     is_ended_early: bool = False
     # For `rescue` and `rerun`: whether runs use the latest version.
     migrates: bool = False
-    # For `cancel`: whether failed runs execute their pending `finally` blocks.
-    cleanup: bool = False
     task: TaskSelection | None = None
     preview: Preview | None = None
     # If an on-call engineer has created the repair: the workflows whose runs it may rescue (08/E-5422).
@@ -167,6 +165,7 @@ class RepairJob:
         """Reads what `to_json` has written."""
         content = json.loads(stored.value)
         content["results"] = content.pop("told", [])
+        content.pop("cleanup", None)  # an option of 0.5.0
         for name, part in (("task", TaskSelection), ("preview", Preview)):
             if name in content:
                 content[name] = part(**content[name])
@@ -189,7 +188,6 @@ class RepairJob:
             "own_workflows",
             "is_ended_early",
             "migrates",
-            "cleanup",
             "task",
             "preview",
             "has_masks",

@@ -417,13 +417,17 @@ class RepairRunner:
             if repair.does == RESCUE:
                 requested = rescue.request.wf_run_id
                 return action if requested == run.id else replace(action, note=run_name(requested))
+        cancellation = CancelWfRun(
+            wf_run_id=run.id, reason=f"repair {repair.id}", cleanup=True, deletes=repair.does == DELETE
+        )
         commands: dict[str, Any] = {
             RESUME: {"resume_wf_run": ResumeWfRunRequest(wf_run_id=run.id)},
             STOP: {"stop_wf_run": StopWfRunRequest(wf_run_id=run.id)},
-            CANCEL: {"cancel_wf_run": CancelWfRun(
-                wf_run_id=run.id, reason=f"repair {repair.id}", cleanup=repair.cleanup
-            )},
-            DELETE: {"delete_wf_run": DeleteWfRunRequest(id=run.id)},
+            CANCEL: {"cancel_wf_run": cancellation},
+            DELETE: (
+                {"cancel_wf_run": cancellation} if run.status == ERROR
+                else {"delete_wf_run": DeleteWfRunRequest(id=run.id)}
+            ),
             MIGRATE: {"apply_migration_plan": as_operator(ApplyWorkflowMigrationPlanRequest(
                 id=WorkflowMigrationPlanId(name=repair.plan), wfRun_id=run.id
             ), repair)},

@@ -1,18 +1,26 @@
-"""Implements AcknowledgeCause: operators mark a cause of failures as known, for all users of the dashboard."""
+"""Implements AcknowledgeCause: operators mark a cause of failures as known, for all users of the dashboard.
+
+The runs that have failed for this cause so far no longer wait for a rescue, so their retention applies.
+"""
 
 from __future__ import annotations
 
 import hashlib
 import json
+from collections import defaultdict
 from dataclasses import asdict
 
 from littlehorse._connection.admin.admin_pb2 import AcknowledgeCauseRequest, AcknowledgeCauseResponse
 from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind, MetadataChange
 from littlehorse._server.errors import invalid
+from littlehorse._server.internal.command_pb2 import AcknowledgeFailure, Command
+from littlehorse._server.rpc.runs.passes import propose_all
 from littlehorse._server.search.acknowledgements import variants_of
-from littlehorse._server.search.failure_counts import Cause
+from littlehorse._server.search.failure_counts import Cause, runs_with_cause
+from littlehorse._server.search.run_index import open_index
 from littlehorse._server.services import Services
+from littlehorse.model import ERROR
 
 # Older acknowledgements are deleted with the next change. Pages show failures of a week.
 AGE_MAX_MS = 30 * 24 * 60 * 60 * 1000
@@ -43,7 +51,19 @@ def acknowledge(services: Services, call: Call, request: AcknowledgeCauseRequest
             change.put(key, json.dumps(value).encode(), present)
         return change
 
+    if cause.status == ERROR:
+        _mark_runs(services, call, cause, request.withdraw)
     return services.definitions.change_unread(evaluate)
+
+
+def _mark_runs(services: Services, call: Call, cause: Cause, withdraws: bool) -> None:
+    """Lets the retention delete the runs that have this cause now, or spare them again (03/E-7531)."""
+    by_shard = defaultdict[int, list[bytes]](list)
+    with open_index(services, call.tenant) as index:
+        for shard, id in runs_with_cause(services, index, cause):
+            mark = AcknowledgeFailure(wf_run_id=id, withdraws=withdraws)
+            by_shard[shard].append(Command(tenant=call.tenant, acknowledge_failure=mark).SerializeToString())
+    propose_all(services, by_shard)
 
 
 def _name(cause: Cause) -> str:

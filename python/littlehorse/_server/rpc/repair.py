@@ -70,7 +70,6 @@ _ACTIONS_OF_FIELDS = {
     "variables": (RERUN,),
     "force": (RERUN, RESCUE),
     "migrates": (RERUN, RESCUE),
-    "cleanup": (CANCEL,),
     "overrides_signatures": (RERUN, RESCUE, MIGRATE),
 }
 
@@ -113,7 +112,6 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
         principal=_principal(call, does),
         overrider=_overrider(call, request),
         migrates=request.migrates,
-        cleanup=request.cleanup,
         task=_task(services, call, request),
         preview=Preview() if request.previews else None,
     )
@@ -315,9 +313,7 @@ def _to_message(repair: RepairJob) -> Repair:
     fields: dict[str, Any] = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
     del fields["parts"], fields["principal"], fields["rescues"], fields["has_masks"], fields["own_workflows"]
     del fields["type_notes"], fields["overrider"]
-    fields |= {
-        name: fields[name] or None for name in ("pending", "signed", "is_ended_early", "force", "migrates", "cleanup")
-    }
+    fields |= {name: fields[name] or None for name in ("pending", "signed", "is_ended_early", "force", "migrates")}
     if repair.task is not None:
         del fields["task"]["where"]
     return Repair(**fields)

@@ -385,6 +385,26 @@ def _examine(reader: _DayReader, day: _Day, examination: _Examination, until: fl
     return True
 
 
+def runs_with_cause(services: DataServices, index: RunIndex, cause: Cause) -> Iterator[tuple[int, WfRunId]]:
+    """Yields the shard and the id of each WfRun that has failed for a cause, however long ago.
+
+    The root of such a run follows it, if that has failed as a result.
+    """
+    prefix = index.prefix(Index.WF_RUN, cause.wf_spec, str(cause.status))
+    for found in index.entries([prefix], TimeRange(), None):
+        id = WfRunId.FromString(decode(found.value).id)
+        record = index.run_record(found.shard, id)
+        if record is None or _failure(services, index, found.shard, cause.wf_spec, record).cause != cause:
+            continue
+        yield found.shard, id
+        root = id
+        while root.HasField("parent_wf_run_id"):
+            root = root.parent_wf_run_id
+        record = None if root is id else index.run_record(found.shard, root)
+        if record is not None and _failure(services, index, found.shard, "", record).original_cause_id == cause.id:
+            yield found.shard, root
+
+
 def _failure(services: DataServices, index: RunIndex, shard: int, wf_spec: str, record: bytes) -> Failure:
     row = run_with_nodes(services.keys, record)
     if row is None:

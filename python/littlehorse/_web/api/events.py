@@ -27,8 +27,8 @@ from littlehorse._web.api.starts import START_QUERY, options_in, start_with_opti
 from littlehorse.client.asynchronous.sending import fields_ignored_by_runs, follow_event
 from littlehorse.client.catalog.descriptions import time_text
 from littlehorse.client.catalog.schemas import to_json
-from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed
-from littlehorse.client.events import SentEvent, repeated_event
+from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed, NotFound
+from littlehorse.client.events import SentEvent, repeated_event, require_not_lost
 from littlehorse.client.keys import id_of_key, new_id
 from littlehorse.client.repetitions import OTHER_CONTENT, differs, fetch_difference
 from littlehorse.client.starts.start_options import with_options
@@ -149,19 +149,19 @@ async def _post_to_key(call: Call) -> Response:
 async def _post_to_run(call: Call) -> Response:
     connection, rpcs, fields = call.connection, call.connection.rpcs, await call.fields()
     run, definition, guid = await call.run_id(), ExternalEventDefId(name=call.path["event"]), call.key_id
-    version = None
-    with suppress(NotAllowed):  # the caller may have the right to send events only
-        version = (await connection.call(rpcs.GetWfRun, run)).wf_spec_id  # the server would accept a mistyped id
+    version, keeps = None, call.query.get("if_missing") == "keep"
+    with suppress(NotAllowed, NotFound):  # the caller may have the right to send events only
+        version = (await connection.call(rpcs.GetWfRun, run)).wf_spec_id
 
     async def send(event: EventInterface) -> tuple[ExternalEvent | None, bool]:
         content = await _content(call, await _as_received(call, event, version), fields)
         request = PutExternalEventRequest(wf_run_id=run, external_event_def_id=definition, guid=guid, content=content)
         key = None if (given := fields.get("correlation_key")) is None else key_text(given)
-        put = plan_for_run(request, is_by_key=bool(call.key_in("run")), correlation_key=key)
+        put = plan_for_run(request, is_by_key=bool(call.key_in("run")), correlation_key=key, keeps=keeps)
         try:
             with refusals_at():
                 return await _send(connection, put), True
-        except Conflict as conflict:  # only a duplicate guid has this status (05/E-13)
+        except Conflict as conflict:
             id = repeated_event(request, conflict)
             earlier = await connection.read(rpcs.GetExternalEvent, id)
         if earlier is not None:
@@ -170,6 +170,8 @@ async def _post_to_run(call: Call) -> Response:
 
     stored, is_new = await call.services.events.use(connection, definition.name, send)
     sent = await follow_event(connection, stored, is_new, call.query.get("wait", 0))
+    if not keeps:
+        require_not_lost(sent, run, definition.name)
     return _response(
         sent, is_lost=sent.is_lost, **schemas.unknown_fields(unknown_fields_of(stored.content) if stored else [])
     )
@@ -212,6 +214,7 @@ async def _post_with_start(call: Call) -> Response:
     sent = SentEvent.to_run(stored, not response.is_repeated, response.is_event_lost)
     if "wait" in call.query and not (sent.is_taken or sent.is_lost):
         sent = await follow_event(connection, stored, bool(sent), call.query["wait"])
+    require_not_lost(sent, response.wf_run_id, call.path["event"])
     received = ReceivedEvent(call.path["event"], content, [response.wf_run_id] if sent else [])
     unknown = schemas.unknown_fields(await fields_ignored_by_runs(connection, received, partial(_event_schemas, call)))
     return _response(sent, is_lost=sent.is_lost, run=response.wf_run_id.id, is_new_run=response.is_new, **unknown)
@@ -257,6 +260,13 @@ _SENT_WITH_START = schemas.object_of(
 )
 _CORRELATION_KEY = _KEY | {"description": "Sends it only to the wait that has this key"}
 _WAIT = {"wait": schemas.described(schemas.WAIT["wait"], "Seconds to wait until the event is taken or lost")}
+_IF_MISSING = {
+    "if_missing": {
+        "type": "string",
+        "enum": ["raise", "keep"],
+        "description": "`keep` stores the event even if no run is open, for one that starts later with this id",
+    }
+}
 _RESPONSES = {201: ("The event is stored", _SENT), 200: ("The event was sent before", _SENT)}
 
 OPERATIONS = [
@@ -264,10 +274,10 @@ OPERATIONS = [
         "POST",
         "/runs/{run}/events/{event}",
         "send_event_to_run",
-        "Send an event to a run, which takes it now or when it reaches the step",
+        "Send an event to a run, which takes it now or when it reaches the step; 409 if the run has ended",
         _post_to_run,
         _RESPONSES,
-        query=_WAIT,
+        query=_WAIT | _IF_MISSING,
         body=record_schema({"content": _CONTENT, "correlation_key": _CORRELATION_KEY}),
         has_key=True,
     ),

@@ -201,7 +201,6 @@ OPERATIONS = [
             {
                 "reason": {"type": "string", "maxLength": 250},
                 "force": schemas.described(schemas.BOOLEAN, "Ends the run without its `finally` blocks"),
-                "cleanup": schemas.described(schemas.BOOLEAN, "Also executes the pending blocks of a failed run"),
             }
         ),
     ),

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import grpc
 
 from littlehorse._connection.admin.client import is_admin_rpc
-from littlehorse._connection.event_ids import event_metadata
+from littlehorse._connection.event_ids import OPEN_RUN, event_metadata
 from littlehorse._connection.reads import find
 from littlehorse._connection.rpc import Limited, Page, Rpc
 from littlehorse._connection.rpc_table import RPC
@@ -123,6 +123,7 @@ class ServerClient:
             return self.call_admin(rpc, request)
         # Each event that a person sends is a new one.
         metadata = self._metadata() + (event_metadata() if rpc == "PutCorrelatedEvent" else ())
+        metadata += OPEN_RUN if rpc == "PutExternalEvent" else ()
         response: Response = getattr(self._channel.connect().stub, rpc)(
             request, timeout=CALL_SECONDS, metadata=metadata
         )

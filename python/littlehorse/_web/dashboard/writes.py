@@ -165,7 +165,7 @@ def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
 def repair_of(client: ServerClient, body: bytes) -> Struct:
     """Converts `does`, `skips` and `filter`, which has the fields of a list of runs, to a CreateRepair request.
 
-    It may also have `migrates`, `force`, `cleanup`, and a form `task`.
+    It may also have `migrates`, `force`, and a form `task`.
     `rerun` also has the `step` to begin with, and other values as the fields of a `FormInput`.
     Alternatively, `runs` has the ids of selected runs, and `workflow` their workflow if they have only one.
     """
@@ -192,7 +192,7 @@ def repair_of(client: ServerClient, body: bytes) -> Struct:
             "search": {name: value for name, value in search.items() if name != "status"},
         }
     )
-    request.update({choice: True for choice in ("migrates", "force", "cleanup") if arguments.get(choice) is True})
+    request.update({choice: True for choice in ("migrates", "force") if arguments.get(choice) is True})
     if "task" in arguments:
         request.update({"task": _task_filter(client, arguments["task"]), "previews": True})
     if arguments.get("migrates") is True:

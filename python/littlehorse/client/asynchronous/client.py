@@ -40,9 +40,9 @@ from littlehorse.client.starts.job_registry import JobRegistry
 from littlehorse.client.starts.start_options import KeyOptions, StartOptions
 from littlehorse.client.starts.workflow_call import (
     AnyWorkflow,
+    refuse_unused_options,
     require_clear_options,
     scheduled_workflow,
-    warn_of_unused_options,
     workflow_name,
 )
 from littlehorse.client.values import (
@@ -397,7 +397,7 @@ class AsyncClient:
         has_times = any(option is not None for option in (every, time_zone, first_date, last_date))
         is_plain = not has_times and (overlap, catch_up, update) == ("allow", "all", False)
         name = workflow_name(scheduled_workflow(workflow))
-        warn_of_unused_options(workflow)
+        refuse_unused_options(workflow)
         if named_task(name):
             await self._connection.fetch_with(lambda call: register_if_missing(call, name))
         adapted = await scheduled_inputs(self._connection, name, inputs or {}, workflow)

@@ -22,10 +22,10 @@ from littlehorse.client.asynchronous.named_inputs import unambiguous
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_end import start_and_read_at_end
 from littlehorse.client.asynchronous.run_of_key import find_after_outage, latest_of_key
-from littlehorse.client.asynchronous.sending import follow_event, log_fields_ignored_by_runs, receiver_in, warn_if_lost
+from littlehorse.client.asynchronous.sending import follow_event, log_fields_ignored_by_runs, receiver_in
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, Unreachable
-from littlehorse.client.events import SentEvent
+from littlehorse.client.events import SentEvent, require_not_lost
 from littlehorse.client.keys import Key, new_id, new_run_id
 from littlehorse.client.other_versions import Receiver, drop_needless_binding, has_records, record_type
 from littlehorse.client.starts.job_call import JobCall
@@ -137,7 +137,7 @@ class AsyncPreparedStart[R = Any](ABC):
         sent = SentEvent.to_run(event, not response.is_repeated, response.is_event_lost)
         if wait and not (sent.is_taken or sent.is_lost):
             sent = await follow_event(connection, event, not response.is_repeated, wait)
-        return self._run_of(response), warn_if_lost(sent, response.wf_run_id, name)
+        return self._run_of(response), require_not_lost(sent, response.wf_run_id, name)
 
     async def _adapt_event(self, request: RunWfRequest, name: str, content: VariableValue, record: Any) -> None:
         """Adapts the content to the version of the key's open run, or else to the latest version."""

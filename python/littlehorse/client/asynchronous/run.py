@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-import warnings
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from functools import partial
@@ -16,7 +15,7 @@ from littlehorse._connection.admin.admin_pb2 import (
 )
 from littlehorse._connection.polling import POLL_SECONDS_MAX, delay_after
 from littlehorse._definitions.spec_extensions import MIGRATION_SECONDS, REPLY_PREFIX, REQUEST_PREFIX, is_resumable
-from littlehorse._operations import correct, rerun, stop
+from littlehorse._operations import cancel, correct, rerun, stop
 from littlehorse._operations.correct.effects import report_correction, report_rerun
 from littlehorse._operations.delete import delete_run
 from littlehorse._operations.migrate import stored_plans
@@ -61,7 +60,7 @@ from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
 from littlehorse.client.outgoing_events import IfMissing, OutgoingEvent, Recipient
-from littlehorse.client.repairs import cancel_run, report_version_of_rerun, rescue_run, start_rerun
+from littlehorse.client.repairs import report_version_of_rerun, rescue_run, start_rerun
 from littlehorse.client.values import moment, read
 from littlehorse.client.variables import require_shown
 from littlehorse.client.waiting import (
@@ -250,15 +249,15 @@ class AsyncRun[R = Any]:
         *,
         event_id: Key | None = None,
         correlation_key: Key | None = None,
-        if_missing: IfMissing | None = None,
+        if_missing: IfMissing = "raise",
         wait: float = 0,
     ) -> SentEvent:
         """Sends an event to this run. The run takes it now, or when it reaches the step that waits for it.
 
         The result is false if an event with this id has been sent before; the call then has no effect. Its attribute
-        `is_taken` says whether the run has taken the event, and `is_lost` whether it has ended without, which is also
-        logged. Raises InvalidRequest for a value in a field that the run's version of the content's class lacks, and
-        for an `event_id` that was used for other content or another correlation key.
+        `is_taken` says whether the run has taken the event. Raises NotFound if there is no such run, and Conflict if it
+        has ended without taking the event. Raises InvalidRequest for a value in a field that the run's version of the
+        content's class lacks, and for an `event_id` that was used for other content or another correlation key.
 
         Args:
             name: Name of the event, as in `receive(name)`, `@on(name)` or `thread.wait_for_event(name)`.
@@ -267,8 +266,8 @@ class AsyncRun[R = Any]:
                 repeated calls safe.
             correlation_key: Gives the event only to `receive(name, key=...)` with this key. Without it, any wait for
                 the name takes the event.
-            if_missing: If the run does not exist, `"keep"` stores the event until it starts, and `"raise"` raises
-                NotFound. By default, the event is kept and a warning is logged.
+            if_missing: `"keep"` stores the event even if no run is open, for a run that starts later with this id. The
+                attribute `is_lost` of the result then says whether the run has ended.
             wait: Maximum time to wait until the event is taken or lost, in seconds.
         """
         event = OutgoingEvent(name, content, event_id=event_id, correlation_key=correlation_key, if_missing=if_missing)
@@ -379,10 +378,9 @@ class AsyncRun[R = Any]:
             name: Only events with this name.
             annotation: Type of their contents, such as a dataclass; without it, contents consist of plain Python
                 values.
-            follow: Whether to wait for further events until the run ends, e.g. to show its progress. If the run
-                continues as new, it deletes its events, so that some may be missed: that causes a RuntimeWarning.
+            follow: Whether to wait for further events until the run ends, e.g. to show its progress.
         """
-        seen, delay, began = set[bytes](), LIST_SECONDS_MIN, None
+        seen, delay = set[bytes](), LIST_SECONDS_MIN
         wait = Wait(self._connection.waits, deadline(None if follow else 0))
         while True:
             # A run that has ended before the events are fetched throws no others.
@@ -393,11 +391,6 @@ class AsyncRun[R = Any]:
                 if name is None or event_name(name) == event.id.workflow_event_def_id.name:
                     content = read(event.content, annotation)
                     yield Event(name or event.id.workflow_event_def_id.name, content, moment(event.created_at))
-            if run is not None and run.thread_runs:  # a run that continues as new gets another start time
-                earlier, began = began, run.thread_runs[0].start_time
-                if earlier is not None and earlier != began:
-                    text = f"Run {self.id} has continued as new and deleted its events, so some may be missing"
-                    warnings.warn(text, RuntimeWarning, stacklevel=2)
             if is_complete:
                 return
             delay = LIST_SECONDS_MIN if new else min(delay * 1.5, POLL_SECONDS_MAX)
@@ -441,27 +434,30 @@ class AsyncRun[R = Any]:
         """Ends the backoff of the tasks of the run and its child runs, and returns their number. Limits still apply."""
         return await self._connection.fetch_with(partial(retry_run_now, id=self.wf_run_id))
 
-    async def cancel(self, reason: str = "", *, force: bool = False, cleanup: bool = False) -> None:
+    async def cancel(self, reason: str = "", *, force: bool = False) -> None:
         """Ends the run and its child runs permanently, keeping the history. A second call has no effect.
 
         The run ends with the exception `cancelled`, which none of its handlers catches. A Python workflow first runs
-        its `finally` blocks. A running task is cancelled as by `stop`. Raises Conflict if the run has completed, or
-        has ended with a business exception.
+        its `finally` blocks, even after a failure. A running task is cancelled as by `stop`. Raises Conflict if the
+        run has completed, or has ended with a business exception.
 
         Args:
             reason: An explanation, which `explain` and the history show; at most 1,000 bytes.
             force: Ends the run at once, skipping the `finally` blocks or whatever remains of them.
-            cleanup: Also executes the pending `finally` blocks of a failed run. By default, a warning names them.
         """
-        request = CancelWfRunRequest(wf_run_id=self.wf_run_id, reason=reason, force=force, cleanup=cleanup)
-        await self._connection.fetch_with(partial(cancel_run, request=request))
+        request = CancelWfRunRequest(wf_run_id=self.wf_run_id, reason=reason, force=force)
+        await self._connection.fetch_with(partial(cancel.execute, request=request))
 
-    async def delete(self) -> None:
-        """Deletes the run with its history, whatever its status. Has no effect if it does not exist.
+    async def delete(self, *, force: bool = False) -> None:
+        """Deletes the run with its history. Has no effect if it does not exist.
 
-        Its child runs remain and continue, unless `cancel` has already ended them.
+        An open or failed run is cancelled first, with its child runs. Raises Conflict if its `finally` blocks take more
+        than 40 seconds; the server then deletes it when they have ended.
+
+        Args:
+            force: Deletes the run at once, skipping the `finally` blocks or whatever remains of them.
         """
-        await self._connection.fetch_with(partial(delete_run, id=self.wf_run_id))
+        await self._connection.fetch_with(partial(delete_run, id=self.wf_run_id, force=force))
 
     async def rescue(
         self,
@@ -478,7 +474,7 @@ class AsyncRun[R = Any]:
         the run has not failed, has ended with a business exception, or has executed steps since its failure.
 
         Args:
-            skip: Continues after the failed step instead; in `gather` and `each`, its result is None. `"origin"` or
+            skip: Continues after the failed step instead; the run fails if it uses the result. `"origin"` or
                 True skips the step where the failure began, even in a child run, which then continues. `"own"` skips
                 this run's own step, so a failed child stays failed, and a warning names the steps that will not run.
             result: The result with which the run continues after its failed task instead.

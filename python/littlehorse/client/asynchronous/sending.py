@@ -23,10 +23,10 @@ from littlehorse._values.converter.json_schema import Schema
 from littlehorse._values.schemas.own_classes import sent_by_python
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, ignoring_status
-from littlehorse.client.events import SentEvent, repeated_event
+from littlehorse.client.events import SentEvent, repeated_event, require_not_lost
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text
 from littlehorse.client.other_versions import Receiver, record_type
-from littlehorse.client.outgoing_events import MISSING_RUN, OutgoingEvent, Recipient
+from littlehorse.client.outgoing_events import OutgoingEvent, Recipient
 from littlehorse.client.repetitions import fetch_difference
 from littlehorse.client.unknown_fields import log_ignored_fields, log_unknown_content
 from littlehorse.client.values import to_request_value
@@ -74,12 +74,14 @@ async def post_to_run(
     by_key: bool = False,
     correlation_key: Key | None = None,
     refuses_reuse: bool = False,
+    keeps: bool = False,
 ) -> tuple[ExternalEvent | None, bool]:
     """Sends an event to a run. Returns the stored event, if it can be read, and whether it is new.
 
     `record` is the `record_type` of the content, and `key` identifies the event. With `by_key`, the event also counts
     as a repetition if another run with the same run key has received it. Another event that has used the
-    id is logged, or raises InvalidRequest with `refuses_reuse`.
+    id is logged, or raises InvalidRequest with `refuses_reuse`. Without `keeps`, it raises NotFound or Conflict if
+    the run is not open.
     """
     name = event_name(name)
     rpcs, definition, value = connection.rpcs, ExternalEventDefId(name=name), to_request_value(content, name)
@@ -90,10 +92,10 @@ async def post_to_run(
     guid = None if key is None else id_of_key(key)
     request = PutExternalEventRequest(wf_run_id=id, external_event_def_id=definition, guid=guid, content=value)
     waited_key = None if correlation_key is None else key_text(correlation_key)
-    put = plan_for_run(request, is_by_key=by_key and bool(guid), correlation_key=waited_key)
+    put = plan_for_run(request, is_by_key=by_key and bool(guid), correlation_key=waited_key, keeps=keeps)
     try:
         stored = await _send(connection, put)
-    except Conflict as conflict:  # PutExternalEvent returns this status for a duplicate key only (05/E-13)
+    except Conflict as conflict:
         earlier = await connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict))
         if isinstance(earlier, ExternalEvent):  # a stub may be a mock
             await _check_repetition(connection, earlier, value, waited_key, refuses_reuse)
@@ -140,16 +142,11 @@ def _is_deleted(run: WfRun | None, started_ms: int) -> bool:
 
 
 async def send_to_run(connection: AsyncConnection, to: Recipient, event: OutgoingEvent, wait: float) -> SentEvent:
-    """Sends an event to a run, and logs a warning if that run has ended or does not exist (09/E-1881, E-6403)."""
-    run: WfRun | None = None
-    if event.if_missing == "raise":
-        run = await connection.call(connection.rpcs.GetWfRun, to.id)
-    elif to.started_ms is not None:
-        run = await _look_up(connection, to.id)
-    if to.started_ms is not None and _is_deleted(run, to.started_ms):
-        if event.if_missing == "raise":
+    """Sends an event to a run. Raises NotFound or Conflict unless that is open, or the sender keeps it (09/E-6403)."""
+    if to.started_ms is not None and _is_deleted(await _look_up(connection, to.id), to.started_ms):
+        if not event.keeps:
             raise NotFound(f"Run {run_name(to.id)} was deleted, so the event {event.name} was not sent")
-        return warn_if_lost(SentEvent(True, False, (), is_lost=True), to.id, event.name)
+        return SentEvent(True, False, (), is_lost=True)
     record = record_type(event.content)
     stored, is_new = await post_to_run(
         connection,
@@ -161,12 +158,15 @@ async def send_to_run(connection: AsyncConnection, to: Recipient, event: Outgoin
         to.is_of_key,
         event.correlation_key,
         refuses_reuse=True,
+        keeps=event.keeps,
     )
     sent = await follow_event(connection, stored, is_new, wait)
-    may_be_early = is_new and sent.is_lost is None and not sent.is_taken and event.if_missing is None
-    if may_be_early and await _is_missing(connection, to.id):
-        _log.warning(MISSING_RUN, run_name(to.id), event.name)
-    return warn_if_lost(sent, to.id if stored is None else stored.id.wf_run_id, event.name)
+    if event.keeps:
+        return sent
+    # A LittleHorse server accepts an event for any id.
+    if is_new and sent.is_lost is None and not sent.is_taken and await _is_missing(connection, to.id):
+        raise NotFound(f"There is no run {run_name(to.id)} that could take the event {event.name}")
+    return require_not_lost(sent, to.id if stored is None else stored.id.wf_run_id, event.name)
 
 
 async def _is_missing(connection: AsyncConnection, id: WfRunId) -> bool:
@@ -251,13 +251,6 @@ async def _fate_of(connection: AsyncConnection, event: ExternalEvent) -> _Fate:
         if (inherited := await connection.read(rpcs.GetExternalEvent, copy)) is None:
             return _Fate(found, is_taken=False, is_over=True)
         event = inherited
-
-
-def warn_if_lost(sent: SentEvent, id: WfRunId, name: str) -> SentEvent:
-    """Logs a lost event for a sender that does not look at the result, and returns the result."""
-    if sent.is_lost:
-        _log.warning("Run %s has ended, so it will never take the event %s", run_name(id), name)
-    return sent
 
 
 async def has_closed_handler(connection: AsyncConnection, run: WfRun, request: ExternalEventId) -> bool:

@@ -20,5 +20,5 @@ def _order(event: WorkflowEvent) -> tuple[int, int]:
 
 
 def _identity(event: WorkflowEvent) -> bytes:
-    """Returns what tells an event from all others. A run that continues as new uses the ids again."""
+    """Returns what tells an event from all others. A later run with the same id uses the ids again."""
     return event.id.SerializeToString() + event.created_at.SerializeToString()

@@ -21,12 +21,9 @@ from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import by_annotation
 from littlehorse.durable.definitions import AnyDefinition, TaskDefinition, WorkflowDefinition
 from littlehorse.exceptions import SerdeException
-from littlehorse.logs import Log
 from littlehorse.model import VariableValue
 from littlehorse.utils import to_variable_value
 from littlehorse.worker.task_definition import input_name
-
-_log = Log("client")
 
 AnyWorkflow = str | WorkflowDefinition[..., Any]
 """The name of a workflow, or its decorated function."""
@@ -50,17 +47,15 @@ def scheduled_workflow(target: AnyWorkflow | TaskDefinition[..., Any]) -> AnyWor
     return f"task-{target.name}"
 
 
-def warn_of_unused_options(target: AnyWorkflow | TaskDefinition[..., Any]) -> None:
-    """Names the options in the declaration of an external task, which its scheduled jobs do not get (09/E-4235)."""
-    if isinstance(target, TaskDefinition) and target.is_external:
-        unused = sorted(target.given_options & {"retries", "timeout", "backoff"})
-        if unused:
-            _log.warning(
-                "The scheduled jobs of the external task %s do not get the %s of its declaration. To use them, "
-                "schedule a workflow that calls the task",
-                target.name,
-                " and ".join(unused),
-            )
+def refuse_unused_options(target: AnyWorkflow | TaskDefinition[..., Any]) -> None:
+    """Raises TypeError for options of an external task, which its scheduled jobs would not get (09/E-4235)."""
+    if not (isinstance(target, TaskDefinition) and target.is_external):
+        return
+    if unused := sorted(target.given_options & {"retries", "timeout", "backoff"}):
+        raise TypeError(
+            f"The scheduled jobs of the external task {target.name} would not get the {' and '.join(unused)} of its "
+            "declaration: schedule a workflow that calls the task, or remove these options"
+        )
 
 
 class _PositionalInput(NamedTuple):

@@ -19,6 +19,8 @@ Nothing here talks to a server; `serving/` does that. Open `execution.py` first.
 | `masks/` | decides which values clients must not see |
 | `call_trace.py`, `log.py` | report what people see of a run: how its calls are nested, and what it has logged |
 | `repairs.py` | the worker's part of rescues and reruns |
+| `losses.py`, `unstarted_calls.py`, `excused_calls.py` | fail a run with an unread failure or a forgotten call |
+| `skipped_results.py` | keeps a workflow from using the result of a skipped step |
 | `failed_handlers.py` | makes a handler of an event that has failed wait for a rescue |
 | `new_members.py`, `responses.py` | enum members of later releases, and HTTP responses in the exceptions of tasks |
 | `unstorable.py` | explains what a run cannot keep across an `await` |

@@ -51,6 +51,7 @@ from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds
 from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.joins import add_joins
 from littlehorse.durable.activation.log import WorkflowLogger
+from littlehorse.durable.activation.losses import find_loss
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.open_contexts import note_open_contexts, require_own_contexts
 from littlehorse.durable.activation.outcomes import Delivery
@@ -58,7 +59,7 @@ from littlehorse.durable.activation.repairs import may_fail_later
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
 from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, call_path, frames_of
-from littlehorse.durable.activation.unstarted_calls import check_unstarted_calls, recall_unstarted_calls
+from littlehorse.durable.activation.unstarted_calls import check_unstarted_calls, update_duties
 from littlehorse.durable.activation.unstorable import require_present, require_storable
 from littlehorse.durable.activation.variables import Variables
 from littlehorse.durable.activation.worker_supplied import MissingVariable
@@ -239,8 +240,6 @@ class _Activation:
             require_own_contexts(self._state, self._request)
         if "pieced" in notes:
             self._variables.remember_pieced()
-        if "unstarted" in notes:
-            recall_unstarted_calls(self._state)
         if self._validated:
             validate_inputs(self._request.variables, self._validated)
         if variables := self._request.variables[:]:
@@ -284,6 +283,8 @@ class _Activation:
     def write_rows(self) -> None:
         """Has the heap write what has changed."""
         self.next_stage = _Activation.add_variables
+        if (self._scope.unstarted or self._loop.neglected) and self.host.forbids_losses:
+            update_duties(self._state)
         self._state.write()
 
     def add_variables(self) -> None:
@@ -292,6 +293,11 @@ class _Activation:
         state = self._state
         if self._scope.unstarted:
             check_unstarted_calls(state, self._is_over)
+        if self._loop.neglected and self.host.forbids_losses:
+            loss = find_loss(state, self._is_over, self._delivery.is_cancelled())
+            if loss is not None:
+                self._fail(loss, is_written=True)
+                return
         if self._is_over:
             if state.aliases is not None:
                 state.aliases.forget()
@@ -457,11 +463,11 @@ class _Activation:
         content = argument(VariableValue(json_obj=json.dumps(failure)), self._masks.hides_error(error))
         return Node(exit={"failure_def": {"failure_name": RAISE, "content": content}}).SerializeToString(), operations
 
-    def _fail(self, error: BaseException) -> None:
+    def _fail(self, error: BaseException, is_written: bool = False) -> None:
         """Replaces the result with a failure that can be rescued.
 
         The result has no change, so a rescue continues from the state before this activation. Its Variables still show
-        the values at the moment of the failure.
+        the values at the moment of the failure. `is_written` says that the heap has written its rows.
         """
         self.next_stage = None
         result = self.result = ActivationResult()
@@ -472,7 +478,7 @@ class _Activation:
             result.call_trace = call_trace(self._program, self._masks)
         scope.fault = None
         self._state.write()
-        if isinstance(error, Fault) or self._request.is_rescued:  # a Fault may come after an earlier write
+        if isinstance(error, Fault) or is_written or self._request.is_rescued:  # a Fault may follow a write too
             self._variables.add_all(result)
         else:
             self._variables.add_changed(result, is_last=True)

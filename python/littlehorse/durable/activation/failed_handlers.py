@@ -27,7 +27,7 @@ from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.failures import is_rescuable
 from littlehorse.durable.machine.futures import Task
-from littlehorse.durable.machine.operations import CHILD, TASK
+from littlehorse.durable.machine.operations import CHILD, TASK, Renewing
 from littlehorse.durable.machine.scope import scope
 from littlehorse.utils import sendable
 
@@ -48,7 +48,7 @@ class MustHold(Exception):
 def handler_failures(
     failed: Sequence[Task], state: RunState, request: ActivationRequest, masks: Masks, holds: Holds
 ) -> list[HandlerFailure]:
-    """Returns the failures that the server must record for handlers that have ended with a technical error.
+    """Returns the failures that the server must record for handlers that have ended with an exception.
 
     Raises MustHold if one of these handlers can be blocked or paused instead. The request says how many more of each
     kind the server accepts.
@@ -62,7 +62,10 @@ def handler_failures(
         event, error = task.event, task.error
         assert error is not None
         failure, causes = failures.failure_data(error, masks)
-        if not is_rescuable(failure) or dismissed.intersection(causes) or event in request.dismissed_events:
+        if dismissed.intersection(causes) or event in request.dismissed_events:
+            state.loop.set_neglected(task, False)
+            continue
+        if not (is_rescuable(failure) or scope.host.forbids_losses):
             continue
         message = type(error).__name__ if masks.hides_error(error) else f"{type(error).__name__}: {text_of(error)}"
         cause = next((operation for operation in causes if operation in holdable), 0)
@@ -109,12 +112,13 @@ def cancel_paused(state: RunState) -> None:
 def may_hold(main: Task | None) -> bool:
     """Returns whether the failed handlers of a run may wait for a rescue. `main` is the task of its workflow function.
 
-    A run whose function has returned waits for the tasks of its handlers, so it also waits for their rescue. A run that
-    is ending in any other way cancels its handlers.
+    A run whose function has returned, or continues as new, waits for the tasks of its handlers, so it also waits for
+    their rescue. A run that is ending in any other way cancels its handlers.
     """
     if main is None:
         return False
-    return not main.done() or (main.error is None and not main.cancelled() and not main.cancels)
+    has_returned = main.error is None or (isinstance(main.error, Renewing) and scope.host.forbids_losses)
+    return not main.done() or (has_returned and not main.cancelled() and not main.cancels)
 
 
 def _holdable_operations(state: RunState, request: ActivationRequest) -> set[int]:

@@ -26,18 +26,25 @@ from littlehorse._values.readers.form_files import with_files
 from littlehorse._values.readers.schema_values import screened
 from littlehorse._values.registry.hooks import SentChanges
 from littlehorse._values.schemas import schema_of
+from littlehorse.durable.activation.excused_calls import excuse_interrupted_calls
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.requests import REQUESTS
+from littlehorse.durable.activation.skipped_results import gathering_of, ignores_result, may_use_results
 from littlehorse.durable.machine.failures import UNREADABLE
+from littlehorse.durable.machine.frames import Frame
+from littlehorse.durable.machine.futures import Future
 from littlehorse.durable.machine.operations import Call, Definition
-from littlehorse.durable.machine.scope import Request, scope
+from littlehorse.durable.machine.scope import Fault, Request, scope
 from littlehorse.durable.state import tracebacks
 from littlehorse.exceptions import SerdeException
 from littlehorse.logs import Log
 from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.calling.task_log import TaskLog
+
+LOSSES_ARE_ERRORS = 23
+"""The first machine version whose runs fail instead of losing work."""
 
 _ANSWER = "The previous answer"
 """What the stored code of every release calls the answer to a form when it reads it."""
@@ -90,6 +97,11 @@ class RunHost:
     def starter(self) -> str:
         """See `Host`."""
         return self._request.starter
+
+    @property
+    def forbids_losses(self) -> bool:
+        """See `Host`."""
+        return self._request.first_version >= LOSSES_ARE_ERRORS
 
     def request(self, call: Call) -> Request:
         """See `Host`."""
@@ -158,6 +170,24 @@ class RunHost:
     def is_own_class(self, cls: type) -> bool:
         """See `Host`."""
         return self.program.is_frozen_class(cls)
+
+    def on_interrupted(self, frame: Frame, is_own_error: bool) -> None:
+        """See `Host`."""
+        if scope.unstarted or scope.loop.neglected:
+            excuse_interrupted_calls(self.program, frame, is_own_error)
+
+    def require_ignored_result(self, skipped: Future, is_awaited: bool) -> None:
+        """See `Host`."""
+        if scope.task is not None:
+            is_ignored = is_awaited and ignores_result(self.program, scope.task)
+        else:
+            gathering = gathering_of(scope.callback[0]) if scope.callback else None
+            is_ignored = gathering is not None and not may_use_results(self.program, gathering)
+        if not is_ignored:
+            name, operation = skipped.value
+            fault = Fault(f"{name} was skipped, so it has no result")
+            vars(fault)[UNREADABLE] = operation
+            raise fault
 
     def traceback(self, code: CodeType, pc: int, inner: TracebackType | None) -> TracebackType | None:
         """See `Host`."""

@@ -231,7 +231,8 @@ class Delivery:
     def _note_cancellation(self) -> None:
         self._state.notes["cancelled_in"] = self._request.run_id
 
-    def _is_cancelled(self) -> bool:
+    def is_cancelled(self) -> bool:
+        """Returns whether the run was cancelled."""
         return self._request.cleans_up or self._state.notes.get("cancelled_in") == self._request.run_id
 
     def _has_technical_error(self) -> bool:
@@ -241,12 +242,36 @@ class Delivery:
     def _wind_down(self, main: Task) -> None:
         """Cancels the branches that remain after the workflow function, unless a rescue may still continue them."""
         error = self.error
-        if error is not None and not self._is_cancelled() and self._has_technical_error():
+        if error is not None and not self.is_cancelled() and self._has_technical_error():
             self.halting_error = error
         else:
             if scope.paused and not may_hold(main):
                 cancel_paused(self._state)
-            self._loop.wind_down(spares_work=error is None)
+            if error is None and self._loop.busy_handlers and scope.host.forbids_losses and not self.is_cancelled():
+                self._wind_down_with_handlers()
+            else:
+                self._loop.wind_down(spares_work=error is None)
+
+    def _wind_down_with_handlers(self) -> None:
+        """Raises Fault if the return of the workflow cancels a handler. After a rescue, it waits for them instead."""
+        loop, notes = self._loop, self._state.notes
+        if self.is_rescued or "awaits_handlers" in notes:
+            notes["awaits_handlers"] = True
+            for listener in loop.listeners():
+                listener.cancel()
+            loop.run()
+            if not loop.busy_handlers:
+                loop.wind_down(spares_work=True)
+            return
+        events = {number: task.event or scope.handlers.get(number, "") for number, task in loop.tasks.items()}
+        handlers = {task: events[number] for number, task in loop.tasks.items() if not task.cancels}
+        loop.wind_down(spares_work=True)
+        for task, event in handlers.items():
+            if task.cancelled() and event and not event.startswith(REQUEST_PREFIX):  # a request gets its reply
+                raise Fault(
+                    f"The workflow has returned while its handler of the event {event.partition('/')[0]} still waits: "
+                    "put `await finish_handlers()` before its end. A rescue lets the handler finish"
+                )
 
     def start(self) -> None:
         """Calls the workflow function."""
@@ -378,7 +403,7 @@ class Delivery:
             if operation.kind == kinds.CHILD:
                 self._state.notes["has_failed_child"] = True
             form = form_name(operation.target) if operation.kind == kinds.ASK else None
-            operation.set_exception(failures.exception_of(outcome, form, self._program))
+            operation.settle(FINISHED, None, failures.exception_of(outcome, form, self._program))
 
     def _update_arguments(self, operation: Operation, outcome: OperationOutcome) -> None:
         """Updates the database rows among the arguments of a task that has failed or was cancelled.

@@ -51,6 +51,7 @@ from littlehorse._connection.admin.workflow_activation_pb2 import (
 from littlehorse.durable.activation.failed_handlers import may_hold
 from littlehorse.durable.activation.failures import related
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.skipped_results import ignores_result, is_result_awaited
 from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
 from littlehorse.durable.format.functions import StoredSite
 from littlehorse.durable.machine.failures import SOURCE, UNREADABLE, is_rescuable, own_failure
@@ -371,14 +372,29 @@ class Repairs:
             frames[-1].inner = None
         elif not is_skipped:
             raise Fault("The correction cannot reach the arguments of the step: start a rerun from an earlier one")
-        elif frames and getattr(operation.target, "result", None) not in (None, NoneType):
-            self._without_result = [operation.number]
-            raise Fault(f"{operation.target.__name__} was skipped, so it has no result. A rescue retries it")
         elif getattr(operation.target, "result", None) not in (None, NoneType):
-            _log.warning(
-                "%s was skipped in the run %s, so its result is None", operation.target.__name__, self._request.run_id
-            )
+            self._skip_without_result(operation, is_in_own_code=bool(frames))
+            return
         operation.set_result(None)
+
+    def _skip_without_result(self, operation: Operation, is_in_own_code: bool) -> None:
+        """Ends a skipped operation whose statement cannot be left out. Raises Fault if its result would be used."""
+        name, task = operation.target.__name__, self._loop.tasks[operation.branch]
+        frames = frames_of(task)
+        if not (is_in_own_code or scope.host.forbids_losses):
+            _log.warning("%s was skipped in the run %s, so its result is None", name, self._request.run_id)
+            operation.set_result(None)
+        elif not frames and not is_result_awaited(self._program, task):
+            task.end_skipped(name, operation.number)
+        elif frames and not is_in_own_code and "_pool_" in frames[0].cells() and self._is_each_ignored(task):
+            operation.set_result(None)
+        else:
+            self._without_result = [operation.number]
+            raise Fault(f"{name} was skipped, so it has no result. A rescue retries it")
+
+    def _is_each_ignored(self, worker: Task) -> bool:
+        """Returns whether the code ignores the results of the `each` to which a task belongs."""
+        return all(isinstance(caller, Task) and ignores_result(self._program, caller) for caller in _dependants(worker))
 
     def _block_to_continue(self, operation: Operation, frame: Frame, is_skipped: bool) -> int | None:
         """Returns the block behind the statement at which a frame waits, or the block that evaluates it again.
@@ -448,7 +464,7 @@ class Repairs:
         An error may still end the run while a branch is in a handler, or while nothing has read the exception of a
         task. After that, no rescue of this run will continue these children, so the server can let them clean up.
         """
-        if "has_failed_child" not in self._notes or any(isinstance(unread, Task) for unread in self._loop.neglected):
+        if "has_failed_child" not in self._notes or any(isinstance(unread, Future) for unread in self._loop.neglected):
             return False
         return not any(map(is_in_handler, self._loop.tasks.values())) and self._notes.pop("has_failed_child")
 

@@ -47,9 +47,9 @@ def require_present(state: RunState) -> None:
     state.heap.has_absent = False
 
 
-def readable(state: RunState) -> Iterator[tuple[Any, Holder]]:
-    """Yields the objects that the workflow may read again."""
-    seen = {id(state.loop)}
+def readable(state: RunState, without: object = None) -> Iterator[tuple[Any, Holder]]:
+    """Yields the objects that the workflow may read again, except those to which only `without` leads."""
+    seen = {id(state.loop), id(without)}
     pending = [(state.loop, Holder())]
     while pending:
         value, holder = pending.pop()

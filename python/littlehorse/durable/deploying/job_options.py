@@ -33,11 +33,8 @@ _limits_lock = threading.Lock()
 
 
 def update_jobs(task: AnyTask, config: LHConfig, *, creates: bool = False) -> None:
-    """Gives the workflow `task-NAME` the inputs and the options of a task. Logs a warning if that fails."""
-    try:
-        set_task_options(calls_on(config.channel(), CALL_SECONDS), task.name, task.job_options, creates=creates)
-    except (grpc.RpcError, ValueError) as error:
-        _log.warning("Task %s: schedules and calls by name do not get its options: %s", task.name, _reason(error))
+    """Gives the workflow `task-NAME` the inputs and the options of a task. Raises grpc.RpcError and ValueError."""
+    set_task_options(calls_on(config.channel(), CALL_SECONDS), task.name, task.job_options, creates=creates)
 
 
 def store_unless_deployed(task: AnyTask, config: LHConfig) -> None:

@@ -56,11 +56,19 @@ def _checks_of_calls(tree: ast.AST, is_workflow: bool) -> dict[ast.Call, str]:
     forgotten = set(unawaited_calls(tree, _is_wrapper, data))
     calls = (node for node in ast.walk(tree) if isinstance(node, ast.Call) and node not in skipped)
     returned = set(_returned_values(tree))
-    return {
+    return {call: "kept_items" for call in ast.walk(tree) if isinstance(call, ast.Call) and _lists_map(call)} | {
         call: "unawaited" if call in forgotten else "returned" if call in returned else "kept"
         for call in calls
         if _may_be_async(call.func, variables, _TAKING_METHODS if call in forgotten else _PLAIN_METHODS)
     }
+
+
+def _lists_map(call: ast.Call) -> bool:
+    """Returns whether a call is `list(map(...))` or the like, which may make calls that have no call site."""
+    match _unwrapped(call.func), [_unwrapped(argument) for argument in call.args]:
+        case ast.Name("list" | "tuple" | "set"), [ast.Call(function)]:
+            return getattr(_unwrapped(function), "id", "") == "map"
+    return False
 
 
 def _variables(tree: ast.AST) -> Iterator[str]:

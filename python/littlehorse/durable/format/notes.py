@@ -30,7 +30,11 @@ class Notes(TypedDict, total=False):
     """The id of the run, once it was cancelled (03/E-2906). A rerun has another id."""
 
     unstarted: bool
-    """A variable holds a call that has not started, and that gets a warning if it is dropped (03/E-6420)."""
+    """Only for workers of 0.5.0: a variable holds a call that has not started."""
+    prunes_at: int
+    """The number of the operation from which the calls that have started are removed from the open duties."""
+    awaits_handlers: bool
+    """The workflow function has returned after a rescue, so its handlers may run to their end (03/E-7504)."""
     entered: dict[str, str]
     """For each class of context managers that may hold something of a process: the process and the id of the run that
     have last waited inside one (03/E-6430)."""

@@ -53,6 +53,14 @@ def kept(result: Any) -> Any:
     return result
 
 
+def kept_items(result: Any) -> Any:
+    """Like `kept`, for the items of a collection."""
+    for item in result if type(result) in (list, tuple, set) else ():
+        if type(item) in _LAZY_CALLS and item.is_unstarted():
+            scope.current.unstarted.setdefault(id(item), UnstartedCall(item, sys._getframe(1)))
+    return result
+
+
 def returned(result: Any) -> Any:
     """Like `kept`, for a call in the `return` statement of a lowered function."""
     if type(result) in _LAZY_CALLS and result.is_unstarted():

@@ -171,8 +171,10 @@ class Frame(Tracked):
                 error = None
         if error is not None:
             host = getattr(scope, "host", None)
-            frames = host.traceback(self.step.__code__, self.pc or 0, error.__traceback__) if host else None
-            return "raise", error.with_traceback(frames)
+            if host is None:
+                return "raise", error.with_traceback(None)
+            host.on_interrupted(self, is_own_error=False)
+            return "raise", error.with_traceback(host.traceback(self.step.__code__, self.pc or 0, error.__traceback__))
         step = self.step
         try:
             action: Action = step(self, value)
@@ -182,6 +184,9 @@ class Frame(Tracked):
         except BaseException as raised:
             if isinstance(raised, Exception):
                 current.raised[current.task] = raised
+                # A `raise` in a handler excuses nothing: the handler may have made calls that undo something.
+                if not is_in_handler and current.task is not None:
+                    current.host.on_interrupted(self, is_own_error=True)
             return "raise", self._as_in_cpython(raised.with_traceback(_without_machine(raised)))
         return action
 

@@ -31,6 +31,9 @@ from littlehorse.durable.machine.tracking import Tracked, touch
 
 PENDING, CANCELLED, FINISHED = "pending", "cancelled", "finished"
 
+SKIPPED = "skipped"
+"""The state of a task whose only step a rescue has skipped. Its `value` has the name and the number of that step."""
+
 _OWN_COROUTINES = (Coroutine, Resumable)
 """The classes of coroutines that have `resume`, which returns a result without the cost of a StopIteration."""
 
@@ -99,6 +102,9 @@ class Future(Tracked):
             return touch(self.value)
         if self.state == PENDING:
             raise InvalidStateError("Result is not set.")
+        if self.state == SKIPPED:
+            scope.host.require_ignored_result(self, is_awaited=False)
+            return None
         error = Future.exception(self)
         return touch(self.value) if error is None else throw(error)
 
@@ -120,11 +126,16 @@ class Future(Tracked):
     def set_exception(self, exception: Any) -> None:
         """Ends it with an exception."""
         self.settle(FINISHED, None, exception() if isinstance(exception, type) else exception)
+        # A `gather` that the code has cancelled passes on whatever its children end with.
+        if isinstance(self.error, Exception) and not getattr(self, "is_cancelled", False) and scope.host.forbids_losses:
+            scope.loop.set_neglected(self, True)
 
     def cancel(self, msg: Any = None) -> bool:
         """Cancels it. Returns False if it is done."""
         if was_pending := self.state == PENDING:
             self.settle(CANCELLED, msg, None)
+        else:  # as in CPython, the code has then given up its exception too
+            scope.loop.set_neglected(self, False)
         return was_pending
 
     def add_done_callback(self, fn: Any, *, context: Any = None) -> None:
@@ -150,9 +161,16 @@ class Waiting(Resumable):
 
     def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
         """As `Frame.resume`."""
+        future = self.future
         if error is not None:
+            scope.loop.set_neglected(future, False)
             throw(error)
-        return ("return", self.future.result()) if self.future.state != PENDING else ("await", self.future)
+        if future.state == PENDING:
+            return "await", future
+        if future.state == SKIPPED:
+            scope.host.require_ignored_result(future, is_awaited=True)
+            return "return", None
+        return "return", future.result()
 
 
 class Task(Future):
@@ -233,7 +251,7 @@ class Task(Future):
         has entered a handler earlier in the same activation, so that this cleanup runs to its end.
         """
         if self.done():
-            return False
+            return super().cancel()
         if postpone_cancellation(self):
             touch(self).value = msg
             return True
@@ -354,8 +372,18 @@ class Task(Future):
         self.coroutine = self.context = None
         current.loop.remove_task(self)
         self.settle(state, value, error)
-        if state == FINISHED and error is not None and self is not current.loop.main:
+        # With a postponed cancellation, the error is that of a step which the code had already given up.
+        if state == FINISHED and error is not None and self is not current.loop.main and self.deferral is None:
             current.loop.set_neglected(self, True)
+
+    def end_skipped(self, name: str, operation: int) -> None:
+        """Ends a task without a result. It consists of one operation, which a rescue has skipped."""
+        assert self.waiter is not None
+        self.waiter.remove_done_callback(self)
+        self.waiter.set_result(None)
+        touch(self).waiter = None
+        scope.moved[self.branch] = self
+        self._end(SKIPPED, (name, operation), None)
 
     def _wait(self, waiter: Any) -> None:
         if self.deferral is not None:

@@ -19,6 +19,7 @@ from typing import Any
 
 from littlehorse._text.keys import Key, optional_key_text
 from littlehorse.durable.machine import clock
+from littlehorse.durable.machine.async_generators import AsyncGenerator
 from littlehorse.durable.machine.frames import Frame, Resumable, throw
 from littlehorse.durable.machine.futures import Future, Task
 from littlehorse.durable.machine.operations import (
@@ -34,6 +35,7 @@ from littlehorse.durable.machine.operations import (
     TASK,
     Call,
     Operation,
+    Renewing,
     placed,
 )
 from littlehorse.durable.machine.scope import Fault, scope
@@ -85,8 +87,8 @@ class Loop(Tracked):
         """Events that the server has delivered, but that nothing has taken, as after a cancelled `receive`. Each has
         its name, its key, its content and perhaps its NAME/GUID."""
         self.neglected: dict[Any, None] = {}
-        """The objects that the end of the run must finalize: async generators that are suspended inside a `try`
-        statement, and tasks whose exceptions nothing has read."""
+        """The objects that the end of the run must attend to: async generators that are suspended inside a `try`
+        statement, futures whose exceptions nothing has read, and an `Awaiting` for each call that has not started."""
         self.busy_handlers = 0
         """Number of the event handlers that have begun and not ended."""
         self.random: random.Random | None = None
@@ -104,20 +106,28 @@ class Loop(Tracked):
         del mark_changed(self.tasks)[task.branch]
 
     def set_neglected(self, value: Any, is_neglected: bool) -> None:
-        """Records whether the end of the run must close a generator, or log the exception of a task."""
+        """Records whether the end of the run must attend to an object."""
         if is_neglected and value not in self.neglected:
             mark_changed(self.neglected)[value] = None
         elif not is_neglected and value in self.neglected:
             del mark_changed(self.neglected)[value]
 
-    def _finalize(self) -> None:
-        """Logs the unread exceptions of tasks and closes suspended async generators, as asyncio does for garbage."""
-        for each in list(self.neglected):
-            self.set_neglected(each, False)
-            if isinstance(each, Task):
-                _log.error("Task exception was never retrieved: %s", each.get_name(), exc_info=each.error)
-            elif each.inner is None:
-                Task(each.aclose()).cancels = 1  # `wind_down` skips a task that counts as cancelled already
+    def _close_generators(self) -> bool:
+        """Closes the suspended async generators, as asyncio does for garbage. Returns whether there were any."""
+        generators = [each for each in self.neglected if isinstance(each, AsyncGenerator)]
+        for generator in generators:
+            self.set_neglected(generator, False)
+            if generator.inner is None:
+                Task(generator.aclose()).cancels = 1  # `wind_down` skips a task that counts as cancelled already
+        return bool(generators)
+
+    def _log_unread_exceptions(self) -> None:
+        """Logs the exceptions that nothing has read, unless they are going to fail the run (`activation/losses.py`)."""
+        assert self.main is not None
+        if self.main.cancelled() or not isinstance(self.main.error, Renewing | None) or not scope.host.forbids_losses:
+            for future in [each for each in self.neglected if isinstance(each, Future)]:
+                name = future.get_name() if isinstance(future, Task) else "a future"
+                _log.error("Task exception was never retrieved: %s", name, exc_info=future.exception())
 
     def count_handlers(self, change: int) -> None:
         """Records that the handler of an event begins (1) or ends (-1). A handler that begins is the next new task."""
@@ -172,7 +182,11 @@ class Loop(Tracked):
                     for argument in arguments:
                         touch(argument)
                     touch(callback)(*arguments)
-                except Exception:
+                except Exception as error:
+                    if current.host.forbids_losses:
+                        raise Fault(f"A callback has raised {type(error).__name__}").with_traceback(
+                            error.__traceback__
+                        ) from error
                     _log.exception("Exception in callback %r", callback)
                 if current.fault is not None:
                     raise current.fault
@@ -215,9 +229,10 @@ class Loop(Tracked):
             for task in waiting:
                 task.cancel()
             self.run()
-        while self.neglected and not self.tasks:
-            self._finalize()
+        while not self.tasks and self._close_generators():
             self.run()
+        if not self.tasks:
+            self._log_unread_exceptions()
         for operation in list(self.operations.values()) if not self.tasks else ():
             Future.cancel(operation)
         self.run()

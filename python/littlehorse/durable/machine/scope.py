@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from littlehorse._connection.admin.schedule_options_pb2 import ScheduledTime
     from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome
     from littlehorse.durable.machine.frames import Frame
-    from littlehorse.durable.machine.futures import Task
+    from littlehorse.durable.machine.futures import Future, Task
     from littlehorse.durable.machine.loop import Loop
     from littlehorse.durable.machine.operations import Call, Definition, Operation
     from littlehorse.durable.machine.starts import FailedCall, Start
@@ -80,6 +80,10 @@ class Host(Protocol):
     def starter(self) -> str:
         """The name of the authenticated caller that has started the run; otherwise empty."""
 
+    @property
+    def forbids_losses(self) -> bool:
+        """Whether the run has begun under the rules by which lost work is an error (03/E-7500)."""
+
     received: list[tuple[int, Any]]
     """The operations that have received events in this activation, with the contents."""
 
@@ -108,6 +112,12 @@ class Host(Protocol):
 
     def is_own_class(self, cls: type) -> bool:
         """Returns whether a class is frozen with the workflow."""
+
+    def on_interrupted(self, frame: Frame, is_own_error: bool) -> None:
+        """Learns that a frame has raised an exception itself, or has got one at its `await`."""
+
+    def require_ignored_result(self, skipped: Future, is_awaited: bool) -> None:
+        """Raises Fault unless the code that reads a skipped branch, with `await` or `result()`, ignores its result."""
 
     def traceback(self, code: CodeType, pc: int, inner: TracebackType | None) -> TracebackType | None:
         """Returns `inner` with a further entry for the line at which a lowered function waits."""

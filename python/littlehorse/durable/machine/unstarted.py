@@ -20,13 +20,13 @@ from littlehorse.durable.machine.scope import scope
 class UnstartedCall:
     """A call with the place at which it was made, as far as that is known."""
 
-    __slots__ = ("call", "code", "instruction", "is_returned", "uses")
+    __slots__ = ("call", "code", "instruction", "is_excused", "is_returned", "uses")
 
     def __init__(self, call: LazyCall, caller: FrameType | None) -> None:
         self.call = call
         self.code = None if caller is None else caller.f_code
         self.instruction = 0 if caller is None else caller.f_lasti  # `f_lineno` would decode the whole line table
-        self.is_returned = False
+        self.is_returned = self.is_excused = False
         self.uses: set[tuple[CodeType, tuple[str, ...]]] = set()
         """Each function that has tested, compared, formatted or ignored the call, with the variables that held it."""
 
@@ -69,6 +69,31 @@ class LazyCall:
     def __repr__(self) -> str:
         _note_use(self)
         return self._describe()
+
+
+class _UndeployedCall(LazyCall):
+    """Stands for the coroutine that the worker's own function of a task or a workflow has returned."""
+
+    __slots__ = ("_name",)
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def is_unstarted(self) -> bool:
+        return True
+
+    def callee_name(self) -> str:
+        return self._name
+
+
+def note_undeployed_call(name: str, caller: FrameType) -> None:
+    """Records a call by code that a workflow executes, but that is not frozen with it. No run can await that call."""
+    current = scope.current
+    if current.task is not None and current.host.forbids_losses:
+        record = UnstartedCall(_UndeployedCall(name), caller)
+        record.is_excused = True  # it is no open duty, and fails the run at the end of this activation
+        record.uses.add((caller.f_code, ()))
+        current.unstarted[id(record.call)] = record
 
 
 def _note_use(call: LazyCall) -> None:

@@ -34,6 +34,7 @@ from littlehorse._connection.admin.workflow_activation_pb2 import (
 )
 from littlehorse.durable.activation.execution import activate_in_stages
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, MustHold
+from littlehorse.durable.activation.host import LOSSES_ARE_ERRORS
 from littlehorse.durable.activation.outcomes import MustReorder
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
@@ -51,6 +52,9 @@ class MemoryRun:
 
     validated: Sequence[Parameter] = ()
     """The parameters whose validators the inputs must pass."""
+
+    first_version = LOSSES_ARE_ERRORS
+    """The machine version whose rules the run follows."""
 
     def __init__(
         self, program: Program, run_id: str, changes: Sequence[StateChange] = (), steps: Iterable[BranchStep] = ()
@@ -127,7 +131,9 @@ class MemoryRun:
     def activate(self, now_ms: int, **fields: Any) -> ActivationResult:
         """Executes one activation, whose request has further `fields`, and takes its steps."""
         outcomes = self.next_outcomes()
-        request = ActivationRequest(run_id=self.id, now_ms=now_ms, outcomes=outcomes, **fields)
+        request = ActivationRequest(
+            run_id=self.id, now_ms=now_ms, outcomes=outcomes, first_version=self.first_version, **fields
+        )
         if self.written or self.blocked_operations:
             request.variables.extend(self.written)
             request.held_operations.extend(self.blocked_operations)

@@ -129,6 +129,7 @@ class Play(MemoryRun):
     def __init__(self, script: Script, switch: float, backdated: dict[int, Moment]) -> None:
         super().__init__(script.old, script.request.run_id, script.changes)
         self.script = script
+        self.first_version = script.request.first_version
         self.switch = switch
         self.is_new = False  # whether the play has switched to the new code
         self.moments: list[Moment] = []
@@ -477,6 +478,9 @@ class Play(MemoryRun):
         for task in scope.moved.values():
             if isinstance(task, Task) and task.event and task.state == FINISHED and task.error is not None:
                 self.handler_errors[task.event] = index, task.error
+                is_held = task.event in self.script.request.migration.replay.held_events
+                if not self.is_new and (is_held or self.moments[-1].is_past):  # the real run has continued
+                    scope.loop.set_neglected(task, False)
 
     def moment_of(self, error: BaseException | None) -> int:
         """Returns the first moment that has raised an exception or one of its causes; by default the last moment."""

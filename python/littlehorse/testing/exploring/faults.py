@@ -296,7 +296,7 @@ class ScenarioDirector(Director):
         now_ms = self.engine.now_ms
         match move.fate, move.subject, move.detail:
             case Fate.CANCELLED, ServedRun() as run, _:
-                self.engine.cancel(run)
+                self.engine.cancel(run, cleans_up=True)
             case Fate.DISMISSED, ServedRun() as run, OpenCall() as form:
                 run.fail(form, _DISMISSAL)
             case Fate.UNSERVED, _, timedelta() as absence:

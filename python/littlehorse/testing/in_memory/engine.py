@@ -325,7 +325,10 @@ class Engine:
         elif call.kind == kinds.ASK:
             run.finish(call, OperationOutcome.CANCELLED)
         else:
-            self.cancel(run.children[call.step.operation], cleans_up=run.is_abandoned)
+            self.cancel(
+                run.children[call.step.operation],
+                cleans_up=run.is_abandoned or not run.children[call.step.operation].is_listed_by_parent,
+            )
 
     def leave(self, run: ServedRun, call: OpenCall) -> None:
         """Drops a call for which its run no longer waits. A task stays on the agenda, as it may still take effect."""

@@ -117,7 +117,7 @@ class WorldRun[R]:
         return [read(event.content, annotation) for event in self._run.emitted if event.name == name]
 
     def send_event(self, name: str, content: object = None, *, correlation_key: Key | None = None) -> None:
-        """Sends an event now, for any wait or for that with a key. Raises InvalidRequest for an unknown event."""
+        """Sends an event now, for any wait or for that with a key. Raises InvalidRequest and Conflict."""
         self._post(Event(event_name(name), to_request_value(content, name), optional_key_text(correlation_key) or ""))
 
     def answer(
@@ -165,6 +165,8 @@ class WorldRun[R]:
 
     def _post(self, event: Event) -> None:
         self._require_use(event.name)
+        if self._run.has_ended_for_good:
+            raise Conflict(f"The event was not sent: run {self.id} has ended.")
         require_acceptable(event.name, event.content)
         if refusal := self._run.version.schemas.refusal_of_event(event.with_prefill(self._run.call_for(event))):
             raise InvalidRequest(refusal)
@@ -173,7 +175,7 @@ class WorldRun[R]:
 
     def cancel(self, *, force: bool = False) -> None:
         """Cancels the run with its children. With `force`, they do not clean up."""
-        self._director.engine.cancel(self._run, force)
+        self._director.engine.cancel(self._run, force, cleans_up=not force)
         self._director.play_due()
 
     def rescue(self) -> None:

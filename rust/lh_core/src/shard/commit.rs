@@ -287,7 +287,7 @@ fn changed_by(state: &State, command: &Command, watched: WatchedCommands) -> imp
     let is_stop = matches!(
         command.kind,
         Some(StopWfRun(_) | DeleteWfRun(_) | ConditionalCommand(_) | FireTimer(_) | ExpireAttempt(_))
-    );
+    ) || matches!(&command.kind, Some(Kind::CancelWfRun(cancellation)) if cancellation.deletes);
     let kind = command.kind.as_ref().filter(|_| is_stop || watched == WatchedCommands::All);
     let keys = kind.map_or_else(Vec::new, |kind| behavior(kind).records(state, &command.tenant, 0));
     changes(keys, if is_stop { RunChangeKind::Stop } else { RunChangeKind::Other })

@@ -4,8 +4,9 @@
 //! stays with a single `Delete` deadline, whose thread and position say where `fire_timer.rs` continues. The last part
 //! deletes the run itself. The end of a retention period takes the same route.
 //!
-//! So does a run that continues as new, which has `history.renewal` set. It keeps its permits and its children, and
-//! after the last part it begins again instead of disappearing. DeleteWfRun clears `renewal` to prevent that.
+//! So does a run that continues as new, which has `history.renewal` set. It keeps its permits, its children and its
+//! WorkflowEvents, and after the last part it begins again instead of disappearing. DeleteWfRun clears `renewal` to
+//! prevent that.
 //!
 //! The signatures of deleted NodeRuns move to records of their own (see `signatures/`).
 
@@ -18,6 +19,7 @@ use crate::{
     key, limits,
     missing_records::ancestor_records,
     mutants::{self, Mutant},
+    operations::cancel::succession,
     pb::{self, LhStatus},
     read,
     run::{
@@ -53,7 +55,9 @@ impl CommandBehavior for pb::DeleteWfRunRequest {
     fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
         let mut keys = ancestor_records(tenant, self.id.as_ref());
         if let Some(run) = keys.first().and_then(|key| state.run(key)) {
-            keys.extend(spilled_keys(run, FIRST));
+            // This also deletes the events that a run would pass on to its next generation.
+            let all = positions(run, FIRST, run.events.workflow_event_count());
+            keys.extend(keys_if_spilled(run, all.take(DELETES_MAX)));
         }
         keys.extend(key_runs::records_of(state, keys.first()));
         keys.extend(self.id.as_ref().map(|id| ledger::key(tenant, key::root_id(id))));
@@ -89,12 +93,12 @@ pub fn due(run: &Run, due_ms: i64) -> Option<NodeRunRef> {
 
 /// Returns the keys of the records that the next deletion needs and that are not part of the run's own record.
 pub fn spilled_keys(run: &Run, from: NodeRunRef) -> Vec<Vec<u8>> {
-    keys_if_spilled(run, positions(run, from).take(DELETES_MAX))
+    keys_if_spilled(run, positions(run, from, deleted_event_count(run)).take(DELETES_MAX))
 }
 
 /// Returns the keys of all NodeRuns and WorkflowEvents that have records of their own on this replica.
 pub(super) fn all_spilled_keys(run: &Run) -> Vec<Vec<u8>> {
-    keys_if_spilled(run, positions(run, FIRST))
+    keys_if_spilled(run, positions(run, FIRST, run.events.workflow_event_count()))
 }
 
 fn keys_if_spilled(run: &Run, positions: impl Iterator<Item = NodeRunRef>) -> Vec<Vec<u8>> {
@@ -110,13 +114,18 @@ fn keys_if_spilled(run: &Run, positions: impl Iterator<Item = NodeRunRef>) -> Ve
     positions.filter_map(spilled).collect()
 }
 
-/// Returns the positions from `from` onwards, in the order of a deletion. They do not depend on which NodeRuns have
-/// records of their own, because that differs between replicas.
-fn positions(run: &Run, from: NodeRunRef) -> impl Iterator<Item = NodeRunRef> + use<> {
+/// Returns the number of the WorkflowEvents that are deleted with the NodeRuns.
+fn deleted_event_count(run: &Run) -> usize {
+    let are_kept = run.history.renewal.is_some() && run.has_lasting_workflow_events();
+    if are_kept { 0 } else { run.events.workflow_event_count() }
+}
+
+/// Returns the positions from `from` onwards, in the order of a deletion, with this number of `events`. They do not
+/// depend on which NodeRuns have records of their own, because that differs between replicas.
+fn positions(run: &Run, from: NodeRunRef, events: usize) -> impl Iterator<Item = NodeRunRef> + use<> {
     let mut threads: Vec<NodeRunRef> = run.every_thread().map(NodeRunRef::current).collect();
     threads.sort_unstable();
-    let thrown =
-        if from.thread == WORKFLOW_EVENTS { from.position } else { 0 }..run.events.workflow_event_count() as i32;
+    let thrown = if from.thread == WORKFLOW_EVENTS { from.position } else { 0 }..events as i32;
     let rest = threads.into_iter().filter(move |last| last.thread >= from.thread);
     rest.flat_map(move |last| {
         let first = if last.thread == from.thread { from.position } else { 0 };
@@ -132,7 +141,7 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     state.ended_runs.push(run.key.clone());
     crate::run::activation::blocked_tasks::release_descendants(&mut run, &mut state.context(stamp, effects));
     let id = run.id();
-    let node_refs: Vec<NodeRunRef> = positions(&run, from).take(DELETES_MAX).collect();
+    let node_refs: Vec<NodeRunRef> = positions(&run, from, deleted_event_count(&run)).take(DELETES_MAX).collect();
     delete_records(state, stamp, &mut run, &node_refs, effects);
     if let Some(last) = node_refs.last().filter(|_| node_refs.len() == DELETES_MAX) {
         let next = NodeRunRef { position: last.position + 1, ..*last };
@@ -150,6 +159,7 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     if run.history.renewal.is_none() {
         limits::run_start::return_permits(&mut run, &mut context);
         super::scheduled_wf_run::report_end(&mut run, &mut context);
+        succession::release_successor(&mut run, &mut context);
     }
     let leaves_index = mutants::is_on(Mutant::IndexLeftByDelete);
     for entry in run.stored.index.iter().filter(|_| !leaves_index) {

@@ -78,6 +78,9 @@ impl CommandBehavior for internal::FireTimer {
                 retention::extend(&mut run, due_ms, &mut state.context(stamp, effects));
                 state.put_run(run);
             } else {
+                if run.history.is_deleted_at_end && !run.is_being_deleted() {
+                    ledger::keep_for_retention_of(state, stamp, &run, effects);
+                }
                 delete_wf_run::delete(state, stamp, run, from, effects);
             }
             return Ok(Reply::Done);

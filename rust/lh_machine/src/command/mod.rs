@@ -3,6 +3,7 @@
 //! Each kind has one file, which implements [`CommandBehavior`]; [`behavior`] is the only list of all kinds. A check
 //! that fails returns before the first change. The commands with which people change runs are in `operations/`.
 
+mod acknowledge_failure;
 pub mod apply_definitions;
 pub(crate) mod auxiliary_record;
 pub mod claim_task;
@@ -29,6 +30,7 @@ pub mod unclaim_task;
 pub mod user_task;
 
 pub use properties::{AdmissionClass, AdvancedRun, CommandProperties};
+pub use put_keyed_event::EMPTY_KEY;
 
 use crate::{Command, Effects, Rejection, RejectionCode, Reply, Stamp, State, internal::command::Kind, key};
 
@@ -101,6 +103,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::SetVariable(command) => command,
         Kind::RerunWfRun(command) => command,
         Kind::EndBackoff(command) => command,
+        Kind::AcknowledgeFailure(command) => command,
         Kind::FreezeTrees(command) => command,
         Kind::ImportTrees(command) => command,
         Kind::ReleaseTrees(command) => command,

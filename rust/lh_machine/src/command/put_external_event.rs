@@ -9,8 +9,9 @@ use crate::{
     key,
     missing_records::ancestor_records,
     node::run_child_wf::require_depth,
+    operations::cancel::cancellation::is_over,
     pb, request_size,
-    run::{advance, edge, interrupt, timestamp, waits::early_events::EarlyEvents, waits::events},
+    run::{Run, advance, edge, interrupt, timestamp, waits::early_events::EarlyEvents, waits::events},
     schema::{entrances, event_types},
     spec::CompiledWfSpec,
     value,
@@ -35,19 +36,28 @@ impl CommandBehavior for pb::PutExternalEventRequest {
     }
 
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        post(self, "", state, stamp, tenant, effects)
+        post(self, PostOptions::default(), state, stamp, tenant, effects)
     }
 }
 
+/// What a sender can ask for beyond the contract.
+#[derive(Clone, Copy, Default)]
+pub(super) struct PostOptions<'a> {
+    /// Unless it is empty, only a NodeRun with this key can claim the event (05/E-6401).
+    pub correlation_key: &'a str,
+    /// Whether a new event is refused if no run could take it (05/E-7520).
+    pub requires_open_run: bool,
+}
+
 /// Stores the event, triggers interrupts and advances the run. Returns the event in its state after that (05/E-17,
-/// E-18). Unless `correlation_key` is empty, only a NodeRun with that key can claim the event (05/E-6401).
+/// E-18).
 ///
 /// # Errors
 /// In the order of 05 section 3.1: `INVALID_ARGUMENT` for an unknown definition, `ALREADY_EXISTS`, `INVALID_ARGUMENT`
-/// for content of the wrong type.
+/// for content of the wrong type. Then those of `require_open`, if the sender has asked for that.
 pub(super) fn post(
     request: &pb::PutExternalEventRequest,
-    correlation_key: &str,
+    PostOptions { correlation_key, requires_open_run }: PostOptions<'_>,
     state: &mut State,
     stamp: &Stamp,
     tenant: &str,
@@ -58,6 +68,9 @@ pub(super) fn post(
     let receiver = state.run(&run_key).map(|run| &run.spec);
     let AcceptedEvent { definition, id, content } =
         accept(request, state, tenant, receiver, MachineVersion::from_stamp(stamp))?;
+    if requires_open_run {
+        require_open(state.run(&run_key), wf_run_id)?;
+    }
     let event = pb::ExternalEvent {
         id: Some(id.clone()),
         created_at: Some(timestamp(stamp.now_ms)),
@@ -89,6 +102,22 @@ pub(super) fn post(
     let related_runs = context.related_runs;
     state.put_back(run, related_runs);
     Ok(Reply::ExternalEvent(Box::new(event)))
+}
+
+/// Refuses an event that its run can never take. A run in ERROR can take it after a rescue.
+///
+/// # Errors
+/// `NOT_FOUND` if there is no such run, and `FAILED_PRECONDITION` if it has ended for good.
+fn require_open(run: Option<&Run>, id: &pb::WfRunId) -> Result<(), Rejection> {
+    let text = |reason: &str| format!("The event was not sent: run {} {reason}.", key::path(id).join("_"));
+    // A run that continues as new is deleted on the way, but its next generation will take the event.
+    match run.filter(|run| !run.is_being_deleted() || run.history.renewal.is_some()) {
+        None => Err(Rejection::not_found(text("does not exist"))),
+        Some(run) if is_over(run) => {
+            Err(Rejection::new(RejectionCode::FailedPrecondition, text("has ended")).because("RUN_ENDED", &[]))
+        }
+        Some(_) => Ok(()),
+    }
 }
 
 fn missing(field: &str) -> Rejection {

@@ -1,13 +1,20 @@
-//! Executes `PutKeyedEvent`: posts an event to a run, for the wait that has its correlation key (05/E-6401).
+//! Executes `PutKeyedEvent`: posts an event to a run, for the wait that has its correlation key (05/E-6401), or only
+//! if the run can still take it (05/E-7520).
 
-use super::{put_external_event, run_wf::put_event_by_key};
+use super::{
+    put_external_event::{self, PostOptions},
+    run_wf::put_event_by_key,
+};
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
     internal::PutKeyedEvent,
     key, pb,
-    version::KEYED_RUN_EVENTS,
+    version::{KEYED_RUN_EVENTS, OPEN_RUN_EVENTS},
 };
+
+/// Message for a command that asks for nothing that its machine version knows.
+pub const EMPTY_KEY: &str = "The correlation key is empty.";
 
 impl CommandBehavior for PutKeyedEvent {
     fn properties(&self) -> CommandProperties<'_> {
@@ -27,12 +34,22 @@ impl CommandBehavior for PutKeyedEvent {
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let is_known = MachineVersion::from_stamp(stamp).is_at_least(KEYED_RUN_EVENTS);
         let request = self.request.as_ref().filter(|_| is_known).ok_or_else(empty_command)?;
-        if self.correlation_key.is_empty() {
-            return Err(Rejection::invalid("The correlation key is empty."));
+        let requires_open_run =
+            self.requires_open_run && MachineVersion::from_stamp(stamp).is_at_least(OPEN_RUN_EVENTS);
+        if !self.correlation_key.is_empty() {
+            require_keyed_wait(request, state, tenant)?;
+        } else if !requires_open_run {
+            return Err(Rejection::invalid(EMPTY_KEY));
         }
-        require_keyed_wait(request, state, tenant)?;
         let post = if self.is_by_key { put_event_by_key::post } else { put_external_event::post };
-        post(request, &self.correlation_key, state, stamp, tenant, effects)
+        post(
+            request,
+            PostOptions { correlation_key: &self.correlation_key, requires_open_run },
+            state,
+            stamp,
+            tenant,
+            effects,
+        )
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     missing_records::{ancestor_records, family_records},
     mutants::{self, Mutant},
     operations::{
-        cancel::repeated_cancellation,
+        cancel::{repeated_cancellation, succession},
         rescue::{self, delayed_rescue},
     },
     outbox, pb,
@@ -58,9 +58,10 @@ pub fn target(message: &internal::ReceiveMessage) -> Option<MessageTarget<'_>> {
         Message::ReturnPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
         Message::CountPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
         Message::CancelWfRun(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
-        Message::ContinueRescue(message) | Message::ContinueCancelled(message) | Message::ReplayEnded(message) => {
-            message.wf_run_id.as_ref().map(MessageTarget::Run)
-        }
+        Message::ContinueRescue(message)
+        | Message::ContinueCancelled(message)
+        | Message::ReplayEnded(message)
+        | Message::PredecessorEnded(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
         Message::NodeRequest(message) => Some(match message.target.as_ref()? {
             Target::Start(start) => MessageTarget::Start(start),
             Target::Run(id) => MessageTarget::Run(id),
@@ -175,6 +176,10 @@ impl CommandBehavior for internal::ReceiveMessage {
             Some(Message::ContinueRescue(message)) => {
                 let Some(id) = &message.wf_run_id else { return Ok(Reply::Done) };
                 delayed_rescue::on_parent_decided(state, stamp, tenant, id, effects);
+            }
+            Some(Message::PredecessorEnded(message)) => {
+                let Some(id) = &message.wf_run_id else { return Ok(Reply::Done) };
+                succession::on_predecessor_ended(state, stamp, tenant, id, effects);
             }
             Some(Message::ReplayEnded(it)) => rescue::replayed::conclude(state, stamp, tenant, it, effects),
             Some(Message::ContinueCancelled(it)) => rescue::continue_child(state, stamp, tenant, it, effects),

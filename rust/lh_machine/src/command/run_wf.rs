@@ -98,9 +98,12 @@ impl CommandBehavior for internal::RunWf {
         let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());
         start::start_thread(&mut run, entrypoint, pb::ThreadType::Entrypoint, None, values, &mut context);
         masking::mask_inputs(&mut run, 0, &self.masked_inputs, &context);
+        if let Some(predecessor) = &self.predecessor {
+            run_start::await_predecessor(&mut run, predecessor);
+        }
         if self.delay_ms > 0 {
             run_start::delay(&mut run, stamp.now_ms.saturating_add(self.delay_ms));
-        } else {
+        } else if self.predecessor.is_none() {
             run_start::schedule(
                 &mut run,
                 Some(self).filter(|it| !it.is_from_node && !it.is_never_refused),

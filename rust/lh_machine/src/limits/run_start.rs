@@ -31,7 +31,7 @@ use crate::{
         cancel::cancellation::{self, REPLACED},
         rescue::delayed_rescue,
     },
-    pb::{Failure, LhStatus, ThreadRun},
+    pb::{Failure, LhStatus, ThreadRun, WfRunId},
     run::{Run, advance, failure, halt, waits::deadline},
     spec::CompiledWfSpec,
     state::Context,
@@ -74,9 +74,18 @@ pub fn delay(run: &mut Run, until_ms: i64) {
     mark_starting(run);
 }
 
-/// Lets a delayed run start, or wait for its permits. The caller advances it.
+/// Lets a new run wait until the run that it replaces has cleaned up, without any permit (03/E-7511).
+pub fn await_predecessor(run: &mut Run, predecessor: &WfRunId) {
+    run.history.predecessor = Some(Box::new(predecessor.clone()));
+    mark_starting(run);
+}
+
+/// Lets a delayed run start, or wait for its predecessor or its permits. The caller advances it.
 pub fn end_delay(run: &mut Run, context: &mut Context<'_>) {
     run.history.delayed_until_ms = 0;
+    if run.history.predecessor.is_some() {
+        return;
+    }
     mark_running(run);
     schedule(run, None, context);
 }
@@ -110,8 +119,11 @@ fn only_waits(run: &Run) -> bool {
 
 /// Returns whether the run waits for a permit or the end of its delay: none of its threads is advanced meanwhile.
 pub fn is_waiting(run: &Run) -> bool {
-    run.history.delayed_until_ms != 0
-        || limits(run).is_some_and(|limits| limits.awaits_parent || awaited_permit(limits).is_some())
+    is_delayed(run) || limits(run).is_some_and(|limits| limits.awaits_parent || awaited_permit(limits).is_some())
+}
+
+fn is_delayed(run: &Run) -> bool {
+    run.history.delayed_until_ms != 0 || run.history.predecessor.is_some()
 }
 
 /// Returns the permit that a run has requested and not got.
@@ -263,7 +275,7 @@ pub(crate) fn proceed(run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
 }
 
 fn request_or_start(mut run: Box<Run>, only_waits: bool, context: &mut Context<'_>) -> Box<Run> {
-    if run.history.delayed_until_ms != 0 || limits(&run).is_some_and(|limits| limits.awaits_parent) {
+    if is_delayed(&run) || limits(&run).is_some_and(|limits| limits.awaits_parent) {
         return run;
     }
     let has_all = permits::request_missing(&mut run, Requester::Run, only_waits, context);
@@ -309,7 +321,7 @@ fn end(state: &mut State, stamp: &Stamp, mut run: Box<Run>, failure: Failure, ef
             state,
             stamp,
             (&tenant, &id),
-            (failure, cancellation::Cleanup::OfOpenRuns),
+            (failure, cancellation::Cleanup::usual(MachineVersion::from_stamp(stamp))),
             effects,
         );
     }

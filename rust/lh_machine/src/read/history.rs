@@ -141,6 +141,7 @@ fn public_history<'a>(
         unfinished_events: unfinished_events::all(history).cloned().collect(),
         failed_handlers: crate::operations::rescue::failed_handlers::public(history, status).collect(),
         runs_of_key: Vec::new(),
+        starts_after: history.predecessor.as_deref().cloned(),
         starts_at: (history.delayed_until_ms != 0).then(|| timestamp(history.delayed_until_ms)),
     }
 }

@@ -23,7 +23,7 @@ use crate::{
     extensions,
     limits::run_start,
     node::{self, NodeProgress},
-    operations::{migrate, rerun::rerun_start, rescue::cancelled_children},
+    operations::{cancel::succession, migrate, rerun::rerun_start, rescue::cancelled_children},
     pb,
     state::Context,
     trace,
@@ -116,6 +116,9 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
     if run.is_terminal() {
         run_start::return_permits(run, context);
         scheduled_wf_run::report_end(run, context);
+        if run.history.predecessor.is_none() {
+            succession::release_successor(run, context);
+        }
     }
     super::waits::deadline::update_timer(run, context);
     inherited_variables::notify_children(run, context);

@@ -125,7 +125,9 @@ pub fn end_run(run: &mut Run, status: pb::LhStatus, context: &mut Context<'_>) {
     debug_assert!(is_terminal(status), "a run ends in a terminal status");
     run.wf_run.set_status(status);
     run.wf_run.end_time = Some(timestamp(context.now_ms));
-    if let Some(seconds) = super::control::retention::period_seconds(run, context.machine_version)
+    run.history.is_acknowledged = false;
+    let period = super::control::retention::period_seconds(run, context.machine_version);
+    if let Some(seconds) = if run.history.is_deleted_at_end { Some(0) } else { period }
         && !mutants::is_on(Mutant::RetentionForgotten)
     {
         let due_ms = context.now_ms.saturating_add(seconds.saturating_mul(1000));

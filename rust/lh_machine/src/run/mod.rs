@@ -232,6 +232,16 @@ impl Run {
         self.spec_of(thread).has_python_rules && version.is_at_least(EXTENSIONS)
     }
 
+    /// Returns the machine version with which the run began, as far as that is 23 or later.
+    pub fn first_version(&self) -> MachineVersion {
+        MachineVersion::from_number(self.history.first_version)
+    }
+
+    /// Returns whether the run passes its WorkflowEvents on when it continues as new (03/E-7521).
+    pub fn has_lasting_workflow_events(&self) -> bool {
+        self.spec.is_resumable && self.first_version().is_at_least(crate::version::LASTING_WORKFLOW_EVENTS)
+    }
+
     /// Returns the definition of the node of a NodeRun in the run's record.
     pub fn node_of(&self, node_ref: NodeRunRef) -> Option<&pb::Node> {
         let node_run = self.node_run(node_ref)?;

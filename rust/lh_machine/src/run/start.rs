@@ -13,7 +13,7 @@ use crate::{
     spec::CompiledWfSpec,
     state::{Context, DefinitionsOf},
     value::{self, VarSubError},
-    version::{ACTIVATIONS, INCARNATIONS, RUN_DESCRIPTIONS},
+    version::{ACTIVATIONS, FIRST_VERSIONS, INCARNATIONS, RUN_DESCRIPTIONS},
 };
 
 /// Checks inputs against the variables of a ThreadSpec and returns the initial value of each variable that it owns.
@@ -184,6 +184,9 @@ pub(super) fn activate_thread(
     run.threads.insert(number, internal::ThreadState { number, awaits_cancellation, ..Default::default() });
     if number == 0 {
         crate::index::choose_value_index(run, context.machine_version);
+    }
+    if number == 0 && context.machine_version.is_at_least(FIRST_VERSIONS) {
+        run.history.first_version = context.machine_version.number();
     }
     if number == 0 && context.machine_version.is_at_least(RUN_DESCRIPTIONS) {
         history::inputs::begin(run);

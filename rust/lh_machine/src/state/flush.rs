@@ -380,6 +380,8 @@ fn spill_workflow_events(
     let mut bytes = 0;
     let id = run.id();
     let mut entries = BTreeSet::new();
+    // The large values of a run are deleted with its generation, so an event that outlasts it must not refer to them.
+    let sharing = if run.has_lasting_workflow_events() { SharingLevel::None } else { set.sharing };
     for event in thrown {
         // As for NodeRuns, their index entries are final.
         if let Some((key, value)) = index::of_workflow_event(run, &event) {
@@ -389,7 +391,7 @@ fn spill_workflow_events(
         let Some(event_id) = &event.id else { continue };
         let key = key::workflow_event(&run.tenant, &id, workflow_event_def_name(event_id), event_id.number);
         let whole = (MessageKind::WorkflowEvent, record::with_format(&event));
-        let encoded = run.stored.large_values.extract(&run.key, whole, set.sharing, writes);
+        let encoded = run.stored.large_values.extract(&run.key, whole, sharing, writes);
         bytes += encoded.len() + event.encoded_len();
         writes.insert(key.clone(), Some(encoded));
         unflushed.insert(key, event);

@@ -24,6 +24,7 @@ mod housekeeping;
 mod inbox;
 mod interfaces;
 mod joins;
+mod losses;
 mod order;
 mod outages;
 mod releases;
@@ -39,8 +40,8 @@ mod weights;
 
 pub use self::{
     applications::*, calls::*, child_keys::*, deadlines::*, dispatch::*, events::*, history::*, housekeeping::*,
-    inbox::*, interfaces::*, joins::*, order::*, outages::*, releases::*, replays::*, retries::*, searches::*,
-    signatures::*, timers::*, up_to_9::*, up_to_18::*, values::*, weights::*,
+    inbox::*, interfaces::*, joins::*, losses::*, order::*, outages::*, releases::*, replays::*, retries::*,
+    searches::*, signatures::*, timers::*, up_to_9::*, up_to_18::*, values::*, weights::*,
 };
 use crate::{
     Stamp,

@@ -102,7 +102,6 @@ def test_a_failed_run_cleans_up(open_page: OpenPage, program: Program) -> None:
     with program.released(TRAINING):
         page = open_page(f"run?id={program.ended_run().id}")
         page.get_by_role("button", name="Cancel the run").click()
-        page.get_by_label("Execute the pending finally blocks of train").check()
         page.get_by_role("button", name="Cancel it for good").click()
         eventually(lambda: WORLD.subjects("give back") or None, "the machine is returned")
 

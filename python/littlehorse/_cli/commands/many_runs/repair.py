@@ -127,8 +127,6 @@ def add_action_arguments(parser: argparse.ArgumentParser, does: str) -> None:
             action="store_true",
             help="even if runs have executed steps since their failure, or have raised an exception for it",
         )
-    if does == "cancel":
-        parser.add_argument("--cleanup", action="store_true", help="run the pending `finally` blocks of failed runs")
     if does == "rerun":
         parser.add_argument(
             "--from", dest="step", metavar="STEP", help="step at which the reruns begin (default: that of --task)"
@@ -147,7 +145,7 @@ def add_action_arguments(parser: argparse.ArgumentParser, does: str) -> None:
         add_override(parser, "even if that changes what people have signed")
     parser.set_defaults(override_signatures=False)
     unused = dict.fromkeys(("failure", "cause", "status", "step", "set"))
-    parser.set_defaults(does=does, skip_origin=False, force=False, migrate=False, cleanup=False, **unused)
+    parser.set_defaults(does=does, skip_origin=False, force=False, migrate=False, **unused)
 
 
 def add_run_filters(parser: argparse.ArgumentParser) -> None:
@@ -185,7 +183,6 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         force=arguments.force,
         overrides_signatures=arguments.override_signatures,
         migrates=arguments.migrate,
-        cleanup=arguments.cleanup,
         task=task_filter.of(connection, arguments),
     )
     if request.does == "rerun" and not (request.step or request.HasField("task")):
@@ -326,7 +323,6 @@ def _action(repair: Repair) -> str:
         "skips the failed step": repair.skips,
         "forced": repair.force,
         "with the latest version": repair.migrates,
-        "with `finally` blocks": repair.cleanup,
     }
     return ", ".join([repair.does, *(text for text, is_chosen in choices.items() if is_chosen)])
 

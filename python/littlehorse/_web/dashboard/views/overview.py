@@ -69,7 +69,8 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
 
     `known` has the failures whose cause was acknowledged. `exceptions` has the runs that ended with an exception of the
     workflow, which is a result and no incident. `failed` counts neither, nor the `parents` of a cause: runs that failed
-    only because their child did. `share` belongs to the first of the `failures`.
+    only because their child did. `share` belongs to the first of the `failures`. `failedEarlier` counts the runs
+    that failed before these `days`, and that still exist.
     """
     first_day = first_day_ms(DAYS)
     counted: CountWfRunsResponse = client.call_admin(
@@ -90,6 +91,8 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     waiting, recent = _waiting(client), _recent(client)
     name_limits(client, waiting + recent)
     versions = failing_versions(counted)
+    recently_failed = sum(part.runs.get("ERROR", 0) for part in (*counted.counts, *counted.late_failures))
+    ever: CountWfRunsResponse = client.call_admin(RPC.CountWfRuns, CountWfRunsRequest(all_days=True))
 
     def row(incident: Incident) -> dict[str, Any]:
         cause = incident.cause
@@ -102,10 +105,11 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
         }
 
     return {
-        "failed": sum(part.runs.get("ERROR", 0) for part in (*counted.counts, *counted.late_failures))
+        "failed": recently_failed
         - sum(it.cause.runs for it in known)
         - counted.taken_over
         - sum(parent.runs for it in errors for parent in it.parents),
+        "failedEarlier": max(sum(part.runs.get("ERROR", 0) for part in ever.counts) - recently_failed, 0),
         "failures": [row(it) for it in first_of(failures, CAUSES_MAX, "causes of failures")],
         "share": _share(client, failures[0].cause, counted, first_day) if failures else None,
         "known": [row(it) for it in known],

@@ -120,7 +120,6 @@ def _choices(found: Repair) -> list[str]:
     texts = {
         "with the latest version": found.migrates,
         "forced": found.force,
-        "with finally blocks": found.cleanup,
         f"only runs with the task {found.task.name}": found.HasField("task"),
     }
     return [text for text, is_chosen in texts.items() if is_chosen]

@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import Any
 
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._operations.cancel import pending_cleanup
 from littlehorse._operations.rescue import planning
 from littlehorse._operations.rescue.skipped_steps import skipped_steps
 from littlehorse._runs.display.call_tree import folded_tree
@@ -46,7 +45,6 @@ from littlehorse._web.dashboard.views.child_waits import child_wait
 from littlehorse._web.dashboard.views.run_history import editable_value, run_history
 from littlehorse.model import (
     DONE,
-    ERROR,
     NodeRun,
     NodeRunId,
     SearchWfRunRequest,
@@ -112,7 +110,6 @@ def _rescue(client: ServerClient, run: WfRun) -> dict[str, Any] | None:
         "canSkip": not origin_skip.refusal,
         "skipped": skipped_steps(client.call, origin_skip).sentence(),
         "ownSkip": skipped_steps(client.call, own_skip).sentence() if is_own_offered else "",
-        "pendingCleanup": pending_cleanup(client.call, run.id) if run.status == ERROR else [],
     }
 
 

@@ -6,7 +6,7 @@ import ast
 import inspect
 from collections.abc import Iterator, Mapping
 
-from littlehorse._text.forgotten_awaits import explanation, unawaited_calls
+from littlehorse._text.forgotten_awaits import explanation, only_counted_calls, unawaited_calls
 from littlehorse.durable.analysis.names import NamedFunction
 from littlehorse.durable.analysis.trees import line_of, walk, without_call
 from littlehorse.durable.compiler.freezing.checks import has_await
@@ -63,7 +63,7 @@ def refuse_unknown_syntax(trees: Mapping[Unit, ast.AST], refusals: Refusals) -> 
 def forgotten_awaits(trees: Mapping[Unit, ast.AST]) -> Iterator[CompileError]:
     """Yields an error for each call of an `async` function that nothing can await (03/E-2250)."""
     for unit, tree in trees.items():
-        for call in sorted(unawaited_calls(tree), key=lambda call: call.lineno):
+        for call in sorted([*unawaited_calls(tree), *only_counted_calls(tree)], key=lambda call: call.lineno):
             if (name := _async_callee(call.func)) is not None:
                 yield CompileError(explanation(name), Location(unit.file, call.lineno))
 

@@ -41,6 +41,7 @@ const TENANT_HEADER: &str = "tenantid";
 // The headers that are looked up for every call. A name that is given as text would be parsed each time.
 static TENANT: HeaderName = HeaderName::from_static(TENANT_HEADER);
 static BY_KEY: HeaderName = HeaderName::from_static("lh-by-key");
+static OPEN_RUN: HeaderName = HeaderName::from_static("lh-open-run");
 static EVENT_ID: HeaderName = HeaderName::from_static("lh-event-id");
 
 /// Id of the Principal of callers without a stored identity (08/P-3).
@@ -182,6 +183,8 @@ pub struct Caller {
     /// Whether the sender of an event has addressed the run by a key that the user chose, and not by its id
     /// (03/E-1810).
     pub is_by_key: bool,
+    /// Whether the sender of an event wants an error if its run cannot take it (05/E-7520).
+    pub requires_open_run: bool,
     /// Whether the user agent is the gRPC library of another language than Python (03/E-6301).
     pub is_foreign: bool,
     /// Trace context of a call that starts a run which is not traced.
@@ -315,6 +318,7 @@ impl Identities {
             principal,
             group_principals,
             trace: None,
+            requires_open_run: headers.contains_key(&OPEN_RUN),
             is_by_key: headers.contains_key(&BY_KEY),
             is_foreign: headers.get(http::header::USER_AGENT).is_some_and(|agent| is_foreign_agent(agent.as_bytes())),
             event_id: headers.get(&EVENT_ID).map(|value| value.as_bytes().into()),

@@ -6,7 +6,10 @@
 use super::{key_runs, start_wf_run::event_name};
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
-    command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command, put_external_event},
+    command::{
+        AdmissionClass, CommandBehavior, CommandProperties, empty_command,
+        put_external_event::{self, PostOptions},
+    },
     internal::{KeyRequest, PutEventByKey},
     key, pb,
     run::Run,
@@ -30,7 +33,7 @@ impl CommandBehavior for PutEventByKey {
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let is_known = MachineVersion::from_stamp(stamp).is_at_least(DISTINCT_KEYS_AND_IDS);
         let request = self.request.as_ref().filter(|_| is_known).ok_or_else(empty_command)?;
-        post(request, "", state, stamp, tenant, effects)
+        post(request, PostOptions::default(), state, stamp, tenant, effects)
     }
 }
 
@@ -49,7 +52,7 @@ pub(in crate::command) fn records(
 /// Works like [`put_external_event::post`], but also refuses an event that another run of the same key has got.
 pub(in crate::command) fn post(
     request: &pb::PutExternalEventRequest,
-    correlation_key: &str,
+    options: PostOptions<'_>,
     state: &mut State,
     stamp: &Stamp,
     tenant: &str,
@@ -59,7 +62,7 @@ pub(in crate::command) fn post(
     let has_event = |run: &Run| run.events.external(name, guid).is_some();
     let root = request.wf_run_id.as_ref().filter(|id| id.parent_wf_run_id.is_none());
     let Some(run) = root.and_then(|id| state.run(&key::run(tenant, id))).filter(|run| !has_event(run)) else {
-        return put_external_event::post(request, correlation_key, state, stamp, tenant, effects);
+        return put_external_event::post(request, options, state, stamp, tenant, effects);
     };
     let (first, wf_run_id, id) = (key_runs::key_of(run), run.id().id, format!("{name}/{guid}"));
     let record_key = key::run(tenant, &first);
@@ -72,7 +75,7 @@ pub(in crate::command) fn post(
         let text = format!("ExternalEvent {id} was sent before, to WfRun {earlier} of the same key.");
         return Err(Rejection::new(RejectionCode::AlreadyExists, text).because("SENT_BEFORE", &[("run", earlier)]));
     }
-    let reply = put_external_event::post(request, correlation_key, state, stamp, tenant, effects)?;
+    let reply = put_external_event::post(request, options, state, stamp, tenant, effects)?;
     // The event may have ended a run that was deleted at once. The key must then not remember the request, because
     // only the deletion of a run removes what its key remembers.
     if state.run(&key::run(tenant, &key_runs::root(&wf_run_id))).is_some() {

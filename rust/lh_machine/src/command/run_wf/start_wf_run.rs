@@ -32,14 +32,21 @@ use crate::{
     missing_records::{descendants, family_records},
     node::task::truncate_message,
     operations::{
-        cancel::cancellation::{self, REPLACED},
+        cancel::{
+            cancellation::{self, Cleanup, REPLACED, is_over},
+            succession,
+        },
         rescue,
     },
     pb::{self, LhStatus, WfRunId},
     placement,
-    run::{Run, activation::unfinished_events, failure, history},
+    run::{
+        Run,
+        activation::{abandoned_children, unfinished_events},
+        failure,
+    },
     value::compare,
-    version::{DROPPED_EVENT_RECORDS, START_EVENT_CHECK, START_OPTIONS},
+    version::{DROPPED_EVENT_RECORDS, START_EVENT_CHECK, START_OPTIONS, UNIFORM_CLEANUP},
 };
 
 /// Maximum delay, in milliseconds: ten years. A longer one is most likely a time, or has another unit.
@@ -327,7 +334,7 @@ fn start(
     effects: &mut Effects,
 ) -> Result<(WfRunId, Reply), Rejection> {
     let id = root(if earlier.is_some() { &command.later_id } else { key_of(request) });
-    let run_wf = RunWf {
+    let mut run_wf = RunWf {
         request: request.run.clone().map(|run| pb::RunWfRequest { id: Some(id.id.clone()), ..run }),
         trace: command.trace.clone().map(Box::new),
         unsampled_trace: command.unsampled_trace.clone().map(Box::new),
@@ -345,11 +352,15 @@ fn start(
     }
     if let Some(earlier) = earlier {
         retire(state, stamp, (tenant, earlier), &id, request, effects);
+        if version.is_at_least(UNIFORM_CLEANUP) && succession::link(state, &key::run(tenant, earlier), &id) {
+            run_wf.predecessor = Some(Box::new(earlier.clone()));
+        }
     }
     run_wf.apply(state, stamp, tenant, effects).map(|reply| (id, reply))
 }
 
-/// Ends a run if it is open, and keeps a rescue from opening it again beside its `successor`.
+/// Cancels a run if it is open or has left work unfinished, and keeps a rescue from opening it again beside its
+/// `successor`.
 fn retire(
     state: &mut State,
     stamp: &Stamp,
@@ -363,18 +374,27 @@ fn retire(
     let earlier = state.run(&run_key).filter(|run| is_recorded && !is_over(run));
     let unread = earlier.map(unfinished_events::unread).unwrap_or_default();
     key_runs::mark_lost(state, &key::run(tenant, &root(key_of(request))), &id.id, &unread);
-    if let Some(run) = state.run(&run_key).filter(|run| !run.is_terminal()) {
+    let cleans_up = MachineVersion::from_stamp(stamp).is_at_least(UNIFORM_CLEANUP);
+    let is_cancelled = |run: &&Run| !run.is_terminal() || cleans_up && !is_over(run) && has_unfinished_work(run);
+    if let Some(run) = state.run(&run_key).filter(is_cancelled) {
         let inherited = if request.event.is_some() { unclaimed_events(run) } else { Vec::new() };
         let inherited: BTreeSet<String> = inherited.iter().map(event_label).collect();
         let dropped: Vec<&str> =
             unread.iter().filter(|label| !inherited.contains(*label)).map(String::as_str).collect();
         let failure = failure::technical(REPLACED, replacement_text(successor, &dropped));
-        cancellation::cancel_tree(state, stamp, (tenant, id), (failure, cancellation::Cleanup::Skipped), effects);
+        let cleanup = if cleans_up { Cleanup::OfFailedRuns } else { Cleanup::Skipped };
+        cancellation::cancel_tree(state, stamp, (tenant, id), (failure, cleanup), effects);
     }
     if state.run(&run_key).is_some_and(has_failed) {
         let family = [vec![id.clone()], descendants(state, tenant, id)].concat();
         rescue::set_taken_over(state, tenant, &family, successor);
     }
+}
+
+/// Returns whether a failed Python workflow has pending `finally` blocks or running children.
+fn has_unfinished_work(run: &Run) -> bool {
+    let has_running_child = || run.children.values().any(|it| it.status() == LhStatus::Running && !it.is_deleted);
+    run.spec.is_resumable && (abandoned_children::has_pending_cleanup(run) || has_running_child())
 }
 
 /// Returns the message of a run that is replaced before it has read the `dropped` events (03/E-2324).
@@ -387,11 +407,6 @@ fn replacement_text(successor: &WfRunId, dropped: &[&str]) -> String {
     let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     let events = truncate_message(&named.join(", "));
     format!("{text} It had not read these events, which the newer run gets if they are sent again: {events}{more}.")
-}
-
-/// Returns whether a run has ended so that no rescue can continue it.
-fn is_over(run: &Run) -> bool {
-    cancellation::has_ended_for_good(run) || run.is_terminal() && history::taken_over_by(&run.history).is_some()
 }
 
 fn response(

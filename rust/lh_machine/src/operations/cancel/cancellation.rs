@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    Effects, Rejection, RejectionCode, Stamp, State,
+    Effects, MachineVersion, Rejection, RejectionCode, Stamp, State,
     internal::deadline::Kind,
     key,
     missing_records::descendants,
@@ -20,7 +20,7 @@ use crate::{
         failure, halt, handler, history, is_terminal,
     },
     state::Context,
-    version::BLOCKED_TASKS,
+    version::{BLOCKED_TASKS, UNIFORM_CLEANUP},
 };
 
 /// Name of the failure of a cancelled run. It is no error type, so the run is EXCEPTION.
@@ -63,6 +63,11 @@ pub fn has_ended_for_good(run: &Run) -> bool {
     matches!(run.wf_run.status(), LhStatus::Completed | LhStatus::Exception)
 }
 
+/// Returns whether the run has ended for good, or has failed and another run does its work.
+pub(crate) fn is_over(run: &Run) -> bool {
+    has_ended_for_good(run) || run.is_terminal() && history::taken_over_by(&run.history).is_some()
+}
+
 /// Which runs with *Python rules* (runs of WfSpecs that were compiled from Python) execute their `finally` blocks
 /// before a cancellation ends them.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,6 +78,13 @@ pub(crate) enum Cleanup {
     OfOpenRuns,
     /// The runs that have not ended do, and so do the runs in ERROR (03/E-2420).
     OfFailedRuns,
+}
+
+impl Cleanup {
+    /// Returns the cleanup of a cancellation that is not forced, and that no rescue may undo.
+    pub(crate) fn usual(version: MachineVersion) -> Self {
+        if version.is_at_least(UNIFORM_CLEANUP) { Self::OfFailedRuns } else { Self::OfOpenRuns }
+    }
 }
 
 /// Ends a run with this failure, and cancels the runs below it. All of them must be in memory, with the ancestors.

@@ -1,12 +1,17 @@
 //! Executes CancelWfRun: ends a run for good, with all runs below it, and keeps its history (03/E-710).
 //!
-//! `cancellation` ends the runs, and `repeated_cancellation` lets a parent interrupt the cleanup of a child.
+//! `cancellation` ends the runs, `repeated_cancellation` lets a parent interrupt the cleanup of a child, and
+//! `succession` lets a new run wait for the cleanup of the run that it replaces.
 
 pub mod cancellation;
 pub(crate) mod repeated_cancellation;
+pub(crate) mod succession;
 
 use self::cancellation::{CANCELLED, Cleanup, MESSAGE_START};
-use super::gate::{self, Access, Admission, Change, Operation};
+use super::{
+    gate::{self, Access, Admission, Change, Operation},
+    rescue::cancelled_children,
+};
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
@@ -15,7 +20,7 @@ use crate::{
     pb,
     read::public_wf_run,
     run::{Run, failure},
-    version::{REPAIR_OPTIONS, RUN_CANCELLATION},
+    version::{REPAIR_OPTIONS, RUN_CANCELLATION, UNIFORM_CLEANUP},
 };
 
 /// Maximum length of a reason, in bytes. It is part of the WfRun, which every list and every poll for its end returns.
@@ -23,11 +28,16 @@ const REASON_BYTES_MAX: usize = 1000;
 
 impl CommandBehavior for internal::CancelWfRun {
     fn properties(&self) -> CommandProperties<'_> {
-        CommandProperties::new("CancelWfRun", AdmissionClass::ExistingWork)
+        let class = if self.deletes { AdmissionClass::Removal } else { AdmissionClass::ExistingWork };
+        CommandProperties::new("CancelWfRun", class)
     }
 
-    fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
-        family_records(state, tenant, self.wf_run_id.as_ref())
+    fn records(&self, state: &State, tenant: &str, claims_before: usize) -> Vec<Vec<u8>> {
+        let mut keys = family_records(state, tenant, self.wf_run_id.as_ref());
+        if self.deletes {
+            keys.extend(pb::DeleteWfRunRequest { id: self.wf_run_id.clone() }.records(state, tenant, claims_before));
+        }
+        keys
     }
 
     /// Cancels the run. A run that was cancelled or replaced before keeps its first reason.
@@ -43,6 +53,9 @@ impl CommandBehavior for internal::CancelWfRun {
         let Admission { id, plan: cleanup, .. } = gate::admit(self, state, stamp, tenant)?;
         let failure = failure::technical(CANCELLED, message(self));
         cancellation::cancel_tree(state, stamp, (tenant, &id), (failure, cleanup), effects);
+        if self.deletes && version.is_at_least(UNIFORM_CLEANUP) {
+            return delete_after_cleanup(state, stamp, tenant, id, effects);
+        }
         let wf_run = state.run(&key::run(tenant, &id)).map(|run| public_wf_run(run, version));
         Ok(Reply::WfRun(Box::new(wf_run.unwrap_or_default())))
     }
@@ -59,11 +72,12 @@ impl Operation for internal::CancelWfRun {
         Access::Cancel
     }
 
-    fn plan(&self, _state: &State, _run: &Run, stamp: &Stamp) -> Result<Cleanup, Rejection> {
+    fn plan(&self, state: &State, run: &Run, stamp: &Stamp) -> Result<Cleanup, Rejection> {
         match (self.force, self.cleanup) {
             (true, true) => Err(Rejection::invalid("force and cleanup exclude each other.")),
             (true, false) => Ok(Cleanup::Skipped),
-            (false, false) => Ok(Cleanup::OfOpenRuns),
+            (false, false) if may_be_undone(state, run) => Ok(Cleanup::OfOpenRuns),
+            (false, false) => Ok(Cleanup::usual(MachineVersion::from_stamp(stamp))),
             (false, true) if MachineVersion::from_stamp(stamp).is_at_least(REPAIR_OPTIONS) => Ok(Cleanup::OfFailedRuns),
             (false, true) => Err(refused("A failed WfRun can clean up once all servers are upgraded.")),
         }
@@ -72,6 +86,31 @@ impl Operation for internal::CancelWfRun {
     fn change<'a>(&'a self, _plan: &'a Self::Plan) -> Change<'a> {
         Change::Nothing
     }
+}
+
+/// Returns whether the rescue of a run's parent would continue the run, which a cleanup would rule out (03/E-1820).
+fn may_be_undone(state: &State, run: &Run) -> bool {
+    let id = run.id();
+    let parent = id.parent_wf_run_id.as_deref().and_then(|parent| state.run(&key::run(&run.tenant, parent)));
+    parent.is_some_and(|parent| cancelled_children::is_listed(parent, &id.id))
+}
+
+/// Deletes a cancelled run now, or has its retention timer do that when its cleanup has ended (03/E-7512).
+fn delete_after_cleanup(
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    id: pb::WfRunId,
+    effects: &mut Effects,
+) -> Result<Reply, Rejection> {
+    let run_key = key::run(tenant, &id);
+    let is_cleaning_up = state.run(&run_key).is_some_and(|run| !run.is_terminal() && run.history.renewal.is_none());
+    let Some(mut run) = is_cleaning_up.then(|| state.take_run(&run_key)).flatten() else {
+        return pb::DeleteWfRunRequest { id: Some(id) }.apply(state, stamp, tenant, effects);
+    };
+    run.history.is_deleted_at_end = true;
+    state.put_run(run);
+    Ok(Reply::Done)
 }
 
 fn refused(text: &str) -> Rejection {

@@ -386,6 +386,7 @@ impl<'a> Builder<'a> {
                 start: Some(Box::new(start)),
                 activations: self.run.spec.is_resumable.then(|| Box::new(activations)),
                 ended_children,
+                first_version: self.run.history.first_version,
                 ..self.history()
             }),
             ..Default::default()
@@ -619,13 +620,21 @@ impl<'a> Builder<'a> {
         events.collect()
     }
 
+    /// Returns the events that these nodes have thrown, and those of earlier generations.
     fn workflow_events(&self, nodes: &[NodeRecord]) -> Vec<pb::WorkflowEvent> {
-        let thrown = nodes.iter().filter_map(|record| match record.node_run.as_ref()?.node_type.as_ref()? {
-            NodeType::ThrowEvent(thrown) => thrown.workflow_event_id.as_ref(),
-            _ => None,
-        });
-        let thrown: Vec<_> = thrown.collect();
-        let is_thrown = |event: &&pb::WorkflowEvent| event.id.as_ref().is_some_and(|id| thrown.contains(&id));
-        self.run.events.workflow_events().filter(is_thrown).cloned().collect()
+        let thrown: Vec<_> = nodes.iter().filter_map(thrown_event).collect();
+        let of_generation: Vec<_> = self.nodes.values().filter_map(thrown_event).collect();
+        let is_inherited =
+            |id: &pb::WorkflowEventId| self.run.has_lasting_workflow_events() && !of_generation.contains(&id);
+        let is_kept =
+            |event: &&pb::WorkflowEvent| event.id.as_ref().is_some_and(|id| thrown.contains(&id) || is_inherited(id));
+        self.run.events.workflow_events().filter(is_kept).cloned().collect()
+    }
+}
+
+fn thrown_event(record: &NodeRecord) -> Option<&pb::WorkflowEventId> {
+    match record.node_run.as_ref()?.node_type.as_ref()? {
+        NodeType::ThrowEvent(thrown) => thrown.workflow_event_id.as_ref(),
+        _ => None,
     }
 }

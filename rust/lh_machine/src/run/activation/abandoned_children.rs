@@ -25,7 +25,7 @@ fn id_of(run: &Run, child: &ChildRun) -> pb::WfRunId {
 }
 
 /// Returns whether a run in ERROR, or a failed run below it, has branches that wait inside a `finally` or a `with`.
-pub(in crate::run) fn has_pending_cleanup(run: &Run) -> bool {
+pub(crate) fn has_pending_cleanup(run: &Run) -> bool {
     let failure = run.history.activations.as_deref().and_then(|activations| activations.failure.as_ref());
     run.wf_run.status() == LhStatus::Error
         && (failure.is_some_and(|failure| !failure.pending_cleanup.is_empty())

@@ -82,7 +82,8 @@ fn undelivered(run: &Run) -> impl Iterator<Item = UnreadEvent> {
     })
 }
 
-/// Returns the next generation of a run whose records were removed. It keeps the parent, the children and the permits.
+/// Returns the next generation of a run whose records were removed. It keeps the parent, the children, the permits
+/// and the WorkflowEvents.
 pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Context<'_>) -> Box<Run> {
     let command = renewal.start.unwrap_or_default();
     let request = command.request.unwrap_or_default();
@@ -104,6 +105,11 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     run.history.key = std::mem::take(&mut old.history.key);
     run.history.given_key = std::mem::take(&mut old.history.given_key);
     run.adopt(std::mem::take(&mut old.children));
+    run.history.successor = old.history.successor.take();
+    if old.has_lasting_workflow_events() {
+        let bytes = run.events.inherit_workflow_events(&mut old.events);
+        run.add_grown_bytes(bytes);
+    }
     pass_events(&old, renewal.unread, &mut run, context);
     if context.machine_version.is_at_least(UNFINISHED_EVENTS) {
         unfinished_events::inherit(&mut run, &old.history);

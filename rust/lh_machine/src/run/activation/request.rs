@@ -87,6 +87,7 @@ pub(super) fn without_changes(
         run_id: crate::key::path(&run.id()).join("_"),
         scheduled: run.history.scheduled.as_deref().cloned(),
         starter: run.history.starter.as_ref().map(|starter| starter.name.clone()).unwrap_or_default(),
+        first_version: run.history.first_version,
         is_rescued: activations.is_rescued,
         cleans_up: activations.abandoned_failure.is_some(),
         waited_ms: if activations.is_rescued && activations.rescued_ms > 0 {

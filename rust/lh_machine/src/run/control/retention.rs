@@ -1,8 +1,9 @@
 //! Determines how long a run is kept after its end.
 //!
 //! When a run ends, its own version sets the retention period. When that period is over, the run is *reviewed* before
-//! it is deleted. It stays if the latest version of its workflow has a longer period (03/E-5430), or if its parent
-//! still needs it (03/E-1203). It is then reviewed again later, at intervals that grow with its age.
+//! it is deleted. It stays if the latest version of its workflow has a longer period (03/E-5430), if its parent
+//! still needs it (03/E-1203), or if it waits for a rescue (03/E-7530). It is then reviewed again later, at intervals
+//! that grow with its age.
 
 use crate::{
     MachineVersion, State,
@@ -14,9 +15,11 @@ use crate::{
     },
     pb::{self, LhStatus, node::Node, workflow_retention_policy::WfGcPolicy},
     run::{NodeRunRef, Run, history, is_terminal, milliseconds, related_runs, waits::deadline},
+    schema::entrances,
     state::Context,
     version::{
-        FAILED_RUN_RETENTION, INHERITED_RETENTION, LATEST_RETENTION, RETAINED_FAILED_CHILDREN, RETAINED_NEEDED_CHILDREN,
+        FAILED_RUN_RETENTION, INHERITED_RETENTION, LATEST_RETENTION, RETAINED_FAILED_CHILDREN, RETAINED_FAILURES,
+        RETAINED_NEEDED_CHILDREN,
     },
 };
 
@@ -71,7 +74,7 @@ pub(crate) fn end_ms(state: &State, run: &Run, now_ms: i64, version: MachineVers
 
 /// Returns the time of the next review of a run whose retention timer has fired; `None` if the run is deleted now.
 pub(crate) fn next_review_ms(state: &State, run: &Run, now_ms: i64, version: MachineVersion) -> Option<i64> {
-    if run.is_being_deleted() || run.history.renewal.is_some() {
+    if run.is_being_deleted() || run.history.renewal.is_some() || run.history.is_deleted_at_end {
         return None;
     }
     let end_ms = run.wf_run.end_time.as_ref().map_or(0, milliseconds);
@@ -83,8 +86,18 @@ pub(crate) fn next_review_ms(state: &State, run: &Run, now_ms: i64, version: Mac
             return Some(end_ms.saturating_add(period_ms).min(now_ms + age_ms.clamp(EXTENSION_MS_MAX, REVIEW_MS_MAX)));
         }
     }
-    let is_spared = version.is_at_least(RETAINED_NEEDED_CHILDREN) && is_needed(state, run, version);
+    let is_spared = version.is_at_least(RETAINED_NEEDED_CHILDREN) && is_needed(state, run, version)
+        || version.is_at_least(RETAINED_FAILURES) && awaits_rescue(run) && !run.history.is_acknowledged;
     is_spared.then(|| now_ms + age_ms.clamp(EXTENSION_MS_MIN, EXTENSION_MS_MAX))
+}
+
+/// Returns whether a Python workflow or a job has failed, and only an operator can decide about it. The parent of a
+/// child run decides about that. The retention of other workflows is the contract's.
+pub(crate) fn awaits_rescue(run: &Run) -> bool {
+    run.wf_run.status() == LhStatus::Error
+        && (run.spec.has_python_rules || entrances::task_of_jobs(&run.spec).is_some())
+        && run.wf_run.parent_trigger.is_none()
+        && history::taken_over_by(&run.history).is_none()
 }
 
 /// Returns the minimum period after a failure, which the run's own policy or its parent's sets.
@@ -140,7 +153,7 @@ fn waits_for_children(wf_spec: &pb::WfSpec) -> bool {
     nodes.any(|node| matches!(node.node, Some(Node::WaitForChildWf(_))))
 }
 
-/// Moves the end of the retention period of a run whose timer has fired.
+/// Moves the end of the retention period of a run.
 pub(crate) fn extend(run: &mut Run, due_ms: i64, context: &mut Context<'_>) {
     for deadline in run.deadlines.iter_mut().filter(|it| matches!(it.kind, Some(Kind::Retention(_)))) {
         deadline.due_ms = due_ms;

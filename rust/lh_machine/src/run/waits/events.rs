@@ -167,6 +167,14 @@ impl RunEvents {
         std::mem::take(&mut self.workflow_events).into_values().collect()
     }
 
+    /// Takes over the WorkflowEvents of the previous generation, whose numbers the new ones continue. Returns the size
+    /// of those in the run's record, in bytes.
+    pub(in crate::run) fn inherit_workflow_events(&mut self, earlier: &mut Self) -> usize {
+        self.counts = std::mem::take(&mut earlier.counts);
+        self.workflow_events = std::mem::take(&mut earlier.workflow_events);
+        self.workflow_events.values().map(prost::Message::encoded_len).sum()
+    }
+
     /// Removes a WorkflowEvent from the run's record.
     pub fn remove_workflow_event(&mut self, definition: &str, number: i32) -> Option<pb::WorkflowEvent> {
         self.workflow_events.remove(&(definition.to_owned(), number))

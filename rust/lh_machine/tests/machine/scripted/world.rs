@@ -173,7 +173,7 @@ impl World {
                 reason: long_text(&words[2..].join(" ")),
                 principal: "ann".to_owned(),
                 force: false,
-                cleanup: false,
+                ..Default::default()
             }),
             "set" => Kind::SetVariable(internal::SetVariable {
                 wf_run_id: Some(wf_run_id(words[1])),

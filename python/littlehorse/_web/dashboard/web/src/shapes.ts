@@ -44,7 +44,7 @@ export interface FailingTask {
 export interface Advice { tone: "bad" | "wait" | "busy" | "good"; text: string }
 
 export interface Now {
-  servers: Advice[]; failed: number; failures: Incident[]; share: VersionShare | null; known: Incident[]; exceptions: Incident[];
+  servers: Advice[]; failed: number; failedEarlier: number; failures: Incident[]; share: VersionShare | null; known: Incident[]; exceptions: Incident[];
   leftOut: number; days: number; queues: Queue[]; paused: Queue[]; repairs: Repair[]; handlers: FailedHandlers[];
   failing: FailingTask[]; gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
 }
@@ -55,8 +55,8 @@ export interface FailedHandlers { workflow: string; event: string; isHeld: boole
 /** `parents`: the runs that have started before this page, but have children on it. */
 export interface Runs { rows: Row[]; columns: string[]; inOtherCase: string[]; parents: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }
 
-/** `isOutdated`: a rescue could take a newer version. `pendingCleanup`: the finally blocks that a cancellation may execute. */
-export interface Rescue { refusal: string; canSkip: boolean; skipped: string; ownSkip: string; canForce: boolean; canPreview: boolean; isOutdated: boolean; pendingCleanup: string[] }
+/** `isOutdated`: a rescue could take a newer version. */
+export interface Rescue { refusal: string; canSkip: boolean; skipped: string; ownSkip: string; canForce: boolean; canPreview: boolean; isOutdated: boolean }
 export interface Repair {
   /** `choices`: its further options in words. `preview`: what it has found before its trial, if it begins with that. */
   choices: string[]; preview: { isComplete: boolean; runs: number; repeats: { step: string; runs: number }[] } | null;

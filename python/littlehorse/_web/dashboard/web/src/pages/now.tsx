@@ -52,6 +52,12 @@ export function NowPage() {
           <Causes history={history} of={data.failures} isPartial={isPartial} hasCards />
         </Section>
       )}
+      {data.failed + data.failedEarlier > 0 && (
+        <p class="soft">
+          <a href={to("runs", { status: "ERROR" })}>{data.failedEarlier ? "Up to " : ""}{count(data.failed + data.failedEarlier, "run waits", "runs wait")} for a rescue</a>
+          {data.failedEarlier > 0 && `, ${data.failedEarlier} of them for more than ${data.days} days`}. The retention spares such a run until you rescue, cancel or acknowledge it.
+        </p>
+      )}
       {data.handlers.length > 0 && (
         <Section title="Failed handlers of events" aside={<span class="soft">their runs have not failed</span>}>
           <ul class="cards">{data.handlers.map((one) => <FailedHandlersCard key={`${one.workflow} ${one.event} ${one.isHeld}`} of={one} />)}</ul>
@@ -68,7 +74,7 @@ export function NowPage() {
         </Section>
       )}
       {data.known.length > 0 && (
-        <Section title="Known failures" aside={<span class="soft">acknowledged, so they are not counted above</span>}>
+        <Section title="Known failures" aside={<span class="soft">acknowledged, so they are not counted above, and their retention applies</span>}>
           <Causes history={history} of={data.known} isPartial={isPartial} />
         </Section>
       )}
@@ -128,6 +134,7 @@ function summary(data: Now): { headline: string; others: string[]; isWell?: bool
   const [paused, ...otherPaused] = data.paused;
   if (paused) return { headline: otherPaused.length ? `${data.paused.length} tasks are paused` : `${paused.title} is paused`, others: rest(failures) };
   if (failures) return { headline: data.leftOut ? "Examining failed runs" : "No new failure in the last hour", others: [failures] };
+  if (data.failedEarlier) return { headline: `No failure in the last ${data.days} days`, others: [] };
   return data.gaps ? { headline: "No problem found so far", others: [] } : { headline: "Everything is fine", others: [], isWell: true };
 }
 

@@ -153,7 +153,6 @@ function Plan({ filter, suggested }: { filter: Record<string, string>; suggested
   const [chosen, choose] = useState(suggested);
   const [migrates, setMigrates] = useState(false);
   const [force, setForce] = useState(false);
-  const [cleanup, setCleanup] = useState(false);
   const task = useDraft(`repair task ${filter.workflow}`);
   const choice = choices.includes(chosen) ? chosen : data?.refusal && !data.canForce && !data.rows[0]?.id.includes("_") ? "rerun" : choices[0]!;
   if (!data) return <Blank error={error} />;
@@ -164,7 +163,7 @@ function Plan({ filter, suggested }: { filter: Record<string, string>; suggested
   const [first] = errors.values();
   const hasTask = Boolean(task.texts.name);
   const button = hasTask ? "Find these runs" : data.count > 1 ? "Try it with one" : `${act} it`;
-  const options = does === "rescue" ? { migrates, force } : does === "cancel" ? { cleanup } : does === "rerun" ? { migrates } : {};
+  const options = does === "rescue" ? { migrates, force } : does === "rerun" ? { migrates } : {};
   const begin = async (more: object = {}) => {
     const selection = hasTask ? { task: { texts: task.texts, zone: zoneName(), mark: decimalMark() } } : {};
     const { id } = await write<{ id: string }>("CreateRepair", { does, skips: choice === "skip", filter, ...options, ...selection, ...more });
@@ -191,7 +190,6 @@ function Plan({ filter, suggested }: { filter: Record<string, string>; suggested
             )}
             {(does === "rerun" || (does === "rescue" && data.isOutdated)) && <Choice isOn={migrates} set={setMigrates}>with the latest version</Choice>}
             {does === "rescue" && <Choice isOn={force} set={setForce}>even if they have reacted to their failure</Choice>}
-            {does === "cancel" && filter.status === "ERROR" && <Choice isOn={cleanup} set={setCleanup}>execute their pending finally blocks</Choice>}
             {does !== "rerun" && (force || filter.status !== "EXCEPTION") && <Action isMain act={() => begin()}>{button}</Action>}
           </div>
           {does === "rerun" && <RerunPlan filter={filter} button={button} begin={begin} hasTask={hasTask} />}

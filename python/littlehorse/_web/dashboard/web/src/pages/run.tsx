@@ -12,7 +12,7 @@ import { Correction, Corrections, Reruns } from "../correction";
 import { useDraft } from "../drafts";
 import { Fields } from "../fields";
 import { EventContent } from "../forms/event";
-import { Action, Ago, Blank, Choice, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
+import { Action, Ago, Blank, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
 import { Progress } from "../progress";
 import { FailedHandlers, RescueActions } from "./rescue";
 import { RetryNow } from "./retries";
@@ -168,19 +168,16 @@ function Actions({ run }: { run: Run }) {
 function CancelRun({ run }: { run: Run }) {
   const draft = useDraft(`cancel ${run.id}`);
   const [isOpen, open] = useState(false);
-  const [cleanup, setCleanup] = useState(false);
-  const pending = run.rescue?.pendingCleanup ?? [];
   if (!isOpen) return <button type="button" onClick={() => open(true)}>Cancel the run</button>;
-  const help = "The run and its child runs end for good. Their history stays.";
+  const help = "The run and its child runs clean up, and end for good. Their history stays.";
   const close = () => {
     draft.discard();
     open(false);
   };
-  const cancel = () => write("CancelWfRun", { wfRunId: runId(run.id), reason: draft.texts.reason ?? "", cleanup });
+  const cancel = () => write("CancelWfRun", { wfRunId: runId(run.id), reason: draft.texts.reason ?? "" });
   return (
     <div class="inline-form">
       <Fields fields={[{ name: "reason", title: "Reason", help, type: "STR", isRequired: false }]} draft={draft} />
-      {pending.length > 0 && <Choice isOn={cleanup} set={setCleanup}>{`Execute the pending finally blocks of ${pending.join(", ")}`}</Choice>}
       <Action isMain act={cancel} done={close}>Cancel it for good</Action>
       <button type="button" onClick={close}>Keep it</button>
     </div>

@@ -41,11 +41,11 @@ pub async fn set_variable(frontend: &Frontend, caller: &Caller, request: Bytes) 
 
 /// Handles `CancelWfRun`; returns the WfRun. Errors: those of 03/E-710.
 pub async fn cancel_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
-    let CancelWfRunRequest { wf_run_id, reason, force, cleanup } = decode("CancelWfRun", request)?;
+    let CancelWfRunRequest { wf_run_id, reason, force } = decode("CancelWfRun", request)?;
     let root = placement::root_id(required_wf_run_id(wf_run_id.as_ref(), "wf_run_id")?);
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
     let principal = caller.identity.as_deref().unwrap_or_default().to_owned();
-    let command = CancelWfRun { wf_run_id, reason, principal, force, cleanup };
+    let command = CancelWfRun { wf_run_id, reason, principal, force, cleanup: !force, deletes: false };
     match frontend.propose(&shard, caller, command::Kind::CancelWfRun(command)).await? {
         Reply::WfRun(wf_run) => Ok(EncodedFrames::encode(wf_run.as_ref())),
         _ => Err(status::unexpected_reply()),

@@ -1,0 +1,59 @@
+"""Fails a run that would otherwise complete without some of its work (03/E-7501 to E-7504).
+
+    asyncio.create_task(charge(order))              # its failure would reach no code
+    refunds = [refund(order) for order in orders]   # nothing awaits these calls
+
+Both are *open duties* of the run, which `Loop.neglected` holds: a future until some code has read its exception, and a
+call until it starts. The run fails as soon as its code can no longer reach a duty, so that the steps of that activation
+do not begin. Finding that out means reading the whole state, so a large run is examined only after a new failure, and
+at its end.
+
+`unstarted_calls.py` decides which calls count.
+"""
+
+from __future__ import annotations
+
+from littlehorse.durable.activation import failures
+from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.unstarted_calls import lost_call_fault
+from littlehorse.durable.activation.unstorable import readable
+from littlehorse.durable.machine.failures import is_rescuable
+from littlehorse.durable.machine.frames import Awaiting
+from littlehorse.durable.machine.futures import Future
+from littlehorse.durable.machine.operations import Renewing
+from littlehorse.durable.machine.scope import Fault, scope
+
+_EXAMINED_ROWS_MAX = 500
+"""Number of rows up to which each activation of a run with open duties reads its whole state."""
+
+
+def find_loss(state: RunState, is_over: bool, is_cancelled: bool) -> BaseException | None:
+    """Returns the error with which the run must fail, if any. The heap must have written its rows."""
+    loop = state.loop
+    assert loop.main is not None
+    has_raised = (loop.main.done() and not isinstance(loop.main.error, Renewing | None)) or loop.main.cancelled()
+    if is_cancelled and (has_raised or not is_over):  # an error would cut its cleanup short
+        return None
+    # A run that ends with an exception does not pass for a success, and other branches often fail with it.
+    failed = [] if has_raised else [duty for duty in loop.neglected if isinstance(duty, Future)]
+    calls = [duty for duty in loop.neglected if isinstance(duty, Awaiting) and duty.inner.is_unstarted()]
+    if (failed or calls) and not is_over:
+        if len(state.heap) > _EXAMINED_ROWS_MAX and not (failed and failed[0] in scope.moved.values()):
+            return None
+        reachable = {id(value) for value, _ in readable(state, without=loop.neglected)}
+        failed = [future for future in failed if id(future) not in reachable]
+        calls = [duty for duty in calls if id(duty.inner) not in reachable]
+    if failed:
+        return _unread_failure(failed[0])
+    return lost_call_fault(calls[0]) if calls else None
+
+
+def _unread_failure(future: Future) -> BaseException:
+    """Returns the error of a branch. A business exception becomes a Fault, because no code has chosen that outcome."""
+    error = future.error
+    assert error is not None
+    if is_rescuable(failures.failure_data(error)[0]):
+        return error
+    fault = Fault(f"A branch has raised {type(error).__name__}, and no code has read it: await the branch")
+    fault.__cause__ = error
+    return fault.with_traceback(error.__traceback__)
