@@ -32,17 +32,24 @@ class Crossing(NamedTuple):
     """Whether a library's object without an encoding is sent as a stand-in (`notes/stand_ins.py`), or is refused."""
     gives_hints: bool = False
     """Whether the sender does not know the receiver's annotation, which then takes precedence over the notes."""
+    is_between_steps: bool = False
+    """Whether a record arrives as it is, without a second run of its validators (`converter/as_sent.py`)."""
 
 
 class Boundary(Enum):
     """The places at which a value leaves its program."""
 
-    ARGUMENT = Crossing("a task or a run", ComputedFields.NONE, ARGUMENT_RULES)
+    ARGUMENT = Crossing("a job or a run that a client starts", ComputedFields.NONE, ARGUMENT_RULES)
+    STEP_ARGUMENT = Crossing("a task or a child run", ComputedFields.NONE, ARGUMENT_RULES, is_between_steps=True)
     PARAMETER = Crossing("the Variable of a parameter, which the workflow may have changed", ComputedFields.NONE)
-    TASK_RESULT = Crossing("the caller of a task", ComputedFields.IF_IGNORED)
+    TASK_RESULT = Crossing("the caller of a task", ComputedFields.IF_IGNORED, is_between_steps=True)
     UNANNOTATED_RESULT = Crossing("a caller that may ignore it", ComputedFields.IF_IGNORED, accepts_objects=True)
-    RUN_RESULT = Crossing("the caller of a run, as JSON without a declared type", ComputedFields.ALL)
-    CHECKPOINT = Crossing("a retry, which must not repeat the effect", ComputedFields.NONE, accepts_objects=True)
+    RUN_RESULT = Crossing(
+        "the caller of a run, as JSON without a declared type", ComputedFields.ALL, is_between_steps=True
+    )
+    CHECKPOINT = Crossing(
+        "a retry, which must not repeat the effect", ComputedFields.NONE, accepts_objects=True, is_between_steps=True
+    )
     CONTENT = Crossing(
         "the readers of an event, a reply, progress or a business exception",
         ComputedFields.IF_IGNORED,

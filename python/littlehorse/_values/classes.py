@@ -85,6 +85,12 @@ def is_attrs_class(cls: object) -> bool:
     return isinstance(cls, type) and hasattr(cls, "__attrs_attrs__")
 
 
+def has_attrs_code(cls: Any) -> bool:
+    """Returns whether the constructor of an attrs class runs validators, converters or `__attrs_post_init__`."""
+    fields = getattr(cls, "__attrs_attrs__", ())
+    return hasattr(cls, "__attrs_post_init__") or any(field.validator or field.converter for field in fields)
+
+
 def origin_of(cls: type) -> type:
     """Returns a generic model without its type arguments, and any other class itself."""
     return getattr(cls, "__pydantic_generic_metadata__", {}).get("origin") or cls

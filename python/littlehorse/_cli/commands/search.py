@@ -175,7 +175,8 @@ def _owned_page(connection: Connection, rpc: AnyRpc, request: Any, kind: str, ap
 def _by_time[Request, Response](connection: Connection, rpc: Rpc[Request, Response], request: Request) -> Response:
     """Returns a page of a search whose results are ordered by time."""
     call = partial(with_inbox(connection.call), rpc)
-    return newest_page(call, request)
+    page: Response = newest_page(call, request)
+    return page
 
 
 def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

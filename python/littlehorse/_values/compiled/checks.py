@@ -35,6 +35,7 @@ from uuid import UUID
 from littlehorse._values.classes import is_pydantic_model, record_fields
 from littlehorse._values.compiled.source import Source
 from littlehorse._values.compiled.unset_fields import items_note, record_note
+from littlehorse._values.converter.as_sent import has_code, name_as_sent, reader_as_sent
 from littlehorse._values.converter.reflection import container_of, field_annotations, unwrapped
 from littlehorse._values.notes.constants import may_have_constants
 from littlehorse._values.notes.messages import ComputedFields
@@ -181,8 +182,13 @@ class Checks:
     With `reads_back`, they also check that the validators of a model accept its JSON.
     """
 
-    def __init__(self, source: Source, reads_back: bool, computed_fields: ComputedFields) -> None:
+    def __init__(
+        self, source: Source, reads_back: bool, computed_fields: ComputedFields, is_between_steps: bool
+    ) -> None:
         self._source = source
+        self._is_between_steps = is_between_steps
+        self.skipped_classes: set[str] = set()
+        """The names of the models whose validators the receiver must leave out."""
         self._reads_back = reads_back
         self._computed_fields = computed_fields
         self._enclosing: list[type] = []
@@ -230,12 +236,16 @@ class Checks:
         self._has_rules = not is_round_trip
         note = self._schema(cls.__pydantic_core_schema__, name)
         must_read_back = self._has_rules and self._reads_back
+        reader = cls.__pydantic_validator__
+        if self._is_between_steps and has_code(cls):
+            reader = reader_as_sent(cls)
+            self.skipped_classes.add(name_as_sent(cls))
         if not (needs_text or must_read_back):
             return "", note
         to_json = source.constant(cls.__pydantic_serializer__.to_json)
         text = source.assign(f"{to_json}({name}, round_trip={is_round_trip})")
         if must_read_back:
-            validate = source.constant(cls.__pydantic_validator__.validate_json)
+            validate = source.constant(reader.validate_json)
             copy = source.assign(f"{validate}({text}, by_alias=True, by_name=True)")
             source.require(f"{to_json}({copy}, round_trip={is_round_trip}) == {text}")
         return text, note

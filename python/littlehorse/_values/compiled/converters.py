@@ -79,8 +79,12 @@ class Converter:
         return self.argument_writer("the value")
 
     def argument_writer(self, what: str) -> Writer:
-        """Returns the writer for a parameter of a `@task` or a `@workflow`. It raises Unstorable."""
+        """Returns a client's writer for a parameter of a `@task` or a `@workflow`. It raises Unstorable."""
         return self._writer(WriteMode.ARGUMENT, Sender(self.annotation, what, Boundary.ARGUMENT).send)
+
+    def step_argument_writer(self, what: str) -> Writer:
+        """Like `argument_writer`, for a workflow, whose objects are not validated again."""
+        return self._writer(WriteMode.STEP_ARGUMENT, Sender(self.annotation, what, Boundary.STEP_ARGUMENT).send)
 
     def task_result_writer(self, what: str, declared: TypeDefinition) -> Writer:
         """Returns the writer for the result of a `@task`.

@@ -14,15 +14,16 @@ from collections.abc import Callable, Iterable
 from datetime import date
 from decimal import Decimal
 from operator import attrgetter, methodcaller
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import UUID
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from littlehorse._values.compiled.checks import choices_of, is_compiled_model, list_schema
 from littlehorse._values.compiled.unset_fields import apply_unset, names_only_unset
+from littlehorse._values.converter.as_sent import has_code, name_as_sent, reader_as_sent
 from littlehorse._values.converter.reflection import container_of, unwrapped
-from littlehorse._values.notes.format import FIELD
+from littlehorse._values.notes.format import FIELD, Kind, as_sent_line
 from littlehorse.model.type_definition_pb2 import VariableValue
 
 Reader = Callable[[VariableValue], Any]
@@ -74,13 +75,34 @@ def prepare_reader(annotation: object, read_unusual: Reader, applies_notes: bool
     plain = unwrapped(annotation)
     unknown_fields_of = UnknownFieldSet if applies_notes else _no_fields
     if parser := _parser_of(plain):
-        return _single_reader(*parser, unknown_fields_of, read_unusual)
+        return _single_reader(*parser, _as_sent(plain), unknown_fields_of, read_unusual)
     container = container_of(plain)
-    if container is not None and container.cls is list and (parser := _parser_of(unwrapped(container.parts[0]))):
+    if (
+        container is not None
+        and container.cls is list
+        and (parser := _parser_of(item := unwrapped(container.parts[0])))
+    ):
         field, parse_item = parser
-        parse = _list_parser(unwrapped(container.parts[0]), parse_item)
-        return _array_reader(field, parse, unknown_fields_of, read_unusual)
+        return _array_reader(field, _list_parser(item, parse_item), _as_sent(item), unknown_fields_of, read_unusual)
     return read_unusual
+
+
+class _AsSent(NamedTuple):
+    """How to read a model that another step has sent, and whose validators have therefore run."""
+
+    notes: bytes
+    """Its notes if all fields are set."""
+    last_line: bytes
+    """The end of its notes otherwise."""
+    parse: Callable[[str], Any]
+
+
+def _as_sent(plain: Any) -> _AsSent | None:
+    if not (is_compiled_model(plain) and has_code(plain)):
+        return None
+    line = as_sent_line([name_as_sent(plain)])
+    parse = functools.partial(reader_as_sent(plain).validate_json, by_alias=True, by_name=True)
+    return _AsSent(Kind.UNSET_FIELDS.value + line, b"\n" + line, parse)
 
 
 def _list_parser(item: object, parse_item: Callable[[Any], Any]) -> Callable[[Iterable[Any]], list[object]]:
@@ -100,7 +122,11 @@ def _list_parser(item: object, parse_item: Callable[[Any], Any]) -> Callable[[It
 
 
 def _single_reader(
-    field: str, parse: Callable[[Any], Any], unknown_fields_of: Callable[[Any], Any], read_unusual: Reader
+    field: str,
+    parse: Callable[[Any], Any],
+    sent: _AsSent | None,
+    unknown_fields_of: Callable[[Any], Any],
+    read_unusual: Reader,
 ) -> Reader:
     content_of = attrgetter(field)
 
@@ -113,7 +139,12 @@ def _single_reader(
         try:
             if case == field and not added:
                 return parse(content)
-            if case == field and names_only_unset(notes := added[0].data) and added[0].field_number == FIELD:
+            notes = added[0].data if case == field and added[0].field_number == FIELD else b""
+            if sent and notes == sent.notes:
+                return sent.parse(content)
+            if sent and notes.endswith(sent.last_line) and names_only_unset(notes):
+                return apply_unset(sent.parse(content), notes.removesuffix(sent.last_line))
+            if names_only_unset(notes) and b"\n" not in notes:
                 return apply_unset(parse(content), notes)
         except _UNUSUAL_ERRORS:
             pass  # the general reader meets the same error, and explains it
@@ -123,7 +154,11 @@ def _single_reader(
 
 
 def _array_reader(
-    field: str, parse: Callable[[Any], Any], unknown_fields_of: Callable[[Any], Any], read_unusual: Reader
+    field: str,
+    parse: Callable[[Any], Any],
+    sent: _AsSent | None,
+    unknown_fields_of: Callable[[Any], Any],
+    read_unusual: Reader,
 ) -> Reader:
     content_of = attrgetter(field)
     usual_cases = {field}
@@ -135,7 +170,12 @@ def _array_reader(
             is_usual = message.HasField("array") and usual_cases.issuperset(map(_case_of, items))
             if is_usual and not added:
                 return parse(map(content_of, items))
-            if is_usual and names_only_unset(notes := added[0].data) and added[0].field_number == FIELD:
+            notes = added[0].data if is_usual and added[0].field_number == FIELD else b""
+            if sent and notes == sent.notes:
+                return list(map(sent.parse, map(content_of, items)))
+            if sent and notes.endswith(sent.last_line) and names_only_unset(notes):
+                return apply_unset(list(map(sent.parse, map(content_of, items))), notes.removesuffix(sent.last_line))
+            if names_only_unset(notes) and b"\n" not in notes:
                 return apply_unset(parse(map(content_of, items)), notes)
         except _UNUSUAL_ERRORS:
             pass  # the general reader meets the same error, and explains it

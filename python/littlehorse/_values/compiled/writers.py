@@ -15,7 +15,8 @@ The generated code never reports an error. It leaves the value to the general wr
 explains what is wrong with it.
 
 A *usual* value has exactly the declared class in each of its parts (`checks.py`). The general writer is in
-`passing/sending.py`. The only type notes that the generated code writes are those on unset fields of models.
+`passing/sending.py`. The only type notes that the generated code writes are those on unset fields of models,
+and the names of the models whose validators have already run.
 """
 
 from __future__ import annotations
@@ -63,14 +64,17 @@ class _Options(NamedTuple):
     """Whether the validators of models must accept what is written."""
     has_notes: bool
     computed_fields: ComputedFields
+    is_between_steps: bool = False
+    """Whether the receiver leaves out the validators of models."""
 
 
 class WriteMode(Enum):
     """The ways in which a value is written."""
 
     ARGUMENT = _Options(is_native=True, reads_back=True, has_notes=True, computed_fields=ComputedFields.NONE)
-    TASK_RESULT = ARGUMENT._replace(computed_fields=ComputedFields.IF_IGNORED)
-    RUN_RESULT = ARGUMENT._replace(is_native=False, computed_fields=ComputedFields.ALL)
+    STEP_ARGUMENT = ARGUMENT._replace(is_between_steps=True)
+    TASK_RESULT = STEP_ARGUMENT._replace(computed_fields=ComputedFields.IF_IGNORED)
+    RUN_RESULT = STEP_ARGUMENT._replace(is_native=False, computed_fields=ComputedFields.ALL)
     PARAMETER = ARGUMENT._replace(reads_back=False)
     """The Variable of a parameter."""
     SHOWN = PARAMETER._replace(is_native=False)
@@ -108,7 +112,7 @@ class _Statements:
 
     def __init__(self, source: Source, options: _Options) -> None:
         self._source = source
-        self._checks = Checks(source, options.reads_back, options.computed_fields)
+        self._checks = Checks(source, options.reads_back, options.computed_fields, options.is_between_steps)
         self._is_native = options.is_native
         self._has_notes = options.has_notes
         self._computed_fields = options.computed_fields
@@ -119,9 +123,15 @@ class _Statements:
         """Appends the statements that return the value in the variable `name` as a VariableValue with its notes."""
         source = self._source
         written, note = self._value(annotation, name)
-        if note is not None and self._has_notes:
+        kind = format.Kind.UNSET_FIELDS.value
+        if skipped := self._checks.skipped_classes:
+            line = format.as_sent_line(skipped)
+            lines = f"{note}.encode() + {b'\n' + line!r} if {note} else {line!r}" if note else repr(line)
+            with source.block(f"if {name} is not None"):
+                source.add(f"return {written} + {self._field(format.TAG, f'{kind!r} + ({lines})')}")
+        elif note is not None and self._has_notes:
             with source.block(f"if {note}"):
-                notes = self._field(format.TAG, f"{format.Kind.UNSET_FIELDS.value!r} + {note}.encode()")
+                notes = self._field(format.TAG, f"{kind!r} + {note}.encode()")
                 source.add(f"return {written} + {notes}")
         source.add(f"return {written}")
 

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Any
 
 from littlehorse._values.classes import is_typeddict, record_fields
+from littlehorse._values.converter.as_sent import is_skipped, reader_as_sent, record_as_sent
 from littlehorse._values.converter.codec import (
     ChoiceCodec,
     TypeCodec,
@@ -96,6 +97,8 @@ class RecordCodec(ObjectCodec):
             raise ValueMismatch(
                 f"{self.kind.__qualname__} needs {names}, which the data does not have; consider a default value"
             )
+        if is_skipped(self.kind):
+            return record_as_sent(self.kind, values)
         try:
             return self._make(values)
         except (TypeError, ValueError) as error:  # checks of the class itself
@@ -134,6 +137,10 @@ class PydanticCodec(ObjectCodec):
         return self._from_text(None, data)
 
     def _from_text(self, text: str | None, data: object = None) -> object:
+        read, read_objects = self._read, self._read_objects
+        if is_skipped(self.kind):
+            reader = reader_as_sent(self.kind)
+            read, read_objects = reader.validate_json, reader.validate_python
         try:
             try:
                 text = text or json.dumps(data)
@@ -141,9 +148,9 @@ class PydanticCodec(ObjectCodec):
                 if not _has_bytes(data):
                     raise
                 # The files of a form are decoded already. The rest is still JSON, which only a lax model reads.
-                return self._read_objects(data, strict=False, by_alias=True, by_name=True)
+                return read_objects(data, strict=False, by_alias=True, by_name=True)
             # Parsed as JSON, because strict models accept text as dates in JSON only.
-            return self._read(text, by_alias=True, by_name=True)
+            return read(text, by_alias=True, by_name=True)
         except (TypeError, ValueError) as error:
             raise ValueMismatch(f"not a valid {self.kind.__qualname__}: {invalid_fields(error)}") from error
 

@@ -172,6 +172,8 @@ class Describer:
         self._reader = _Reader.OUTSIDE_MODEL
         self.kind = Kind.UNSET_FIELDS
         """How much the value depends on the notes that have been found so far."""
+        self.needs_constructors = False
+        """Whether a part becomes a record only at the receiver, or has an attribute that cannot be passed."""
         self.encrypted_columns: set[str] = set()
         """The names of the encrypted columns of the ORM rows in the value. `describe_whole` sets them."""
 
@@ -215,6 +217,8 @@ class Describer:
                 self._reader = _Reader.PYDANTIC
         part = part.read()
         cls = type(value)
+        if type(part.current) is not cls and _is_converted_to_record(part) and not records.is_record_class(cls):
+            self.needs_constructors = True
         if cls in _SCALARS:
             return self._scalar(value, part)
         if isinstance(value, Enum):
@@ -612,7 +616,7 @@ class Describer:
                         found[name] = inner._embedded(value)
                         self._depends(Kind.SECRET if inner.kind is Kind.SECRET else kind)
             except Unpassable:
-                continue
+                self.needs_constructors |= name not in restored
         return found
 
 

@@ -10,15 +10,15 @@ import contextlib
 import functools
 import json
 from collections.abc import Callable
-from enum import Enum
+from enum import Enum, EnumType
 from types import NoneType
 from typing import Any
 
 from littlehorse._text.class_names import loaded_class
 from littlehorse._values import errors
 from littlehorse._values.classes import (
-    has_declared_fields,
     is_installed,
+    is_named_tuple,
 )
 from littlehorse._values.errors import RECEIVED
 from littlehorse._values.notes import records
@@ -41,7 +41,9 @@ def _is_data(value: Any, depth: int = 0) -> bool:
         return True
     if cls in (list, tuple, set, frozenset, dict):
         parts = value.items() if cls is dict else value
-    elif has_declared_fields(cls) and records.is_record_class(cls) and not is_installed(cls):
+    elif is_named_tuple(cls) and not is_installed(cls):
+        parts = value
+    elif records.is_record_class(cls) and not is_installed(cls) and RECEIVED not in getattr(value, "__dict__", ()):
         parts = records.fields_of(value).values()
     else:
         encoding = encoding_of(cls)
@@ -51,17 +53,40 @@ def _is_data(value: Any, depth: int = 0) -> bool:
     return depth < _DEPTH_MAX and all(_is_data(part, depth + 1) for part in parts)
 
 
+def _original(value: Any, depth: int = 0) -> Any:
+    """Gives an attribute its class again, if a workflow has got a stand-in because its code never names that class."""
+    if depth >= _DEPTH_MAX:
+        return value
+    if type(value) in (list, tuple, set, frozenset):
+        return type(value)(_original(item, depth + 1) for item in value)
+    if type(value) is dict:
+        return {_original(key, depth + 1): _original(item, depth + 1) for key, item in value.items()}
+    received = None if isinstance(value, BaseException) else getattr(value, "__dict__", {}).get(RECEIVED)
+    match json.loads(received or "null"):
+        case ["enum", owner, name, *_] if isinstance(cls := loaded_class(owner), EnumType):
+            return cls.__members__[name] if name in cls.__members__ else cls(value.value)
+        case ["object", owner, parts] if (cls := loaded_class(owner)) and not is_installed(cls):
+            fields = {name: _original(vars(value)[name], depth + 1) for name in parts if name in vars(value)}
+            if is_named_tuple(cls):
+                return tuple.__new__(cls, fields.values())
+            record = records.blank_record(cls)
+            for name, field in fields.items():
+                records.set_field(record, name, field)
+            return record
+    return value
+
+
 def _data(error: BaseException) -> dict[str, object]:
     return {"type": errors.original_classes(error)[0], "message": errors.shown_text(error)}
 
 
 def _details(error: BaseException) -> list[object]:
-    own = errors.state_of(error)
-    attributes = {name: value for name, value in own.items() if not name.startswith("_") and _is_data(value)}
+    own = {name: _original(value) for name, value in errors.state_of(error).items() if not name.startswith("_")}
+    attributes = {name: value for name, value in own.items() if _is_data(value)}
     if isinstance(error, BaseExceptionGroup):
         attributes |= {"message": error.message, "exceptions": list(error.exceptions)}
     else:
-        attributes["args"] = error.args if _is_data(error.args) else (errors.shown_text(error),)
+        attributes["args"] = args if _is_data(args := _original(error.args)) else (errors.shown_text(error),)
     return [errors.original_classes(error)[1:], attributes]
 
 

@@ -23,6 +23,7 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `masked` | in a line of its own, the paths of the fields that clients must not see (`secrets.py`) |
 | `files` | marks a line whose `parts` name the texts that are base64 (`files.py`) |
 | `sender` | in a line of its own, who has written the value (`senders.py`) |
+| `as_sent` | in a line of its own, the classes whose validators must not run again (`converter/as_sent.py`) |
 | `given_key` | only for the id of a run that a workflow starts: the key from which it was derived |
 | `hints` | around a whole note: the sender did not know the annotation, which therefore takes precedence |
 
@@ -34,6 +35,7 @@ The field that carries the notes is not in the contract, so Python's protobuf cl
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from enum import Enum
 from typing import Any
 
@@ -54,6 +56,9 @@ AS_WRITTEN = "json"
 NUMBER_KEY = "number"
 """The type of a key whose text is the JSON of a number, a boolean or null."""
 MASKED = "masked"
+AS_SENT = "as_sent"
+_AS_SENT_START = b'{"as_sent":'
+"""The server removes a line with exactly this start from what clients send, so no other spelling counts."""
 LONG_INT = "int"
 NOT_FINITE = ("nan", "inf", "-inf")
 SCALARS = (AS_WRITTEN, LONG_INT, *NOT_FINITE)
@@ -96,6 +101,26 @@ def notes_of(message: VariableValue) -> bytes:
     fields: Any = UnknownFieldSet(message)
     found = [field.data for field in fields if field.field_number == FIELD and type(field.data) is bytes]
     return found[-1] if found else b""
+
+
+def as_sent_line(class_names: Iterable[str]) -> bytes:
+    """Returns the line of notes that names the classes whose objects have already been validated."""
+    return compact({AS_SENT: sorted(class_names)}).encode()
+
+
+def with_line(message: VariableValue, line: bytes) -> VariableValue:
+    """Appends a line that no worker depends on to the notes of a message, and returns the message."""
+    notes = notes_of(message)
+    message.DiscardUnknownFields()
+    return with_notes(message, (notes + b"\n" if notes else Kind.UNSET_FIELDS.value) + line)
+
+
+def classes_as_sent(notes: bytes) -> list[str]:
+    """Reverses `as_sent_line`, given all notes of a value. Raises ValueError or RecursionError."""
+    if _AS_SENT_START not in notes:
+        return []
+    lines = (line for line in notes[1:].split(b"\n") if line.startswith(_AS_SENT_START))
+    return [name for line in lines for name in json.loads(line)[AS_SENT]]
 
 
 def notes_of_member(notes: bytes, name: str) -> bytes:

@@ -28,6 +28,7 @@ from littlehorse._values.classes import (
     is_validated,
 )
 from littlehorse._values.converter import ValueMismatch
+from littlehorse._values.converter.as_sent import is_skipped, private_defaults
 from littlehorse._values.libraries import ORM
 from littlehorse._values.notes.format import NOT_FINITE
 from littlehorse._values.registry import encoding_of
@@ -163,22 +164,13 @@ def blank_record(cls: Any) -> Any:
     """Returns an instance without fields. No constructor or validator runs."""
     record = orm().blank_row(cls) if ORM.mapped_attribute in vars(cls) else object.__new__(cls)
     if is_pydantic_model(cls):
-        private = dict(_private_defaults(cls)) if cls.__private_attributes__ else None
+        private = dict(private_defaults(cls)) if cls.__private_attributes__ else None
         object.__setattr__(record, "__pydantic_fields_set__", set())
         if not is_root_model(cls):
             object.__setattr__(record, "__pydantic_extra__", {} if cls.model_config.get("extra") == "allow" else None)
         if private is not None or not is_root_model(cls):
             object.__setattr__(record, "__pydantic_private__", private)
     return record
-
-
-def _private_defaults(cls: Any) -> Iterator[tuple[str, object]]:
-    from pydantic_core import PydanticUndefined
-
-    for name, attribute in cls.__private_attributes__.items():
-        default = attribute.default_factory() if attribute.default_factory else attribute.get_default()
-        if default is not PydanticUndefined:
-            yield name, default
 
 
 def add_missing_defaults(record: object) -> None:
@@ -207,6 +199,8 @@ def require_valid(record: Any, unchecked: Collection[str]) -> None:
     so no schema has checked their types.
     """
     cls: Any = type(record)
+    if is_skipped(cls):
+        return
     fields = fields_of(record)
     try:
         with contextlib.suppress(AttributeError, LookupError, TypeError):  # a validator may expect raw input

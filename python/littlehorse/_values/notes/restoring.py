@@ -43,6 +43,7 @@ from littlehorse._values.notes.constants import names_of_constant, resolve_const
 from littlehorse._values.notes.derived import derived_encoding_named
 from littlehorse._values.notes.files import FILES, with_decoded_files
 from littlehorse._values.notes.format import (
+    AS_SENT,
     AS_WRITTEN,
     CONTAINERS,
     LONG_INT,
@@ -84,11 +85,13 @@ def restore(notes: bytes, part: Part, rules: Rules) -> Any:
     """Returns the value of a part with notes. Raises ValueMismatch, and whatever its annotation raises for the JSON."""
     is_optional = notes[:1] in (Kind.UNSET_FIELDS.value, Kind.OPTIONAL.value)
     try:
+        if notes[:1] == Kind.UNSET_FIELDS.value:  # such notes cannot make refused data valid
+            _as_read(part := part.read())
         lines = decode_notes(notes)
         for note in filter(_names_files, lines):
             part = Part(with_decoded_files(part.data, note), part.codec)
         for note in lines:
-            if isinstance(note, dict) and (note.keys() == {MASKED} or "sender" in note or FILES in note):
+            if isinstance(note, dict) and (note.keys() in ({MASKED}, {AS_SENT}) or "sender" in note or FILES in note):
                 note = None  # it is only for the server, or has been applied
             is_hint = isinstance(note, dict) and "hints" in note
             own_rules = Rules(
@@ -284,8 +287,9 @@ class _Restorer:
     def _composite(self, cls: Any, note: dict[str, Any], part: Part) -> Any:
         """Restores a record or a container. If `cls` is None, it keeps the class in which it was read."""
         if cls is None:
-            is_failed = isinstance(part.current, Failed)
-            cls = type(part.data if is_failed and not note.get("raw") else _as_read(part))
+            # The notes of its parts may make a container readable. A record that has refused the data stays refused.
+            is_repaired = isinstance(part.current, Failed) and not note.get("raw") and _may_be_container(part)
+            cls = type(part.data if is_repaired else _as_read(part))
         if records.is_record_class(cls):
             outer = self._checks_floats
             # An instance of the same class stays as its sender had it, because Pydantic does not check an assignment.
@@ -413,6 +417,13 @@ class _Restorer:
                 record.__dict__[name] = self._embedded(embedded)
         if is_raw:
             records.add_missing_defaults(record)
+
+
+def _may_be_container(part: Part) -> bool:
+    """Returns whether the annotation of a part allows a container of the kind that its JSON has."""
+    kind = abc.Mapping if type(part.data) is dict else abc.Collection
+    named = (cls for cls in part.codec.classes() if not (has_declared_fields(cls) or cls in (str, bytes)))
+    return part.is_any or any(issubclass(cls, kind) for cls in named)
 
 
 def _require_float_bounds(record: Any) -> None:

@@ -10,6 +10,7 @@ are no notes.
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable, Iterator
 from inspect import Signature
 from typing import Any
@@ -17,14 +18,23 @@ from typing import Any
 from littlehorse._values.boundaries import (
     Boundary,
 )
-from littlehorse._values.converter import TypeCodec
+from littlehorse._values.converter import TypeCodec, ValueMismatch
+from littlehorse._values.converter.as_sent import collecting, skipping
 from littlehorse._values.converter.codec_builder import ANYTHING
 from littlehorse._values.converter.type_hints import has_type, json_value, to_typed_value, value_writer
 from littlehorse._values.converter.unions import WRAPPER, UnionCodec
 from littlehorse._values.notes.annotations import full_codec_for, has_secrets, is_passable
 from littlehorse._values.notes.describing import Describer, is_kept
 from littlehorse._values.notes.files import FILES, contains_bytes, note_of_files
-from littlehorse._values.notes.format import Kind, encode_notes, notes_of, with_notes
+from littlehorse._values.notes.format import (
+    Kind,
+    as_sent_line,
+    classes_as_sent,
+    encode_notes,
+    notes_of,
+    with_line,
+    with_notes,
+)
 from littlehorse._values.notes.messages import (
     JsonWriter,
     Unpassable,
@@ -71,7 +81,14 @@ def read_noted(
 ) -> Any:
     """Reads a value, and applies its notes. Raises ValueMismatch, and whatever `read_plain` raises."""
     notes = notes_of(message)
-    return restore(notes, whole_part(message, codec, read_plain), rules) if notes else read_plain(message)
+    if not notes:
+        return read_plain(message)
+    try:
+        validated = classes_as_sent(notes)
+    except (LookupError, TypeError, ValueError, RecursionError) as error:
+        raise ValueMismatch(f"its type notes do not fit it ({type(error).__name__})") from error
+    with skipping(validated):
+        return restore(notes, whole_part(message, codec, read_plain), rules)
 
 
 class Sender:
@@ -86,6 +103,7 @@ class Sender:
         self._definition = _NO_TYPE if self._codec is ANYTHING else self._codec.definition
         self._writer = JsonWriter(boundary.value.computed_fields)
         self._rules = boundary.value.rules
+        self._is_between_steps = boundary.value.is_between_steps
 
     def send(self, value: object, declared: TypeDefinition | None = None) -> VariableValue:
         """Returns a value as a VariableValue with its notes. Raises Unstorable.
@@ -99,6 +117,8 @@ class Sender:
         try:
             with accepting_objects(self._boundary.value.accepts_objects):
                 described, message = self._message(value, declared)
+                if self._is_between_steps and (unchanged := self._as_sent(described, message)) is not None:
+                    return unchanged
                 return _with_notes(described, message, self._codec, Describer(), self._rules)
         except Unpassable as error:
             raise Unstorable(f"{self._what}{', ' if error.path else ': '}{error}") from None
@@ -106,6 +126,20 @@ class Sender:
             raise
         except _CONVERSION_ERRORS as error:
             raise Unstorable(f"{self._what} cannot be stored: {error}") from error
+
+    def _as_sent(self, value: object, plain: VariableValue) -> VariableValue | None:
+        """Returns a message whose receiver runs no validator; None if the value cannot do without its constructors."""
+        describer, skipped = Describer(), set[str]()
+        with collecting(skipped):
+            try:
+                message = _with_notes(value, copy.deepcopy(plain), self._codec, describer, self._rules)
+            except Unpassable:
+                if not skipped:
+                    raise
+                return None
+        if not skipped:
+            return message
+        return None if describer.needs_constructors else with_line(message, as_sent_line(skipped))
 
     def _message(self, value: object, declared: TypeDefinition | None) -> tuple[object, VariableValue]:
         """Returns the value that the notes must describe, and its message without notes."""

@@ -71,11 +71,12 @@ def require_distinct_members(annotation: object) -> None:
 
 @functools.lru_cache(maxsize=1024)
 def has_validators(cls: Any) -> bool:
-    """Returns whether code of a record's class runs when it is read."""
+    """Returns whether code of a record's class runs when it is read, or it looks at the clock."""
     if not is_pydantic_model(cls):
         return has_own_constructor(cls) or hasattr(cls, "__pydantic_validator__")
     has_constructor = cls.__pydantic_post_init__ or cls.__pydantic_custom_init__
-    return bool(has_constructor) or "'function-" in repr(cls.__pydantic_core_schema__)
+    schema = repr(cls.__pydantic_core_schema__)
+    return bool(has_constructor) or "'function-" in schema or "'now_op'" in schema
 
 
 def _may_choose_members(cls: Any) -> bool:

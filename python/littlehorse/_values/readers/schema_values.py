@@ -171,17 +171,34 @@ def means_null(text: str, schema: Schema, root: Schema) -> bool:
 
 
 def typed_content(text: str, schema: Schema, root: Schema) -> Any:
-    """Parses what a person has typed: JSON, or text without its quotes where that is allowed. Raises ValueError."""
+    """Parses what a person has typed: JSON, or text without its quotes where that is allowed. Raises ValueError.
+
+    Where text is declared beside other types, it becomes one of those only if nothing is lost: `007` stays a text.
+    """
     if is_text(schema, root):
         return None if means_null(text, schema, root) else text
     if text in _PYTHON_CONSTANTS and "any" in json_types(schema, root):  # as a text, "False" would be true
         return _PYTHON_CONSTANTS[text]
+    accepted = json_types(schema, root)
+    takes_text = "string" in accepted and "any" not in accepted
+    opened = {"{": "object", "[": "array"}.get(text.lstrip()[:1])
     try:
-        return read_json(text)
+        content = read_json(text)
     except ValueError:
-        if text.lstrip()[:1] in ("{", "[") or not json_types(schema, root) & {"string", "any"}:
+        if opened in accepted or (not takes_text and (opened or "any" not in accepted)):
             raise
         return text
+    if not takes_text or isinstance(content, str):
+        return content
+    return content if (opened in accepted if opened else _is_exact(content, text, accepted)) else text
+
+
+def _is_exact(content: object, text: str, accepted: set[str]) -> bool:
+    """Returns whether a number, a boolean or null has an accepted type, and would be written as it was typed."""
+    if isinstance(content, float):
+        return "number" in accepted and repr(float(content)) == text.strip()
+    kinds = {"integer", "number"} if type(content) is int else {_JSON_TYPES[type(content)]}
+    return bool(kinds & accepted) and write_json(content) == text.strip()
 
 
 def has_several_types(schema: Schema) -> bool:

@@ -84,7 +84,7 @@ def _argument_plan(
     converter = converter_for(annotation)
     # The usual writer refuses a value that would not arrive unchanged. That cannot be known for an external task,
     # whose program may read the value in any way.
-    write = _external_writer(converter, encodes_files) if is_external else converter.argument_writer(description)
+    write = _external_writer(converter, encodes_files) if is_external else converter.step_argument_writer(description)
     return ArgumentPlan(name, input_name, description, write)
 
 

@@ -88,7 +88,12 @@ class Definition(Tracked):
         """Returns a copy with further options."""
         names, signature = (self.name, self.__name__), (self.parameters, self.result)
         variant = Definition(self.kind, names, signature, self.is_interruptible)
-        given = (task_overrides if self.kind == TASK else workflow_overrides)(**options)
+        overrides = task_overrides if self.kind == TASK else workflow_overrides
+        try:
+            given = overrides(**options)
+        except (TypeError, ValueError) as error:  # an `except` of the workflow would take it for a failure of the call
+            reason = str(error).replace(f"{overrides.__name__}()", "it")
+            raise Fault(f"{self.__name__}.with_options() is invalid: {reason}") from None
         if "key" in given and (text := key_text(options["key"])) != given["key"]:
             given["given_key"] = text
         variant.options = tuple((dict(self.options) | given).items())

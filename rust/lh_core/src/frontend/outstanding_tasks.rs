@@ -73,7 +73,7 @@ impl OutstandingTasks {
     /// Records that a report was accepted.
     pub fn on_report_accepted(&self) {
         // The count is already zero if an earlier process delivered the task, or if it was reported twice.
-        let _ = self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |tasks| tasks.checked_sub(1));
+        let _ = self.count.try_update(Ordering::Relaxed, Ordering::Relaxed, |tasks| tasks.checked_sub(1));
         self.on_change.notify_one();
     }
 

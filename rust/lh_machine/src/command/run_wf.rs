@@ -172,7 +172,10 @@ fn accept(
     check_declarations(request, version)?;
     let inputs = match request.variables.clone() {
         inputs if command.is_from_node => inputs, // the node has checked them
-        inputs => entrances::inputs(&spec, inputs, &state.definitions, tenant, version)?,
+        mut inputs => {
+            inputs.values_mut().for_each(|value| crate::value::type_notes::require_validation(value, version));
+            entrances::inputs(&spec, inputs, &state.definitions, tenant, version)?
+        }
     };
     let definitions = state.definitions.of(tenant);
     let job_defaults = entrances::job_defaults(&spec, &inputs, &state.definitions, tenant, version);

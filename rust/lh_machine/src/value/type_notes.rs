@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use crate::{
     MachineVersion,
     pb::VariableValue,
-    version::{ARGUMENT_BINDINGS, FIELD_MASKS, TYPE_NOTES},
+    version::{ARGUMENT_BINDINGS, FIELD_MASKS, TYPE_NOTES, VALIDATED_OBJECTS},
 };
 
 /// How much depends on the notes of a value, in ascending order.
@@ -33,6 +33,9 @@ const SECRET: u8 = b's';
 
 /// The whole notes of an argument that the call has omitted. Its value is NULL, or only shows the default (04/E-3301).
 const OMITTED: &[u8] = b"dnull";
+
+/// The start of the line that tells a worker not to run the validators of some classes again.
+const AS_SENT_START: &[u8] = b"{\"as_sent\":";
 
 /// The key under which notes have a secret.
 const SECRET_KEY: &str = "secret";
@@ -171,6 +174,13 @@ pub fn take_line(value: &mut VariableValue, start: &[u8]) -> Option<Vec<u8>> {
     value.type_notes =
         if others.is_empty() { Vec::new() } else { [&value.type_notes[..1], &others.join(&b'\n')].concat() };
     Some(taken)
+}
+
+/// Makes the receiver of a value that comes from outside validate it, whatever its notes say (03/E-7500).
+pub fn require_validation(value: &mut VariableValue, version: MachineVersion) {
+    if !value.type_notes.is_empty() && version.is_at_least(VALIDATED_OBJECTS) {
+        take_line(value, AS_SENT_START);
+    }
 }
 
 /// Returns the secrets in the notes of a value.

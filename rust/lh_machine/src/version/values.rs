@@ -34,3 +34,7 @@ pub const SPECIAL_FLOATS: BehaviorChange = BehaviorChange::since(22);
 /// The WfSpec of an agent describes its inputs, and learns what its parent expects of its result. Before version 22,
 /// both names had no effect (11/E-6611, E-6610).
 pub const AGENT_SCHEMAS: BehaviorChange = BehaviorChange::since(22);
+
+/// The inputs of a start and the content of an event cannot claim that their objects have been validated. Before
+/// version 23, no worker acted on that claim (03/E-7500).
+pub const VALIDATED_OBJECTS: BehaviorChange = BehaviorChange::since(23);

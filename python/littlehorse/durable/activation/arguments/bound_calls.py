@@ -87,7 +87,11 @@ class _Writer:
         )
         what = f"an argument of {self._call.target.__name__}"
         with converting(f"{what} cannot be stored", is_masked):
-            return BINDING_INPUT, converter_for(BINDING_ANNOTATION).argument_writer(what)(argument_binding), is_masked
+            return (
+                BINDING_INPUT,
+                converter_for(BINDING_ANNOTATION).step_argument_writer(what)(argument_binding),
+                is_masked,
+            )
 
     def _is_masked(self, name: str, value: object) -> bool:
         return self._masks.is_active and self._masks.hides_argument(self._plan.node, name, value)

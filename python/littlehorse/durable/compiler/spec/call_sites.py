@@ -165,8 +165,10 @@ class CallSites:
             return
         known = inspect.signature(definition.with_options).parameters
         for keyword in keywords:
-            if keyword.arg and keyword.arg not in known:
-                reason = f"with_options takes {', '.join(known)}, but not {keyword.arg}"
+            table = static_value(keyword.value)
+            given = [keyword.arg] if keyword.arg else list(table) if isinstance(table, dict) else []
+            if unknown := [str(name) for name in given if name not in known]:
+                reason = f"with_options takes {', '.join(known)}, but not {', '.join(unknown)}"
                 self._table.refuse(f"{reason}: see the options of the decorator", unit, keyword.lineno)
 
     def _add_call(self, call: ast.Call, kind: NodeKind, position: _Position) -> None:

@@ -164,6 +164,7 @@ pub fn claimed_event<'a>(
     versions: impl Iterator<Item = &'a Arc<CompiledWfSpec>>,
     version: MachineVersion,
 ) -> ClaimedEvent {
+    crate::value::type_notes::require_validation(&mut content, version);
     let sender = Sender::take(&mut content, version).unwrap_or_default();
     let Some(schema) = event_schema(spec, name) else { return ClaimedEvent { content, ignored_fields: Vec::new() } };
     let rule = (schema, &schema.root);
