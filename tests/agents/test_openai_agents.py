@@ -101,3 +101,17 @@ def test_another_release_of_the_sdk_fails_at_import(repository: Path, monkeypatc
     monkeypatch.delitem(sys.modules, "littlehorse.openai_agents", raising=False)
     with pytest.raises(ImportError, match=f"supports {extras['openai-agents'][0]}, but 0.31.0 is installed"):
         import littlehorse.openai_agents  # noqa: F401
+
+
+@pytest.mark.parametrize("streams", [True, False])
+@in_event_loop
+async def test_a_paused_response_is_continued(streams: bool) -> None:
+    """11/E-5610."""
+    from agents import Agent
+    from agents.testing import ModelStep, ScriptedModel, assistant_message
+
+    from littlehorse.openai_agents import DurableAgent
+
+    model = ScriptedModel([ModelStep(checkpoint_reason="reasoning_deadline_exceeded"), [assistant_message("Void")]])
+    async with started(partial(DurableAgent, Agent(name="reader", model=model), streams=streams)) as run:
+        assert await run.result() == "Void"

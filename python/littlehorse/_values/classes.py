@@ -34,9 +34,9 @@ _served_packages: set[str] = set()
 # ---- Ownership (03/E-3100)
 
 
-def claim_package_of(function: object) -> None:
-    """Counts the package of a task or a workflow as the program's own, wherever it is installed."""
-    package = str(getattr(function, "__module__", "")).partition(".")[0]
+def claim_package(module: str) -> None:
+    """Counts the package of a module with a task, a workflow or an agent as the program's own, wherever it is."""
+    package = module.partition(".")[0]
     if package not in _served_packages and package not in LIBRARIES:
         _served_packages.add(package)
         is_library_module.cache_clear()

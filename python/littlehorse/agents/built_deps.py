@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from pydantic import BaseModel
 
+from littlehorse._values.classes import is_installed
 from littlehorse.agents.client_settings import SETTINGS, has_settings, is_http_client, own_settings, settings_of
 from littlehorse.agents.database_rows import (
     discard_change,
@@ -37,7 +38,6 @@ from littlehorse.agents.library_data import (
     has_declared_fields,
     holds_data,
     ids_of_parts,
-    is_applications,
     is_connection,
     is_data,
     is_table,
@@ -248,7 +248,9 @@ class BuiltDeps:
     def _own_fields(self, holder: object) -> dict[str, object]:
         """Leaves out the private attributes of a library's classes, such as the caches of its clients."""
         is_open = (
-            isinstance(holder, dict) or is_applications(type(holder)) or (is_row(holder) and not is_tracked_row(holder))
+            isinstance(holder, dict)
+            or not is_installed(type(holder))
+            or (is_row(holder) and not is_tracked_row(holder))
         )
         return {name: value for name, value in _fields_of(holder).items() if is_open or not name.startswith("_")}
 
@@ -280,7 +282,7 @@ class BuiltDeps:
             has_data = any(part is not _RESOURCE for part in parts)
         elif self._has_fields(value):
             parts = [self._data_of(item, depth - 1) for item in self._own_fields(value).values()]
-            has_data = is_applications(type(value)) or isinstance(value, SimpleNamespace) or is_row(value)
+            has_data = not is_installed(type(value)) or isinstance(value, SimpleNamespace) or is_row(value)
         else:  # a table or an image is compared by its content, and a client by its identity
             parts = [id(value), _digest_of_table(value) if is_table(type(value)) else None]
             has_data = type(value).__eq__ is not object.__eq__ and not isinstance(value, _FUNCTIONS)
@@ -295,8 +297,8 @@ class BuiltDeps:
             return False
         if is_data(kind) and (self._is_whole or value is not self._root):
             return False
-        has_attributes = hasattr(value, "__dict__") or (is_applications(kind) and hasattr(kind, "__slots__"))
-        is_open = kind is type(self.value) or is_applications(kind) or is_row(value)
+        has_attributes = hasattr(value, "__dict__") or (not is_installed(kind) and hasattr(kind, "__slots__"))
+        is_open = kind is type(self.value) or not is_installed(kind) or is_row(value)
         return has_declared_fields(kind) or (is_open and has_attributes)
 
 
@@ -354,7 +356,7 @@ def _without_settings(data: Mapping[str, object]) -> dict[str, object]:
 
 
 def _is_http_client_of_library(kind: type) -> bool:
-    return is_http_client(kind) and not (is_applications(kind) or has_declared_fields(kind))
+    return is_http_client(kind) and not (not is_installed(kind) or has_declared_fields(kind))
 
 
 def _has_only_key(data: object, *keys: str) -> bool:
@@ -376,7 +378,7 @@ def _is_bare_client(value: object) -> bool:
     kind = type(value)
     if isinstance(value, _COLLECTIONS):
         return bool(value) and all(not isinstance(it, _COLLECTIONS) and _is_bare_client(it) for it in _items_of(value))
-    if is_applications(kind) or kind is SimpleNamespace or is_row(value) or trace_of(value):
+    if not is_installed(kind) or kind is SimpleNamespace or is_row(value) or trace_of(value):
         return False
     return any(map(_is_service, (value, *_fields_of(value).values())))
 
@@ -390,7 +392,7 @@ def _is_service(value: object) -> bool:
 
 def _has_close_of_library(kind: type) -> bool:
     """An application's own `close` does not show that its object has no data."""
-    return any(can_be_closed(each) and not is_applications(each) for each in kind.__mro__)
+    return any(can_be_closed(each) and is_installed(each) for each in kind.__mro__)
 
 
 def _digest_of_table(table: Any) -> str:
@@ -420,7 +422,7 @@ def _fields_of(holder: object) -> dict[str, object]:
         return loaded_rows(holder)
     fields = dict(holder) if isinstance(holder, dict) else attributes_of(holder)
     if not isinstance(holder, dict | BaseModel) and (
-        has_declared_fields(type(holder)) or is_applications(type(holder))
+        has_declared_fields(type(holder)) or not is_installed(type(holder))
     ):
         fields |= slots_of(holder)
     return {name: value for name, value in fields.items() if isinstance(name, str)}

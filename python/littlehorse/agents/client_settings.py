@@ -13,7 +13,8 @@ from http.cookiejar import Cookie, CookieJar
 from types import ModuleType
 from typing import Any, NamedTuple
 
-from littlehorse.agents.library_data import Unrestorable, is_applications, slots_of
+from littlehorse._values.classes import is_installed
+from littlehorse.agents.library_data import Unrestorable, slots_of
 from littlehorse.agents.recorded_values import _class_named, _name_of, decode, encode_exactly
 
 NESTING_MAX = 2
@@ -66,7 +67,7 @@ def has_only_cookies(encoded: Any) -> bool:
 def is_http_client(kind: type) -> bool:
     """Returns whether a class has the methods of a library's client for HTTP."""
     return callable(getattr(kind, "post", None)) and any(
-        "post" in vars(each) and not is_applications(each) for each in kind.__mro__
+        "post" in vars(each) and is_installed(each) for each in kind.__mro__
     )
 
 
@@ -102,7 +103,7 @@ def _parse(name: str) -> _Name:
 
 def _is_client(value: object) -> bool:
     kind = type(value)
-    return is_http_client(kind) or (kind.__name__.endswith("Client") and not is_applications(kind))
+    return is_http_client(kind) or (kind.__name__.endswith("Client") and is_installed(kind))
 
 
 def _clients_in(value: object, route: list[str], holders: tuple[int, ...]) -> Iterator[tuple[list[str], object]]:
@@ -123,7 +124,7 @@ def _parts_of(value: Any) -> Mapping[str, object]:
     try:  # a proxy would create its object to answer for `__dict__`
         return dict(object.__getattribute__(value, "__dict__"))
     except AttributeError:
-        return slots_of(value) if is_applications(kind) else {}
+        return slots_of(value) if not is_installed(kind) else {}
 
 
 def _follow(value: object, route: list[str]) -> Any:

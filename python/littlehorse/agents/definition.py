@@ -16,6 +16,7 @@ from littlehorse.agents.files import has_files, input_task, return_output
 from littlehorse.agents.in_memory import python_workflow
 from littlehorse.agents.schemas import has_records, input_schema
 from littlehorse.config import LHConfig
+from littlehorse.durable.declarations import claim_calling_package
 from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
 from littlehorse.workflow import Workflow
 
@@ -38,6 +39,7 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
         tasks: AgentTasks,
         approvers: str,
     ) -> None:
+        claim_calling_package()
         name = settings.name
         self._settings = settings
         self._approvers = approvers

@@ -13,7 +13,6 @@ from __future__ import annotations
 import hashlib
 import json
 import pickle
-import sys
 from array import array
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -38,7 +37,7 @@ from xml.etree.ElementTree import Element, ElementTree
 from google.protobuf.message import Message
 from pydantic import BaseModel
 
-from littlehorse._text.installed import is_in_library_folder
+from littlehorse._values.classes import is_installed
 from littlehorse.agents.database_rows import is_django_row, is_query_set, loaded_rows
 from littlehorse.agents.recorded_values import _class_named, _name_of, attributes_of, decode, encode_exactly
 
@@ -176,7 +175,7 @@ def is_data(kind: type) -> bool:
     if issubclass(kind, _ALWAYS_DATA) or _is_memory_store(kind):
         return True
     bases = [each for each in kind.__mro__[:-1] if each.__module__ not in _INTERFACE_MODULES]
-    members = {name for each in bases if not is_applications(each) for name in vars(each)}
+    members = {name for each in bases if is_installed(each) for name in vars(each)}
     is_collection = "__len__" in members and not members.isdisjoint(_MUTATORS)
     is_value = "__eq__" in members and getattr(kind, "__hash__", None) is None
     is_proxy = "__class__" in members  # such as a mock or a lazy object
@@ -190,7 +189,7 @@ def holds_data(value: object, depth: int = SEARCH_DEPTH_MAX) -> bool:
         return True
     if _is_attrs(kind) or kind is SimpleNamespace:  # one with a connection is a client
         return not any(map(is_connection, _state_of(value).values()))
-    is_record = has_declared_fields(kind) and is_applications(kind)
+    is_record = has_declared_fields(kind) and not is_installed(kind)
     parts: Any = attributes_of(value) if is_record else value if kind in (*_WITH_JSON, tuple) else ()
     items: Collection[object] = parts.values() if isinstance(parts, dict) else parts
     return depth > 0 and any(holds_data(item, depth - 1) for item in list(items))
@@ -199,12 +198,6 @@ def holds_data(value: object, depth: int = SEARCH_DEPTH_MAX) -> bool:
 def has_declared_fields(kind: type) -> bool:
     """Returns whether a class is a model, a dataclass, a class of attrs or a namespace."""
     return issubclass(kind, BaseModel | SimpleNamespace) or is_dataclass(kind) or _is_attrs(kind)
-
-
-def is_applications(kind: type) -> bool:
-    """Returns whether a class is defined outside the installed libraries."""
-    file = getattr(sys.modules.get(kind.__module__), "__file__", None)
-    return kind.__module__ == "__main__" or (file is not None and not is_in_library_folder(file))
 
 
 def is_table(kind: type) -> bool:
@@ -226,7 +219,7 @@ def is_connection(value: object) -> bool:
 @_cached
 def is_store(kind: type) -> bool:
     """Returns whether a library's class has the methods of a store or a queue, and not those of a client."""
-    bases = [each for each in kind.__mro__ if not is_applications(each)]
+    bases = [each for each in kind.__mro__ if is_installed(each)]
     members = {name for each in bases for name in vars(each)}
     return not (members.isdisjoint(_STORE_WRITERS) or "post" in members or can_be_closed(kind))
 
@@ -425,14 +418,12 @@ def _can_be_part(kind: type, modules: Collection[str]) -> bool:
 
 def _is_memory_store(kind: type) -> bool:
     """Only its name says that a store has nothing outside the process, so that its attributes may be replaced."""
-    return is_store(kind) and any("InMemory" in each.__name__ and not is_applications(each) for each in kind.__mro__)
+    return is_store(kind) and any("InMemory" in each.__name__ and is_installed(each) for each in kind.__mro__)
 
 
 def _modules_of(kind: type) -> set[str]:
     """The entries of a store are defined with its interface."""
-    libraries = {
-        each.__module__ for each in kind.__mro__ if (is_data(each) or is_store(each)) and not is_applications(each)
-    }
+    libraries = {each.__module__ for each in kind.__mro__ if (is_data(each) or is_store(each)) and is_installed(each)}
     return libraries - {"builtins"}
 
 

@@ -20,11 +20,11 @@ from queue import SimpleQueue
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 
+from littlehorse._values.classes import is_installed
 from littlehorse.agents.library_data import (
     Unrestorable,
     can_be_closed,
     encode_data,
-    is_applications,
     is_connection,
     is_store,
 )
@@ -109,7 +109,7 @@ def _without_connections(content: Any) -> object:
     """A queue may serve as a pool."""
     if isinstance(content, dict):
         return content
-    return [item for item in list(content) if not is_connection(item) or is_applications(type(item))]
+    return [item for item in list(content) if not is_connection(item) or not is_installed(type(item))]
 
 
 def _skip(iterator: Iterator[object], count: int) -> None:

@@ -34,6 +34,7 @@ from weakref import WeakKeyDictionary
 
 from pydantic_core import to_jsonable_python
 
+from littlehorse._values.classes import is_installed
 from littlehorse.agents.agent_workflow import AgentOptions
 from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.agents.failures import (
@@ -48,7 +49,6 @@ from littlehorse.agents.failures import (
 )
 from littlehorse.agents.inner_contexts import InnerContext
 from littlehorse.agents.journal import Entry, Record
-from littlehorse.agents.library_data import is_applications
 from littlehorse.agents.losses import report_losses
 from littlehorse.agents.paths import Call, EnclosingStep, Positions, digest_of, enclosing_step, scope_of
 from littlehorse.agents.recorded_values import decode, encode_exactly, require_whole_instances
@@ -374,7 +374,7 @@ class StepRecorder:
         """Fails the run if a result would lose a renamed field. A provider's SDK may change its responses freely."""
         if self._steps.journal.has_paths:
             try:
-                require_whole_instances(record.get("result"), lambda kind: step.is_tool or is_applications(kind))
+                require_whole_instances(record.get("result"), lambda kind: step.is_tool or not is_installed(kind))
             except Renamed as error:
                 await self._steps.interrupt(error)
 

@@ -15,7 +15,7 @@ from typing import Any, TypedDict
 
 from pydantic import BaseModel
 
-from littlehorse.agents.library_data import is_applications
+from littlehorse._values.classes import is_installed
 from littlehorse.agents.recorded_values import attributes_of
 
 PLACES_MAX = 50_000
@@ -138,5 +138,5 @@ def _is_mutable(value: object) -> bool:
 
 def _is_record(value: object) -> bool:
     kind = type(value)
-    is_own_object = is_applications(kind) and not issubclass(kind, Enum | str | int | tuple | type)
+    is_own_object = not is_installed(kind) and not issubclass(kind, Enum | str | int | tuple | type)
     return is_own_object or is_dataclass(kind) or issubclass(kind, BaseModel | SimpleNamespace)

@@ -12,7 +12,7 @@ from types import FrameType, FunctionType
 from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
-from littlehorse._values.classes import claim_package_of
+from littlehorse._values.classes import claim_package
 from littlehorse.durable.awaited_calls import require_await
 
 _declared: WeakValueDictionary[int, Any] = WeakValueDictionary()
@@ -40,7 +40,14 @@ def declare(definition: object) -> None:
     # A package counts as part of the program only if its own code declares the task. So
     # `task(requests.get, name=...)` does not claim that library.
     if any(str(frame.f_globals.get("__name__")).partition(".")[0] == package for frame in _callers()):
-        claim_package_of(definition)
+        claim_package(package)
+
+
+def claim_calling_package() -> None:
+    """Counts the package that is calling the SDK as the program's own. An agent has no function that would name it."""
+    modules = (str(frame.f_globals.get("__name__")) for frame in _callers())
+    if module := next((each for each in modules if each.partition(".")[0] != "littlehorse"), None):
+        claim_package(module)
 
 
 def running_module() -> str:

@@ -158,7 +158,7 @@ class DurableAgent(DurableLoop):
         loop.messages.append({"role": "user", "content": prompt})
         result = await self._continue(loop, agent, list(loop.messages), config, loop.deps)
         loop.messages = result.to_input_list()
-        while result.interruptions:
+        while result.interruptions or result.checkpoint_reason is not None:  # the provider may pause a long response
             state = result.to_state()
             await asyncio.gather(
                 *(_decide(loop, run_of(call.agent) or recorded, state, call) for call in result.interruptions)
