@@ -38,7 +38,7 @@ backupSize: 60Gi
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
-# Of the servers. Empty = they prefer separate nodes.
+# Of the servers. They also prefer separate nodes, unless this has a `podAntiAffinity`.
 affinity: {}
 # Further settings of the servers, e.g. [{name: LHS_LOG_FORMAT, value: json}]. An item may have `valueFrom` instead.
 extraEnv: []

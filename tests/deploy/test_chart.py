@@ -101,7 +101,8 @@ def test_scheduling_and_further_settings_reach_the_pods(repository: Path, helm: 
     for found in (servers, objects(manifest)["Deployment", "orders-web"]):
         kubernetes_validate.validate(found, kubernetes_validate.latest_version(), strict=True)
         assert {field: found["spec"]["template"]["spec"][field] for field in nodes} == nodes
-    assert servers["spec"]["template"]["spec"]["affinity"] == affinity
+    spreading = workload(helm("template", "orders"))[0]["spec"]["template"]["spec"]["affinity"]
+    assert servers["spec"]["template"]["spec"]["affinity"] == affinity | spreading != affinity
     assert variables["LHS_LOG_FORMAT"] == "json"
     release = tomllib.loads((repository / "pyproject.toml").read_text())["project"]["version"].partition("+")[0]
     assert yaml.safe_load((repository / "deploy/helm/Chart.yaml").read_text())["appVersion"] == release

@@ -152,7 +152,8 @@ spec:
       affinity:
         {{- with .Values.affinity }}
         {{- toYaml . | nindent 8 }}
-        {{- else }}
+        {{- end }}
+        {{- if not .Values.affinity.podAntiAffinity }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
