@@ -1,5 +1,6 @@
 """`shows=` names what a form shows and what its signature covers."""
 
+import asyncio
 import base64
 import hashlib
 from collections.abc import Iterator
@@ -189,3 +190,24 @@ def test_a_wrong_name_is_refused_before_any_run(definition: Any, reason: str) ->
     """06/E-6500."""
     with pytest.raises(CompileError, match=reason):
         definition.compile()
+
+
+async def release(tranche: int, is_gathered: bool) -> None:
+    form = ask_signed(SignOff, group="a", shows=["tranche"])
+    await (asyncio.gather(form) if is_gathered else form)
+
+
+@workflow
+async def in_tranches(tranches: list[int], is_gathered: bool) -> None:
+    async with asyncio.TaskGroup() as group:
+        for tranche in tranches:
+            group.create_task(release(tranche, is_gathered))
+
+
+@pytest.mark.parametrize("is_gathered", [False, True])
+def test_a_helper_never_shows_another_value_than_it_names(is_gathered: bool) -> None:
+    """06/E-6500: both forms would show the last tranche."""
+    with World() as world:
+        assert world.start(in_tranches, [100, 100], is_gathered).status() == "RUNNING"
+        with pytest.raises(Exception, match="tranche, which has another value in release"):
+            world.start(in_tranches, [900_000, 100], is_gathered).result()

@@ -140,6 +140,8 @@ class VersionPlan:
         self.node_kinds: dict[str, str] = {name: node["kind"] for name, node in facts["nodes"].items()}
         self.shows: dict[str, list[str]] = {name: it["shows"] for name, it in facts["nodes"].items() if "shows" in it}
         """The names in the `shows=` of signed forms, by node."""
+        self.showing_helpers = {name: it["shows_in"] for name, it in facts["nodes"].items() if "shows_in" in it}
+        """The functions that have these calls, unless that is the workflow function."""
         self.has_events = not {RECEIVE, HANDLE}.isdisjoint(self.node_kinds.values())
 
         parameters = {name: annotation for name, _, _, annotation, *_ in signature.parameters}

@@ -28,7 +28,7 @@ from littlehorse.durable.activation.arguments.bound_calls import inputs_by_rules
 from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS, converting, raise_conversion_fault
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.plan import CallPlan, VersionPlan
-from littlehorse.durable.activation.shown_values import declared_values
+from littlehorse.durable.activation.shown_values import declared_values, require_same_values
 from littlehorse.durable.declared_keys import declared_key
 from littlehorse.durable.format.flows import OPTIONS
 from littlehorse.durable.machine import operations as kinds
@@ -238,7 +238,10 @@ def _ask(call: Call, context: RequestContext) -> Request:
         prefill.signing.CopyFrom(signing_rules(*rules))
         if paths := context.plan.shows.get(name):
             frame = scope.loop.frame
-            prefill.shows.extend(declared_values(paths, {} if frame is None else frame.cells(), context.plan))
+            cells = {} if frame is None else frame.cells()
+            prefill.shows.extend(declared_values(paths, cells, context.plan))
+            if helper := context.plan.showing_helpers.get(name):
+                require_same_values(paths, helper, cells, context.plan)
         # A server that would ignore the rules or the values lacks this function, and fails the step (06/E-4706).
         function = "shows" if paths else "ask_signed"
         texts["notes"] = server_call(function, texts.get("notes", literal(VariableValue())))

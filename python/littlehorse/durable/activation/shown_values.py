@@ -9,7 +9,7 @@ import dataclasses
 import enum
 import hashlib
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from types import CellType
 from typing import Any
@@ -22,6 +22,8 @@ from littlehorse._values.notes.messages import passed_encoding
 from littlehorse._values.notes.stand_ins import StandIn, base_value
 from littlehorse._values.passing.answers import holds_secret
 from littlehorse.durable.activation.plan import VersionPlan
+from littlehorse.durable.activation.steps import frames_of
+from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.model import VariableValue
 from littlehorse.worker.calling.masked_texts import MASK
 
@@ -53,6 +55,24 @@ def declared_values(paths: Iterable[str], cells: Mapping[str, CellType], plan: V
             f"The files in shows have more than {FILES_BYTES_MAX >> 20} MiB: show a link and a hash instead"
         )
     return declared
+
+
+def require_same_values(paths: Sequence[str], helper: str, cells: Mapping[str, CellType], plan: VersionPlan) -> None:
+    """Raises Fault if a name means another value in the helper that asks than in the workflow function.
+
+    The server protects a signed value by its variable, and only those of the workflow function are variables.
+    """
+    running = [frame for stack in scope.current.stacks for frame in stack if frame.__name__ == helper]
+    # A form inside a `gather` opens in an asyncio task of its own, while its helper waits in another.
+    waiting = (frame for task in scope.loop.tasks.values() for frame in frames_of(task) if frame.__name__ == helper)
+    for frame in running[-1:] or waiting:
+        own = {**cells, **frame.cells()}
+        for path in paths:
+            if declared_values([path], own, plan) != declared_values([path], cells, plan):
+                raise Fault(
+                    f"shows names {path}, which has another value in {helper} than in the workflow function, so the "
+                    f"form would show the wrong one. Make {helper} a @workflow"
+                )
 
 
 def _too_large() -> ValueError:

@@ -184,8 +184,8 @@ class _Seeding(Transformer):
         return self.generic_visit(node) if name is None else expression(f"_rt_.generator().{name}", node)
 
 
-def stored_nodes(graph: Graph) -> dict[str, StoredNode]:
-    """Returns what a worker must know of the nodes of operations."""
+def stored_nodes(graph: Graph, main: ast.AST) -> dict[str, StoredNode]:
+    """Returns what a worker must know of the nodes of operations. `main` is the workflow function."""
     nodes = {
         step.name: StoredNode(
             kind=step.kind,
@@ -198,6 +198,8 @@ def stored_nodes(graph: Graph) -> dict[str, StoredNode]:
     for step in graph.steps:
         if step.call_site.shows:
             nodes[step.name]["shows"] = list(step.call_site.shows)
+            if step.call_site.function is not None and step.call_site.function is not main:
+                nodes[step.name]["shows_in"] = step.call_site.function.name
     return nodes
 
 

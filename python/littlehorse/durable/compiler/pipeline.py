@@ -510,7 +510,7 @@ def _bundle(
         "namespaces": freezer.namespaces,
         "functions": stored.functions,
         "main_step": stored.main_step,
-        "nodes": stored_nodes(graph),
+        "nodes": stored_nodes(graph, workflow.tree),
         "packages": sorted(freezer.packages),
         "uses_context": uses_context(freezer),
     }

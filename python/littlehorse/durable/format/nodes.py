@@ -52,3 +52,5 @@ class StoredNode(TypedDict):
     """The name of the node that has the outcome. For a child run, that is a second node, which waits for the child."""
     shows: NotRequired[list[str]]
     """The names in the `shows=` of a signed form."""
+    shows_in: NotRequired[str]
+    """The name of the helper that has that call, and whose own variables may hide those of the workflow function."""
