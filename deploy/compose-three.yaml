@@ -20,7 +20,6 @@ services:
       dockerfile: deploy/Containerfile
     environment:
       LHS_LISTEN: 127.0.0.1:2023
-      LHS_REQUIRE_AUTHENTICATION: "on"
       LHS_HEALTH: 127.0.0.1:1822
       # A server without data joins those that have data. If all are there and none has any, the first one begins a
       # cluster.
@@ -32,7 +31,6 @@ services:
     depends_on: [first]
     environment:
       LHS_LISTEN: 127.0.0.1:2024
-      LHS_REQUIRE_AUTHENTICATION: "on"
       LHS_HEALTH: 127.0.0.1:1823
       LHS_SERVERS: 127.0.0.1:2023,127.0.0.1:2024,127.0.0.1:2025
     volumes: [second:/data/lh, backups:/backups]
@@ -42,7 +40,6 @@ services:
     depends_on: [first]
     environment:
       LHS_LISTEN: 127.0.0.1:2025
-      LHS_REQUIRE_AUTHENTICATION: "on"
       LHS_HEALTH: 127.0.0.1:1824
       LHS_SERVERS: 127.0.0.1:2023,127.0.0.1:2024,127.0.0.1:2025
     volumes: [third:/data/lh, backups:/backups]

@@ -11,7 +11,6 @@ services:
     environment:
       LHS_LISTEN: 127.0.0.1:2023
       LHS_HEALTH: 127.0.0.1:1822
-      LHS_REQUIRE_AUTHENTICATION: "on"
       # In a reboot, Docker stops all containers at once, so the server must wait for the running tasks.
       LHS_DRAIN_SECONDS: "50"
     volumes:

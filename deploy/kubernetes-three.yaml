@@ -139,8 +139,9 @@ spec:
                 littlehorse-0.littlehorse-servers:2023,
                 littlehorse-1.littlehorse-servers:2023,
                 littlehorse-2.littlehorse-servers:2023
-            - name: LHS_REQUIRE_AUTHENTICATION
-              value: "on"
+            # The common name of the pods' certificate. Other callers have no rights until an admin grants some.
+            - name: LHS_ADMIN
+              value: server
             - name: LHS_TLS_CERT
               value: /tls/tls.crt
             - name: LHS_TLS_KEY

@@ -57,8 +57,9 @@ spec:
           env:
             - name: LHS_LISTEN
               value: 0.0.0.0:2023
-            - name: LHS_REQUIRE_AUTHENTICATION
-              value: "on"
+            # The common name of the pods' certificate. Other callers have no rights until an admin grants some.
+            - name: LHS_ADMIN
+              value: server
             - name: LHS_TLS_CERT
               value: /tls/tls.crt
             - name: LHS_TLS_KEY

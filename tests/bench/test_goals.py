@@ -77,7 +77,9 @@ def test_an_existing_server_that_asks_for_certificates(tmp_path: Path, driver: P
     """The servers of the Helm chart do. The driver, the worker and the clients all present the user's certificate."""
     authority = Authority(tmp_path / "tls")
     ca, certificate, key = map(str, (authority.certificate, *authority.issue("both", "bench")))
-    server = ServerProcess(tmp_path / "data", "--tls-cert", certificate, "--tls-key", key, "--client-ca", ca)
+    server = ServerProcess(
+        tmp_path / "data", "--tls-cert", certificate, "--tls-key", key, "--client-ca", ca, "--admin", "bench"
+    )
     settings = {"LHC_API_PROTOCOL": "TLS", "LHC_CA_CERT": ca, "LHC_CLIENT_CERT": certificate, "LHC_CLIENT_KEY": key}
     server.start()
     try:

@@ -57,7 +57,7 @@ def test_whoami_describes_permissions(canned: CannedServer, lh: Lh) -> None:
     ]
     canned.replies["Whoami"] = Principal(id=PrincipalId(id="anonymous"))
     output = lh("whoami").out
-    assert "anonymous (the server does not know this identity)" in output
+    assert "anonymous (the server does not authenticate callers)" in output
     assert "Everybody" not in output
     canned.replies["Whoami"] = Principal(id=PrincipalId(id="anonymous"), global_acls=ServerACLs(acls=[ALL_PERMISSIONS]))
     assert lh("whoami").out.endswith("\nAnyone who can connect to this server has full access.\n")

@@ -218,11 +218,7 @@ def test_the_manual_leads_from_a_full_disk_to_normal_work(
     assert free_bytes(disk) == 0
     if is_restarted:
         server.start()
-    shop.run(
-        command_of_manual(repository, "security/secure-a-server.md", "lh principals put anonymous").replace(
-            "anonymous", "leaver"
-        )
-    )
+    shop.run("lh principals put leaver --overwrite")
     shop.run(command_of_manual(repository, "repair/many-runs.md", "lh bulk-jobs delete").replace("30d", "0s"))
     store_log = server.data_dir / "shards/0/LOG"
 

@@ -100,7 +100,16 @@ def test_staff_answer_their_own_tasks(
     """06/E-5321."""
     authority = Authority(tmp_path / "certificates")
     certificate, key = authority.issue("server", "server")
-    flags = ("--tls-cert", str(certificate), "--tls-key", str(key), "--client-ca", str(authority.certificate))
+    flags = (
+        "--tls-cert",
+        str(certificate),
+        "--tls-key",
+        str(key),
+        "--client-ca",
+        str(authority.certificate),
+        "--admin",
+        "boss",
+    )
     server = ServerProcess(tmp_path / "data", "--shards", "1", *flags)
     request.addfinalizer(server.kill)
     host, _, port = server.start().rpartition(":")
@@ -112,7 +121,6 @@ def test_staff_answer_their_own_tasks(
             monkeypatch.setenv(f"LHC_{name}", str(value))
 
     act_as("boss")
-    assert lh("principals put boss --admin").exit_code == 0
     assert lh("principals put ann --acl inbox:office").exit_code == 0
     deploy(review)
     with Client() as client:

@@ -136,6 +136,7 @@ public class Shop {
         client.putPrincipal(PutPrincipalRequest.newBuilder()
                 .setId(principal)
                 .setGlobalAcls(ServerACLs.newBuilder().addAcls(everything))
+                .setOverwrite(true)
                 .build());
         client.putPrincipal(PutPrincipalRequest.newBuilder()
                 .setId("anonymous")

@@ -92,10 +92,10 @@ def test_an_order_with_each_kind_of_server(packages: Path, servers: Servers, tmp
     with Provider() as provider:
         servers.add("anonymous")
         by_certificate = encrypted | {"CLIENT_CERT": ann, "CLIENT_KEY": ann_key}
-        servers.add("ann", *tls, "--client-ca", str(authority.certificate), **by_certificate)
+        servers.add("ann", *tls, "--client-ca", str(authority.certificate), "--admin", "ann", **by_certificate)
         by_token = {"OAUTH_CLIENT_ID": "shop", "OAUTH_CLIENT_SECRET": "secret"}
         by_token["OAUTH_ACCESS_TOKEN_URL"] = f"{provider.url}/token"
-        servers.add("shop", *tls, *provider.flags, **encrypted, **by_token)
+        servers.add("shop", *tls, *provider.flags, "--admin", "shop", **encrypted, **by_token)
         command = ["java", *QUICK, "-cp", f"{packages}/*", str(SHOP), *servers.arguments]
         done = subprocess.run(command, capture_output=True, text=True, timeout=100)
     assert done.stdout.splitlines() == [f"{name}: {SOLD}" for name in ("anonymous", "ann", "shop")], done.stderr

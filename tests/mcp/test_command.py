@@ -104,6 +104,7 @@ def test_a_local_address_needs_a_token_and_works_behind_a_proxy(lh_server: objec
     ("arguments", "message"),
     [
         ("--origin https://a.example", "need --http"),
+        ("--http 0.0.0.0:0 --no-token", "add --trusted-network"),
         ("--http --no-token --token-file a", "not allowed with"),
         ("--http 8090", "is not HOST:PORT"),
         ("--http --origin a.example", "is not the address of a web site"),

@@ -15,7 +15,10 @@ from mcp import Client
 from mcp.client.streamable_http import streamable_http_client
 
 from littlehorse import durable
+from littlehorse.client import AsyncClient, AsyncUserTask
 from littlehorse.model import RunWfRequest, WfRun, WfRunId, WfSpec, WfSpecId
+from littlehorse.testing import async_until
+from littlehorse.worker import Workers
 from tests.cli.conftest import CannedServer, canned
 from tests.client.workflows import deploy
 from tests.mcp.test_command import serving
@@ -93,7 +96,16 @@ def test_only_its_user_can_use_a_certificate(tmp_path: Path, monkeypatch: pytest
     """Over HTTP, requests of other local users lack the printed token. The answers to a form are in the user's name."""
     authority = Authority(tmp_path / "certificates")
     (certificate, key), (own, own_key) = authority.issue("server", "server"), authority.issue("ann", "ann")
-    flags = ("--tls-cert", str(certificate), "--tls-key", str(key), "--client-ca", str(authority.certificate))
+    flags = (
+        "--tls-cert",
+        str(certificate),
+        "--tls-key",
+        str(key),
+        "--client-ca",
+        str(authority.certificate),
+        "--admin",
+        "ann",
+    )
     server = ServerProcess(tmp_path / "data", "--shards", "1", *flags)
     host, _, port = server.start().rpartition(":")
     settings = {
@@ -123,3 +135,47 @@ def test_only_its_user_can_use_a_certificate(tmp_path: Path, monkeypatch: pytest
 
         asyncio.run(approve())
     server.kill()
+
+
+@dataclass
+class Payout:
+    approved: bool
+
+
+@durable.workflow
+async def payout() -> bool:
+    return (await durable.ask(Payout, group="finance")).approved
+
+
+@durable.workflow
+async def faq() -> bool:
+    return await payout()
+
+
+@pytest.mark.usefixtures("lh_server")
+def test_only_the_runs_and_forms_of_offered_workflows_are_reached() -> None:
+    """Their child runs belong to them, whatever their workflows are."""
+
+    @with_assistant("fa*", "a*")
+    async def test(client: Client) -> None:
+        async with Workers([faq, payout]), AsyncClient() as own:
+            foreign, _ = await own.start(payout, key="foreign"), await own.start(faq, key="offered")
+
+            async def forms() -> list[AsyncUserTask]:
+                found = [it async for it in own.user_tasks(group="finance")]
+                return sorted(found, key=lambda it: it.id) if len(found) == 2 else []
+
+            of_foreign, of_child = await async_until(forms)
+            assert [it["id"] for it in (await call(client, "search_user_tasks"))["user_tasks"]] == [of_child.id]
+            answer = {"answers": {"approved": True}, "user": "ann"}
+            assert "have no run" in await error_of(client, "answer_user_task", user_task=of_foreign.id, **answer)
+            for tool in ("explain_run", "wait_for_run"):
+                assert "have no run" in await error_of(client, tool, run=foreign.id)
+            for workflow in ("payout", "application/shop"):
+                assert "not among those" in await error_of(client, "search_runs", workflow=workflow)
+            assert (await call(client, "answer_user_task", user_task=of_child.id, **answer))["status"] == "DONE"
+            assert (await call(client, "wait_for_run", run="offered"))["status"] == "COMPLETED"
+            assert await foreign.status() == "RUNNING"
+
+    durable.deploy(faq, payout)
+    test()

@@ -117,7 +117,7 @@ def staff(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Staff]:
         deploy_two_versions_of_refund()
         staff.call(ADMIN, "PutExternalEventDef", PutExternalEventDefRequest(name="note", correlated_event_config={}))
         staff.call(ADMIN, "PutTaskDef", PutTaskDefRequest(name="idle"))
-        commands = [f"principals put {ADMIN} --admin", "principals put anonymous --overwrite"]
+        commands = [f"principals put {ADMIN} --admin", "principals put group:admins --overwrite"]
         commands += [f"principals put {role} {rights}" for role, rights in ROLES.items() if rights]
         commands += [
             "applications grant buying --on-call on-call --deployer deployer --worker team-worker",

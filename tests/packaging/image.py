@@ -50,7 +50,7 @@ class Image:
         """Runs the entry point as process 1, in a network that has only the loopback interface."""
         command = [*_ISOLATE, "--net", "sh", "-c", f"ip link set lo up && {_MOUNT}", str(self.root)]
         with subprocess.Popen(
-            [*command, *self.chroot(), *self.entry_point], stdout=subprocess.PIPE, text=True
+            [*command, *self.chroot(), *self.entry_point, "--trusted-network"], stdout=subprocess.PIPE, text=True
         ) as outer:
             children = Path(f"/proc/{outer.pid}/task/{outer.pid}/children")
             try:

@@ -49,7 +49,16 @@ def test_a_worker_needs_rights_for_its_tasks_only(tmp_path: Path, monkeypatch: p
     """They suffice to read the steps before an approval and before a rescue."""
     authority = Authority(tmp_path / "certificates")
     certificate, key = authority.issue("server", "server")
-    flags = ("--tls-cert", str(certificate), "--tls-key", str(key), "--client-ca", str(authority.certificate))
+    flags = (
+        "--tls-cert",
+        str(certificate),
+        "--tls-key",
+        str(key),
+        "--client-ca",
+        str(authority.certificate),
+        "--admin",
+        "worker,ann",
+    )
     server = ServerProcess(tmp_path / "data", "--shards", "1", *flags)
     host, _, port = server.start().rpartition(":")
 

@@ -139,7 +139,7 @@ def _is_served(stub: LittleHorseStub) -> bool:
 @pytest.mark.parametrize("listen", ["0.0.0.0:0", "[::]:0"])
 def test_workers_get_the_address_that_they_called(start: Start, listen: str) -> None:
     """04/TW-29: a server that listens on all addresses cannot know which one a worker on another machine can reach."""
-    port = int(address_of(start("--listen", listen)).rpartition(":")[2])
+    port = int(address_of(start("--listen", listen, "--trusted-network")).rpartition(":")[2])
     request = RegisterTaskWorkerRequest(task_worker_id="w", task_def_id=TaskDefId(name="greet"))
     for host in ("127.0.0.1", "localhost"):
         with grpc.insecure_channel(f"{host}:{port}") as channel:

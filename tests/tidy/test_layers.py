@@ -136,7 +136,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "__main__",
         "app",
         "server",
-        "server_jobs engine_settings web_supervisor attempt_drain",
+        "server_jobs engine_settings web_supervisor attempt_drain named_admins",
         "rpc",
         "notifications jobs traces",
         "delivery worker_groups",

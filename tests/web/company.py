@@ -81,7 +81,14 @@ def company(folder: Path, groups: Mapping[str, list[str]], rights: Mapping[str, 
     certificate, key = authority.issue("server", "server")
     with RealProvider(folder, accounts) as provider:
         flags = ["--shards", "1", "--health", "off", "--tls-cert", str(certificate), "--tls-key", str(key)]
-        flags += ["--oauth-issuer", provider.issuer, "--oauth-audience", provider.PUBLIC_CLIENT]
+        flags += [
+            "--oauth-issuer",
+            provider.issuer,
+            "--oauth-audience",
+            provider.PUBLIC_CLIENT,
+            "--admin",
+            "group:admins",
+        ]
         server = ServerProcess(folder / "data", *flags, "--dashboard-client-id", provider.PUBLIC_CLIENT)
         try:
             host, _, port = server.start().rpartition(":")
@@ -99,9 +106,8 @@ def company(folder: Path, groups: Mapping[str, list[str]], rights: Mapping[str, 
                 "LHC_OAUTH_CLIENT_ID": provider.PUBLIC_CLIENT,
             }
             found = Company(folder, url, settings)
-            for group, acl in {"admins": "all:all", **rights}.items():
+            for group, acl in rights.items():
                 found.lh("admin", f"principals put group:{group} --acl {acl}")
-            found.lh("admin", "principals put anonymous --overwrite")
             yield found
         finally:
             server.kill()

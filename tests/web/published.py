@@ -8,8 +8,6 @@ from typing import Any
 
 import requests
 
-from littlehorse.model import ServerACLs
-from tests.server.security.callers import ALL_PERMISSIONS, Callers
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 from tests.support.openid_provider import RealProvider
 
@@ -21,14 +19,18 @@ def account(name: str, *groups: str) -> dict[str, Any]:
 
 def start_server(folder: Path, provider: RealProvider, *flags: str, **environment: str) -> tuple[ServerProcess, str]:
     """Starts a server on which only the group `admins` has rights; returns it and the address that it listens on."""
-    identity = ("--oauth-issuer", provider.issuer, "--oauth-audience", provider.PUBLIC_CLIENT)
+    identity = (
+        "--oauth-issuer",
+        provider.issuer,
+        "--oauth-audience",
+        provider.PUBLIC_CLIENT,
+        "--admin",
+        "group:admins",
+    )
     server = ServerProcess(folder / "data", "--shards", "1", "--health", "off", *identity, *flags)
     server.environment = environment
     try:
-        with Callers(server.start()) as callers:
-            admin = provider.tokens("admin")["id_token"]
-            callers.put(admin, "group:admins", ALL_PERMISSIONS)
-            callers.put(admin, "anonymous", ServerACLs())
+        server.start()
         return server, eventually(lambda: re.search(r"The dashboard is at (\S+)", server.log()), "the log names it")[1]
     except BaseException:
         server.kill()

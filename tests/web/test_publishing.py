@@ -34,7 +34,7 @@ def provider() -> Iterator[OpenIdProvider]:
 @pytest.fixture(scope="module")
 def browser(tmp_path_factory: pytest.TempPathFactory, provider: OpenIdProvider) -> Iterator[Browser]:
     """A client at the place of the proxy."""
-    flags = ("--shards", "1", "--dashboard-url", URL, *provider.flags)
+    flags = ("--shards", "1", "--dashboard-url", URL, *provider.flags, "--admin", "ann")
     server = ServerProcess(tmp_path_factory.mktemp("published") / "data", *flags)
     server.start()
     yield Browser(eventually(lambda: re.search(r"The dashboard is at (\S+)", server.log()), "the log names it")[1])
@@ -69,7 +69,7 @@ def test_a_server_without_authentication_is_not_published(
 ) -> None:
     """`lh dashboard` refuses to start. A running one stops serving when its server is restarted like that."""
     monkeypatch.setattr(server_access, "CHECK_INTERVAL_SECONDS", 0)
-    server = ServerProcess(tmp_path / "data", "--shards", "1", *provider.flags)
+    server = ServerProcess(tmp_path / "data", "--shards", "1", *provider.flags, "--admin", "ann")
     try:
         dashboard = serve_with(WebSettings(ServerTarget(server.start()), "127.0.0.1:0", URL))
         assert dashboard is not None

@@ -14,6 +14,7 @@ from littlehorse._web.settings.process import parse_public_url
 from tests.support.driver import DEADLINE_SECONDS, LH
 
 TOKENS = "--oauth-introspect-url https://login.example/introspect --oauth-client-id a --oauth-client-secret b"
+TOKENS += " --oauth-audience lh"
 ISSUER = "--oauth-issuer https://login.example --oauth-audience lh"
 URL = "--dashboard-url https://flows.example/"
 
@@ -24,7 +25,10 @@ URL = "--dashboard-url https://flows.example/"
         ("--dashboard 0.0.0.0:8080", "other machines could use the dashboard at 0.0.0.0:8080 without authentication"),
         (URL, "other machines could use the dashboard at https://flows.example/ without authentication"),
         (f"{URL} --tls-cert a --tls-key b --client-ca c", "on a listener that needs no certificate"),
-        (f"{URL} {TOKENS} --listeners A:1 --listeners-protocol-map A:PLAIN", "without authentication"),
+        (
+            f"{URL} {TOKENS} --listeners A:1 --listeners-protocol-map A:PLAIN --trusted-network",
+            "without authentication",
+        ),
         (
             f"--dashboard [::]:8080 {TOKENS}",
             "can be reached from other machines, so the dashboard needs --dashboard-url",
@@ -33,7 +37,7 @@ URL = "--dashboard-url https://flows.example/"
         (f"--dashboard 0.0.0.0:8080 --dashboard-url http://localhost/ {TOKENS}", "must begin with https://"),
         (f"--dashboard-client-id lh {TOKENS}", "needs both --oauth-issuer and --dashboard-client-id"),
         (f"--dashboard-client-secret s {ISSUER}", "needs both --oauth-issuer and --dashboard-client-id"),
-        (f"--dashboard-client-id lh {ISSUER} --listeners A:1", "needs a listener with tokens"),
+        (f"--dashboard-client-id lh {ISSUER} --listeners A:1 --trusted-network", "needs a listener with tokens"),
         ("--dashboard-tls-key key.pem", "must be given together"),
         ("--dashboard-tls-cert missing.pem --dashboard-tls-key missing.key", "cannot be read: No such file"),
         (f"--dashboard-tls-cert {__file__} --dashboard-tls-key {__file__}", "are not a certificate and its key"),
@@ -57,7 +61,7 @@ def test_a_server_does_not_start_with_an_open_dashboard(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("flags", "port"), [("", "1"), (URL, "2")])
 def test_a_published_dashboard_calls_the_listener_with_tokens(flags: str, port: str) -> None:
     """On the other listener, every visitor would have the rights of `anonymous`."""
-    listeners = "--listeners INSIDE:1,PEOPLE:2 --listeners-authentication-map PEOPLE:OAUTH"
+    listeners = "--listeners INSIDE:1,PEOPLE:2 --listeners-authentication-map PEOPLE:OAUTH --trusted-network"
     config = resolve_settings(f"{flags} {TOKENS} {listeners}".split(), "lh", {}).config
     settings = web_settings_of(config, listeners_of(config))
     assert settings is not None

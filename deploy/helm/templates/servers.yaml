@@ -221,8 +221,8 @@ spec:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
             {{- end }}
-            - name: LHS_REQUIRE_AUTHENTICATION
-              value: "on"
+            - name: LHS_ADMIN
+              value: {{ .Values.admins | default (list "server") | join "," | quote }}
             {{- if $web.url }}
             # Port 2023 still identifies callers by certificate, and port 2024 by token.
             - name: LHS_LISTENERS

@@ -57,8 +57,15 @@ class ToolCatalog(Catalog):
             names = await self.versions()
             if tool not in names and (derived := [name for name in names if tool_name(name) == tool]):
                 return derived[0]
-        return tool if self._offers(tool) else None
+        return tool if self.offers(tool) else None
 
-    def _offers(self, name: str) -> bool:
+    @property
+    def offers_all(self) -> bool:
+        """Whether no workflow is left out."""
+        return "*" in self._names
+
+    def offers(self, name: str) -> bool:
         """Returns whether the names of this catalog include a workflow."""
+        if "/" in name and not self.offers_all:  # in a search, `application/NAME` stands for several workflows
+            return False
         return any(name.startswith(each[:-1]) if each.endswith("*") else name == each for each in self._names)

@@ -11,12 +11,13 @@ from typing import Annotated, Any
 from pydantic import Field
 
 from littlehorse._connection.admin.run_query_pb2 import RunQuery
-from littlehorse._mcp.catalog import KEY
+from littlehorse._mcp.catalog import KEY, ToolCatalog
 from littlehorse._mcp.run_state import describe, wait_for_end
 from littlehorse._operations.forms import merged_results, require_accepted, submit_answers
 from littlehorse._runs.search.declared import DeclaredValue, declared_values
 from littlehorse._runs.search.kinds import Kind, comparable
 from littlehorse._runs.search.query import with_query
+from littlehorse._text.run_ids import run_name
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse.client import (
@@ -24,6 +25,7 @@ from littlehorse.client import (
     AsyncRun,
     ClientError,
     InvalidRequest,
+    NotAllowed,
     NotFound,
     Status,
     TimedOut,
@@ -31,7 +33,6 @@ from littlehorse.client import (
 )
 from littlehorse.client.asynchronous.run_search import AsyncRunSearch
 from littlehorse.client.catalog.answers import Answers
-from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.catalog.descriptions import describe_user_task, fetch_user_task, leniency, listed_run
 from littlehorse.client.catalog.files import check_files
 from littlehorse.client.catalog.schemas import invalid_value
@@ -42,7 +43,7 @@ from littlehorse.client.keys import new_run_id, user_task_id_of
 from littlehorse.client.starts.start_options import IF_ENDED
 from littlehorse.client.values import timestamp, to_request_value
 from littlehorse.config import LHConfig
-from littlehorse.model import SearchWfRunRequest, VariableMatch, VariableValue
+from littlehorse.model import SearchWfRunRequest, VariableMatch, VariableValue, WfRunId
 
 RESULTS_MAX = 100
 """Maximum number of results of a search."""
@@ -81,7 +82,7 @@ def _options_of(workflow: Workflow) -> dict[str, tuple[str, Schema]]:
 class Tools:
     """The tools, for one connection. Those with a docstring for assistants are offered by `server`."""
 
-    def __init__(self, config: LHConfig, catalog: Catalog, wait_seconds: float) -> None:
+    def __init__(self, config: LHConfig, catalog: ToolCatalog, wait_seconds: float) -> None:
         self._connection = AsyncConnection(config)
         self._client = AsyncClient(config)
         self._catalog = catalog
@@ -109,6 +110,8 @@ class Tools:
             hint = f"The run may still have started. Repeat the call with {KEY} {key!r}: it starts no second run"
             hint += " if you leave out run_if_ended" if "if_ended" in options else ""
             raise type(error)(f"{error.message}. {hint}" if KEY not in workflow.inputs else error.message) from error
+        if not run.is_new:
+            await self._require_offered(run.wf_run_id)
         state = await self._state_after_waiting(run)
         if not run.is_new:
             state["note"] = f"This run had already been started with the {KEY} {key!r}. It keeps its original inputs."
@@ -117,12 +120,15 @@ class Tools:
     async def wait_for_run(self, run: RunId) -> State:
         """Wait up to 30 seconds for the end of a run, and return its result or what it waits for."""
         found = self._client.run_by_id(run)
+        await self._require_offered(found.wf_run_id)
         await wait_for_end(found, self._wait_seconds)
         return await describe(self._connection, found)
 
     async def explain_run(self, run: RunId) -> State:
         """Explain at once why a run waits or why it failed; for a completed run, return its result."""
-        return await describe(self._connection, self._client.run_by_id(run))
+        found = self._client.run_by_id(run)
+        await self._require_offered(found.wf_run_id)
+        return await describe(self._connection, found)
 
     async def search_runs(
         self,
@@ -138,6 +144,8 @@ class Tools:
         newest_first: Annotated[bool, Field(description="reverses the order")] = False,
     ) -> State:
         """Search for runs of a workflow, the oldest first. Times without a time zone are in UTC."""
+        if not self._catalog.offers(workflow):
+            raise NotAllowed(f"The workflow {workflow} is not among those of this server")
         request = SearchWfRunRequest(
             wf_spec_name=workflow,
             status=status,
@@ -160,9 +168,13 @@ class Tools:
         """Search for open user tasks, such as approvals, with the fields that an answer needs."""
         found: list[State] = []
         async for task in self._client.user_tasks(user=user, group=group, form=form):
+            id = user_task_id_of(task.id)
+            described = await fetch_user_task(self._connection, id)
+            if not await self._is_offered(id.wf_run_id, described.wf_spec_name):
+                continue
             if len(found) == limit:
                 return {"user_tasks": found, "note": "There are more: filter by user, group or form."}
-            found.append(describe_user_task(await fetch_user_task(self._connection, user_task_id_of(task.id))))
+            found.append(describe_user_task(described))
         return {"user_tasks": found}
 
     async def answer_user_task(
@@ -179,6 +191,7 @@ class Tools:
         first. Afterwards, the run continues: see wait_for_run.
         """
         found = await fetch_user_task(self._connection, user_task_id_of(user_task))
+        await self._require_offered(found.task.id.wf_run_id, found.wf_spec_name)
         form = Answers(found)
         try:
             values = form.read(answers)
@@ -192,6 +205,21 @@ class Tools:
             require_accepted(found.task, task, user or "", values)
         done = {"status": "DONE", "user": task.user_id, "saved_answers": form.contents(merged_results(found, values))}
         return {**describe_user_task(found), **done, "run": user_task.rpartition("/")[0]}
+
+    async def _require_offered(self, run: WfRunId, workflow: str = "") -> None:
+        if not await self._is_offered(run, workflow):
+            raise NotFound(f"The workflows of this server have no run {run_name(run)}")
+
+    async def _is_offered(self, run: WfRunId, workflow: str = "") -> bool:
+        """Returns whether a run, whose workflow may be known, or one of its ancestors is of an offered workflow."""
+        if self._catalog.offers_all:
+            return True
+        if not workflow:
+            stored = await self._connection.read(self._connection.rpcs.GetWfRun, run)
+            workflow = stored.wf_spec_id.name if stored else ""
+        if workflow and self._catalog.offers(workflow):
+            return True
+        return run.HasField("parent_wf_run_id") and await self._is_offered(run.parent_wf_run_id)
 
     async def _state_after_waiting(self, run: AsyncRun) -> State:
         """Waits for the end of a new run. An error must not hide its id, or the assistant would start another one."""

@@ -61,6 +61,7 @@ from littlehorse._server.monitoring.metrics import Exposition
 from littlehorse._server.monitoring.problem_log import ProblemLog
 from littlehorse._server.monitoring.server_status import ServerLifecycle, State
 from littlehorse._server.monitoring.work_metrics import WorkMetrics
+from littlehorse._server.named_admins import NamedAdmins
 from littlehorse._server.notifications.notifier import Notifier
 from littlehorse._server.ports import IdentityProvider
 from littlehorse._server.rpc.identity import store_first_objects
@@ -69,7 +70,8 @@ from littlehorse._server.search.failing_tasks import FailingTasks, TaskName
 from littlehorse._server.server_jobs import create_jobs
 from littlehorse._server.services import Services
 from littlehorse._server.settings.config import ServerConfig, default_threads
-from littlehorse._server.settings.listeners import Listener, listeners_of, unused_settings
+from littlehorse._server.settings.identity_settings import list_items
+from littlehorse._server.settings.listeners import NONE, Listener, listeners_of, unused_settings
 from littlehorse._server.settings.web_process import check_web_settings, link_url, web_settings_of
 from littlehorse._server.storage import atomic_replace, data_copy, orphan_tables
 from littlehorse._server.storage.data_dir import create, require_shard_count, resolve_data_dir, unclean_holder
@@ -266,8 +268,12 @@ class Server:
             self.lifecycle.sources += [lambda: self._cluster.problems, lambda: self._resync.problems]
             self.lifecycle.archive = self._archive.current_part
             self.lifecycle.obstacle = lambda: self._cluster.readiness.obstacle
+            admins = NamedAdmins(services, list(list_items(self._config.admin)))
             if not self._cluster.has_peers:
                 store_first_objects(services)
+                admins.step()
+                if all(listener.authentication != NONE for listener in self._listeners):
+                    admins.require_any()
         except (OSError, RpcError, StartError) as error:
             with contextlib.suppress(EngineStopped):  # the engine is not running if its own start failed
                 self._engine.stop(0)
@@ -303,6 +309,7 @@ class Server:
         self.lifecycle.sources.append(lambda: erased_data.problems)
         self._jobs = create_jobs(services, webhooks, notifier, slot_mover, erased_data, leads_metadata)
         self._jobs += [self._archive.job, self._create_recovery_job(definitions), *self._create_space_jobs()]
+        self._jobs.append(JobThread("admins", admins.step, lambda: True))
         self._jobs.append(JobThread("damage", lambda: self.damage.step(self._cluster), lambda: True))
         for job in self._jobs:
             job.start()

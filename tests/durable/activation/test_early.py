@@ -40,7 +40,7 @@ from littlehorse.worker import Workers
 from littlehorse.worker.task_definition import put_task_def_request
 from tests.durable.activation import early_programs as programs
 from tests.durable.activation.early_programs import SECONDS, has_begun, may_end, seen
-from tests.server.security.callers import Callers
+from tests.server.security.callers import ADMIN, Callers
 from tests.server.security.conftest import no_client_settings, provider, server
 from tests.support.driver import ANY_PORTS, ServerProcess, eventually
 from tests.worker.session.by_hand import session
@@ -311,7 +311,7 @@ def test_the_server_checks_the_right_and_the_assumptions(server: ServerProcess) 
 
     def is_taken(caller: str, change: Callable[[ActivationRequest], Any] = repr, reporter: str = "") -> bool | None:
         """Returns whether an early activation ends a run; None if there is no preview."""
-        run = callers.call("anonymous", "RunWf", RunWfRequest(wf_spec_name="slow"))
+        run = callers.call(ADMIN, "RunWf", RunWfRequest(wf_spec_name="slow"))
         with session(server.address, ("authorization", f"Bearer {caller}")) as polling:
             polling.poll(step, credits=0)
             polling.poll("double")
@@ -329,14 +329,14 @@ def test_the_server_checks_the_right_and_the_assumptions(server: ServerProcess) 
         report.MergeFromString(EncodedReport(early_activation=early).SerializeToString())
         for _ in range(2):  # a repetition has no effect
             callers.call(reporter or caller, "ReportTask", report)
-        return bool(callers.call("anonymous", "GetWfRun", run.id).HasField("end_time"))
+        return bool(callers.call(ADMIN, "GetWfRun", run.id).HasField("end_time"))
 
     with Callers(server.address) as callers:
         for name, function in {**compiled.steps, **programs.double.task_functions()}.items():
-            callers.call("anonymous", "PutTaskDef", put_task_def_request(function, name))
-        callers.call("anonymous", "PutWfSpec", compiled.request)
+            callers.call(ADMIN, "PutTaskDef", put_task_def_request(function, name))
+        callers.call(ADMIN, "PutWfSpec", compiled.request)
         for name, rights in {"both": f"task:run:double,task:run:{step}", "task": "task:run:double"}.items():
-            callers.put("anonymous", name, ServerACLs(acls=_acls(rights)))
+            callers.put(ADMIN, name, ServerACLs(acls=_acls(rights)))
         assert is_taken("both")
         assert is_taken("both", reporter="task") is False
         assert is_taken("both", lambda it: setattr(it, "state", b"other")) is False

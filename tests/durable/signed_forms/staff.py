@@ -46,6 +46,7 @@ class Staff:
             "username": name,
             "iss": issuer,
             "sub": subject,
+            "groups": ["admins"],
         }
 
     def sign_in(self, name: str) -> None:
@@ -95,7 +96,7 @@ def staff_of(folder: Path, *workflows: Any) -> Iterator[Staff]:
     with ExitStack() as stack:
         provider = stack.enter_context(Provider())
         flags = "--tls-cert", str(certificate), "--tls-key", str(key), "--audit-log", str(folder / "audit.log")
-        server = ServerProcess(folder / "data", "--shards", "2", *flags, *provider.flags)
+        server = ServerProcess(folder / "data", "--shards", "2", *flags, *provider.flags, "--admin", "group:admins")
         stack.callback(server.kill)
         address = server.start()
         host, _, port = address.rpartition(":")

@@ -45,14 +45,14 @@ def clients(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[st
     authority = Authority(tmp_path / "tls")
     certificate, key = authority.issue("server", "server")
     tls = ["--tls-cert", str(certificate), "--tls-key", str(key), "--client-ca", str(authority.certificate)]
-    server = ServerProcess(tmp_path / "data", "--shards", "1", *tls)
+    server = ServerProcess(tmp_path / "data", "--shards", "1", *tls, "--admin", ",".join(it[0] for it in PEOPLE))
     host, _, port = server.start().rpartition(":")
     settings = {"API_HOST": host, "API_PORT": port, "API_PROTOCOL": "TLS", "CA_CERT": authority.certificate}
     with ExitStack() as stack:
         stack.callback(server.kill)
         clients = {}
-        for number, person in enumerate([NAMELESS, *PEOPLE]):
-            certificate, key = authority.issue(str(number), *([] if person is NAMELESS else person[:1]))
+        for number, person in enumerate(PEOPLE):
+            certificate, key = authority.issue(str(number), person[0])
             for name, value in (settings | {"CLIENT_CERT": certificate, "CLIENT_KEY": key}).items():
                 monkeypatch.setenv(f"LHC_{name}", str(value))
             clients[person[0]] = stack.enter_context(Client())
@@ -79,7 +79,7 @@ def play(chance: random.Random, clients: dict[str, Client], world: World) -> int
     while waiting := [group for group in GROUPS if group not in signatures]:
         group = chance.choice(waiting)
         person = chance.choice([NAMELESS, *PEOPLE])
-        caller = chance.choice([person, chance.choice([NAMELESS, *PEOPLE])])
+        caller = chance.choice([it for it in (person, chance.choice(PEOPLE)) if it is not NAMELESS])
         user = chance.choice(person)
         form = clients[caller[0]].user_task(open_form(served, group).id)
         if barred.isdisjoint((person, caller)):

@@ -66,10 +66,10 @@ def test_the_right_to_deploy_code(server: ServerProcess) -> None:
             return Versions(own).get(call, id, bundle.header).program
 
         for name, function in compiled.steps.items():
-            callers.call("anonymous", "PutTaskDef", put_task_def_request(function, name))
+            callers.call(ADMIN, "PutTaskDef", put_task_def_request(function, name))
         for name, rights in (RIGHTS | {ADMIN: "all:all"}).items():
-            callers.put("anonymous", name, ServerACLs(acls=_acls(rights)))
-        assert {deployer_after(it) for it in ("anonymous", "stranger", "author", "of-others")} == {""}
+            callers.put(ADMIN, name, ServerACLs(acls=_acls(rights)))
+        assert {deployer_after(it) for it in ("author", "of-others")} == {""}
         with pytest.raises(CannotExecute, match="the right `code`"):
             load()
         for caller in ("of-order", "of-all", ADMIN):

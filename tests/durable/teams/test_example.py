@@ -104,7 +104,7 @@ def start_servers(
     stack: contextlib.ExitStack, authority: Authority, count: int, monkeypatch: pytest.MonkeyPatch
 ) -> list[str]:
     certificate, key = authority.issue("server", "server")
-    flags = [f"--tls-cert={certificate}", f"--tls-key={key}", f"--client-ca={authority.certificate}"]
+    flags = [f"--tls-cert={certificate}", f"--tls-key={key}", f"--client-ca={authority.certificate}", "--admin=admin"]
     flags += [f"--peer-cert={certificate}", f"--peer-key={key}", f"--peer-ca={authority.certificate}"]
     addresses: list[str] = []
     for number in range(count):
@@ -141,7 +141,7 @@ def test_teams_need_only_the_rights_of_their_applications(
         addresses = start_servers(stack, authority, servers, monkeypatch)
         company = stack.enter_context(contextlib.closing(Company(forker, tmp_path, addresses[0])))
         company.environment |= identity(authority, "admin", addresses[0])
-        company.lh("principals put admin --admin")
+        company.lh("principals put admin --admin --overwrite")
         company.lh("principals put anonymous --overwrite")
         deployers = {}
         programs = [{"payments": PAYMENTS}, {"shipping": SHIPPING}, {"orders": ORDERS, "payments": PAYMENTS}]

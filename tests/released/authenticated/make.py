@@ -41,7 +41,7 @@ def with_staff(start: Callable[..., AbstractContextManager[ServerProcess]]) -> I
         authority = Authority(Path(stack.enter_context(tempfile.TemporaryDirectory())) / "tls")
         certificate, key = authority.issue("server", "server")
         provider = stack.enter_context(Provider())
-        flags = "--tls-cert", str(certificate), "--tls-key", str(key), *provider.flags
+        flags = "--tls-cert", str(certificate), "--tls-key", str(key), *provider.flags, "--admin", "group:admins"
         server = stack.enter_context(start(*flags, has_key=True))
         patch = stack.enter_context(pytest.MonkeyPatch.context())
         patch.setenv("LHC_API_PROTOCOL", "TLS")

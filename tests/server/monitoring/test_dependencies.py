@@ -72,7 +72,16 @@ def test_a_server_reports_both(tmp_path: Path) -> None:
     authority, health = Authority(tmp_path / "tls"), f"127.0.0.1:{free_port()}"
     certificate, key = authority.issue("server", "server", days=3)
     tls = ("--tls-cert", str(certificate), "--tls-key", str(key))
-    provider = ("--oauth-introspect-url", f"http://127.0.0.1:{free_port()}", "--oauth-client-id", "lh")
+    provider = (
+        "--oauth-introspect-url",
+        f"http://127.0.0.1:{free_port()}",
+        "--oauth-client-id",
+        "lh",
+        "--oauth-audience",
+        "lh",
+        "--admin",
+        "ann",
+    )
     server = ServerProcess(tmp_path / "data", "--health", health, *tls, *provider)
     server.environment = {"LHS_OAUTH_CLIENT_SECRET": "secret"}
     credentials = grpc.ssl_channel_credentials(authority.certificate.read_bytes())

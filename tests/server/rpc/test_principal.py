@@ -107,6 +107,7 @@ def test_only_admins_grant_global_rights_and_change_admins(started: FakeServer) 
     """08/P-5, P-6: callers cannot increase their own rights."""
     put(started, "clerk", SOMETHING)
     put(started, "root", all_rights())
+    put(started, "deputy", all_rights())
     promoted = PutPrincipalRequest(id="clerk", global_acls=all_rights(), overwrite=True)
     assert error_of(started, "PutPrincipal", promoted, "clerk") == Code.INVALID_ARGUMENT
     demoted = PutPrincipalRequest(id="root", overwrite=True)

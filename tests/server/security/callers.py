@@ -58,7 +58,7 @@ class Callers:
 
     def lock(self) -> None:
         """Removes all permissions from `anonymous` and gives them to ADMIN (08/P-11)."""
-        self.put("anonymous", ADMIN, ALL_PERMISSIONS)
+        self.put(ADMIN, ADMIN, ALL_PERMISSIONS)
         self.put(ADMIN, "anonymous", ServerACLs())
 
     def put(self, caller: str, name: str, rights: ServerACLs, **of_tenants: ServerACLs) -> None:

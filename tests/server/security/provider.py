@@ -23,6 +23,8 @@ class Provider:
         self.token_error: dict[str, str] = {}
         # Introspected tokens, in order.
         self.introspected: list[str] = []
+        # Part of every answer about a token that names no audience itself.
+        self.audience = {"aud": "lh"}
         # Forms of the requests of programs for tokens, in order.
         self.token_requests: list[dict[str, list[str]]] = []
         provider = self
@@ -65,10 +67,11 @@ class Provider:
 
     @property
     def flags(self) -> "tuple[str, ...]":
-        """Flags that make a server use this provider."""
+        """Flags that make a server use this provider. The token `root` is that of its admin."""
         return (
             *("--oauth-introspect-url", f"{self.url}/introspect"),
             *("--oauth-client-id", SERVER_ID, "--oauth-client-secret", SERVER_SECRET),
+            *("--oauth-audience", "lh", "--admin", "root"),
         )
 
     def handle_get(self, path: str) -> "tuple[int, dict[str, Any], dict[str, str]]":
@@ -90,4 +93,4 @@ class Provider:
         (token,) = form["token"]
         self.introspected.append(token)
         default = {"active": True, "scope": "lh", "client_id": token, "exp": int(time.time()) + HOUR}
-        return 200, self.token_info.get(token, default)
+        return 200, self.audience | self.token_info.get(token, default)

@@ -162,7 +162,16 @@ def test_clients_without_certificate_are_logged(tmp_path: Path, file: Path) -> N
     """08/L-6: such a client cannot make a call, but its connection is logged."""
     authority = Authority(tmp_path / "certificates")
     certificate, key = authority.issue("server", "server")
-    tls = ["--tls-cert", str(certificate), "--tls-key", str(key), "--client-ca", str(authority.certificate)]
+    tls = [
+        "--tls-cert",
+        str(certificate),
+        "--tls-key",
+        str(key),
+        "--client-ca",
+        str(authority.certificate),
+        "--admin",
+        "ann",
+    ]
     server = ServerProcess(tmp_path / "data", "--audit-log", str(file), *tls)
     server.start()
     assert refused(settings(server, authority)) is grpc.StatusCode.UNAVAILABLE

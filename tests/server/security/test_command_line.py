@@ -137,7 +137,16 @@ def test_a_wrong_certificate_is_explained(
     """08/L-6, L-7: certificates of both sides, and a client without TLS."""
     authority, other_authority = Authority(tmp_path / "ours"), Authority(tmp_path / "other_authority")
     certificate, key = authority.issue("server", "server")
-    tls = ["--tls-cert", str(certificate), "--tls-key", str(key), "--client-ca", str(authority.certificate)]
+    tls = [
+        "--tls-cert",
+        str(certificate),
+        "--tls-key",
+        str(key),
+        "--client-ca",
+        str(authority.certificate),
+        "--admin",
+        "ann",
+    ]
     server = ServerProcess(tmp_path / "data", *tls)
     host, _, port = server.start().rpartition(":")
 
@@ -157,7 +166,7 @@ def test_a_wrong_certificate_is_explained(
 
     output = whoami(authority, authority.issue("ann", "ann"))
     assert "encrypted" in output
-    assert "your certificate says ann: nobody has given ann rights" in output
+    assert "Principal   ann" in output
     assert "no common name" in whoami(authority, authority.issue("nameless"))
     assert "is not signed by an authority in LHC_CA_CERT" in whoami(other_authority, None)
     for client_files in (None, other_authority.issue("ann", "ann"), authority.issue("old", "ann", days=-1)):
@@ -183,7 +192,7 @@ def test_programs_request_a_scope_and_an_audience(
         for name, value in settings.items():
             monkeypatch.setenv(name, value)
         assert main(["whoami"]) == 1
-        with pytest.raises(ClientError, match="UNIMPLEMENTED"), Client() as client:
+        with pytest.raises(ClientError, match="upgrade the servers first"), Client() as client:
             client.start("order")
     form = {"grant_type": ["client_credentials"]} | {name: [value] for name, value in wanted.items()}
     assert provider.token_requests == [form, form]

@@ -74,7 +74,9 @@ def test_the_lifecycle_of_a_login(
     """08/K-6, N-5: a server over TLS identifies the user; the token is renewed in time; other users cannot read it."""
     authority = Authority(tmp_path / "certificates")
     certificate, key = authority.issue("server", "server")
-    server = ServerProcess(tmp_path / "data", "--tls-cert", str(certificate), "--tls-key", str(key), *openid.flags)
+    server = ServerProcess(
+        tmp_path / "data", "--tls-cert", str(certificate), "--tls-key", str(key), *openid.flags, "--admin", "ann"
+    )
     host, _, port = server.start().rpartition(":")
     for name, value in {"HOST": host, "PORT": port}.items():
         monkeypatch.setenv(f"LHC_API_{name}", value)
@@ -87,7 +89,6 @@ def test_the_lifecycle_of_a_login(
     assert credentials_file(home).stat().st_mode & 0o777 == 0o600
     assert "Stored tenant acme" in lh("put tenant acme")
     openid.expires_in = 3600
-    lh("put principal ann --admin")
     output = lh("whoami")
     assert "Principal   ann\n" in output
     assert "Login       renewed automatically\n" in output

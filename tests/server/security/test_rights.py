@@ -33,9 +33,9 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.server.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
+from tests.server.security.callers import ADMIN, Callers, acls
 from tests.server.security.certificates import Authority
-from tests.server.security.provider import SERVER_SECRET, Provider
+from tests.server.security.provider import Provider
 from tests.support.driver import ServerProcess
 from tests.wire.calls.test_tls import settings
 
@@ -168,7 +168,7 @@ def test_changes_are_effective_when_the_call_returns(callers: Callers) -> None:
         callers.put(ADMIN, "clerk", ServerACLs())
         assert callers.code("clerk", "GetTaskDef") == REFUSED
     callers.call(ADMIN, "DeletePrincipal", DeletePrincipalRequest(id=PrincipalId(id="clerk")))
-    assert callers.call("clerk", "Whoami", Empty()).id.id == "anonymous"
+    assert callers.call("clerk", "Whoami", Empty()).global_acls == ServerACLs()
 
 
 def test_an_open_stream_ends_with_its_permission(callers: Callers) -> None:
@@ -222,22 +222,34 @@ def test_introspected_tokens_are_cached(callers: Callers, provider: Provider) ->
 
 
 def test_the_name_in_a_certificate_is_the_principal(tmp_path: Path) -> None:
-    """08/N-2, P-3: `anonymous` without a name, and never a group or one of several names."""
+    """08/N-2, P-3: never a group, `anonymous` or one of several names."""
     authority = Authority(tmp_path / "certificates")
     certificate, key = authority.issue("server", "server")
-    tls = ["--tls-cert", str(certificate), "--tls-key", str(key), "--client-ca", str(authority.certificate)]
+    tls = [
+        "--tls-cert",
+        str(certificate),
+        "--tls-key",
+        str(key),
+        "--client-ca",
+        str(authority.certificate),
+        "--admin",
+        "ann",
+    ]
     server = ServerProcess(tmp_path / "data", *tls)
     server.start()
-    for names, principal in ((["ann"], "ann"), ([], "anonymous")):
+    for names, principal in ((["ann"], "ann"), (["printer"], "printer")):
         config = LHConfig()
         config.load(settings(server, authority, authority.issue("client", *names)))
         with config:
             stub = config.stub()
-            if names:
-                stub.PutPrincipal(Callers.request(principal, ALL_PERMISSIONS), timeout=30)
             found: Principal = stub.Whoami(Empty(), timeout=30)
-        assert found.id.id == principal
-    for names, reason in ((["group:admins"], "reserved for groups"), (["Users", "bob"], "several common names")):
+        assert (found.id.id, bool(found.global_acls.acls)) == (principal, principal == "ann")
+    for names, reason in (
+        (["group:admins"], "reserved for groups"),
+        (["Users", "bob"], "several common names"),
+        ([], "no common name"),
+        (["anonymous"], "is reserved"),
+    ):
         config = LHConfig()
         config.load(settings(server, authority, authority.issue("client", *names)))
         with config, pytest.raises(grpc.RpcError, match=reason) as refused:
@@ -262,19 +274,6 @@ def test_a_wrong_certificate_is_reported_at_the_start(tmp_path: Path, monkeypatc
         server = ServerProcess(tmp_path / "data", "--tls-cert", str(files[0]), "--tls-key", str(files[1]))
         with pytest.raises(AssertionError, match=message):
             server.start()
-
-
-def test_the_log_warns_about_unlimited_permissions(server: ServerProcess) -> None:
-    """The warning is logged until `anonymous` has lost its permissions. Secrets are never logged."""
-    warning = "Anyone with a valid token has full access"
-    assert warning in server.log()
-    with Callers(server.address) as callers:
-        callers.lock()
-    assert server.terminate() == 0
-    logged_length = len(server.log())
-    server.start()
-    assert warning not in server.log()[logged_length:]
-    assert SERVER_SECRET not in server.log()
 
 
 def test_headers_cannot_set_the_principal(locked: str) -> None:

@@ -126,7 +126,7 @@ def test_the_user_claim_applies_to_introspection(provider: Provider) -> None:
 
 def test_refresh_tokens_with_a_username_are_refused(provider: Provider) -> None:
     """08/N-5: by their lifetime, or once the provider has named a type. Providers that never do so keep working."""
-    now = int(time.time())
+    now, provider.audience = int(time.time()), {}
     short = CLAIMS | {"sub": "1", "username": "ann", "scope": "openid offline_access", "exp": now + HOUR}
     provider.token_info = {
         "short": short,
@@ -173,7 +173,6 @@ def test_a_server_checks_the_audience(tmp_path: Path, provider: Provider) -> Non
     claims = CLAIMS | {"exp": int(time.time()) + HOUR}
     provider.token_info = {"ours": claims | {"aud": "lh"}, "theirs": claims | {"aud": "shop"}}
     server = ServerProcess(tmp_path / "data", *provider.flags)
-    server.environment = {"LHS_OAUTH_AUDIENCE": "lh"}
     try:
         with Callers(server.start()) as callers:
             assert [callers.code(token, "Whoami") for token in ("ours", "theirs")] == ["OK", "UNAUTHENTICATED"]

@@ -16,12 +16,17 @@ OAUTH = {
     "LHS_OAUTH_INTROSPECT_URL": "http://127.0.0.1:1/introspect",
     "LHS_OAUTH_CLIENT_ID": "lh",
     "LHS_OAUTH_CLIENT_SECRET": "secret",
+    "LHS_OAUTH_AUDIENCE": "lh",
 }
 
 
 def listeners(arguments: str = "", **variables: str) -> list[Listener]:
     """Returns the listeners of a server with these flags and variables."""
-    return list(listeners_of(resolve_settings(arguments.split(), "lh server start", variables).config))
+    return list(
+        listeners_of(
+            resolve_settings(arguments.split(), "lh server start", {"LHS_TRUSTED_NETWORK": "on"} | variables).config
+        )
+    )
 
 
 def test_flags_describe_one_listener() -> None:
@@ -90,11 +95,14 @@ def test_variables_describe_several_listeners() -> None:
         ("", {"LHS_LISTENERS_AUTHENTICATION_MAP": "PLAIN:MTLS"}, "needs PLAIN:MTLS as protocol"),
         ("", {"LHS_LISTENERS_AUTHENTICATION_MAP": "PLAIN:OAUTH"}, "oauth-introspect-url .* is missing"),
         ("--advertised-listeners x:1", {}, "'x:1' is not NAME://HOST:PORT"),
-        ("--listen 0.0.0.0:1 --require-authentication", {}, "anyone who can reach 0.0.0.0:1 could call"),
+        ("--listen 0.0.0.0:1", {"LHS_TRUSTED_NETWORK": "off"}, "anyone who can reach 0.0.0.0:1 could call"),
+        ("--listen [::]:1 --tls-cert c --tls-key k", {"LHS_TRUSTED_NETWORK": "off"}, "--trusted-network"),
+        ("", {"LHS_LISTENERS": "PLAIN:1", "LHS_TRUSTED_NETWORK": "off"}, "LHS_TRUSTED_NETWORK"),
+        ("", OAUTH | {"LHS_OAUTH_AUDIENCE": ""}, "--oauth-introspect-url .* needs --oauth-audience"),
     ],
 )
 def test_security_settings_are_never_ignored(arguments: str, variables: dict[str, str], message: str) -> None:
-    """08/L-5: the server either applies settings of encryption and authentication, or reports which one is invalid."""
+    """08/L-5, E-7162: the server applies settings of encryption and authentication, or says which is invalid."""
     with pytest.raises(ValueError, match=message):
         listeners(arguments, **variables)
 
@@ -105,7 +113,9 @@ def test_unused_security_settings_are_reported() -> None:
 
     def unused(**variables: str) -> list[str]:
         config = resolve_settings(
-            [], "lh server start", {"LHS_LISTENERS": "A:1,B:2", **files, **OAUTH, **variables}
+            [],
+            "lh server start",
+            {"LHS_LISTENERS": "A:1,B:2", "LHS_TRUSTED_NETWORK": "on", **files, **OAUTH, **variables},
         ).config
         return [text.partition(" ")[0] for text in unused_settings(config, listeners_of(config))]
 
@@ -117,7 +127,7 @@ def test_unused_security_settings_are_reported() -> None:
 
 def test_local_callers_need_no_authentication() -> None:
     """Users of this machine could start a server of their own anyway."""
-    assert listeners("--require-authentication") == [Listener("127.0.0.1:2023")]
+    assert listeners(LHS_TRUSTED_NETWORK="off") == [Listener("127.0.0.1:2023")]
     assert all(map(is_loopback, ("127.0.0.1:1", "127.1.2.3:1", "[::1]:1", "localhost:1")))
     assert not any(map(is_loopback, ("0.0.0.0:1", "[::]:1", "10.0.0.1:1", "example.com:1")))
 
@@ -131,7 +141,7 @@ def test_local_callers_need_no_authentication() -> None:
             Listener("0.0.0.0:1", name="A"),
             "A:MTLS or A:OAUTH in --listeners-authentication-map to authenticate callers",
         ),
-        (Listener("127.0.0.1:1", authentication="certificate"), "Anyone with a valid certificate has full access"),
+        (Listener("127.0.0.1:1", authentication="certificate"), None),
     ],
 )
 def test_open_listeners_are_logged(

@@ -103,6 +103,7 @@ def test_variables_of_existing_deployments() -> None:
         LHS_STATE_DIR="/lh-data",
         LHS_KAFKA_BOOTSTRAP_SERVERS="kafka:9092",
         LHS_LISTENER_PLAIN_CERT="/unused.pem",
+        LHS_TRUSTED_NETWORK="on",
     )
     config = existing.config
     assert (config.data_dir, config.shards) == (Path("/lh-data"), 12)

@@ -24,13 +24,13 @@ def test_workers_and_callers_with_tokens(
 ) -> None:
     """08/C-2: the client-credentials flow, over TLS; the server introspects the token once."""
     authority = Authority(tmp_path / "certificates")
-    server = encrypted(fresh_server, authority, *provider.flags)
+    server = encrypted(fresh_server, authority, *provider.flags, "--admin", "shop")
     client_settings = settings(server, authority) | {
         "LHC_OAUTH_CLIENT_ID": "shop",
         "LHC_OAUTH_CLIENT_SECRET": "secret",
         "LHC_OAUTH_ACCESS_TOKEN_URL": f"{provider.url}/token",
     }
-    assert whoami(client_settings) == "anonymous"
+    assert whoami(client_settings) == "shop"
 
     async def greet(name: str) -> str:
         return f"hello {name}"

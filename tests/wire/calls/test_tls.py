@@ -8,7 +8,7 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.config import LHConfig
-from littlehorse.model import Principal, PutPrincipalRequest
+from littlehorse.model import Principal
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.server.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
@@ -83,7 +83,7 @@ def test_workers_and_callers_over_tls(
 def test_both_sides_must_trust_each_other(fresh_server: ServerProcess, authority: Authority) -> None:
     """08/L-6, L-7: the handshake fails without TLS, without trust in the server, and without a valid certificate of the
     right authority."""
-    server = encrypted(fresh_server, authority, "--client-ca", str(authority.certificate))
+    server = encrypted(fresh_server, authority, "--client-ca", str(authority.certificate), "--admin", "worker")
     trusted = settings(server, authority, authority.issue("ann", "ann"))
     assert whoami(trusted)
     assert refused(trusted | {"LHC_API_PROTOCOL": "PLAINTEXT"}) is grpc.StatusCode.UNAVAILABLE
@@ -120,7 +120,7 @@ def test_workers_use_renewed_certificates(
     async def greet() -> str:
         return "hello"
 
-    server = encrypted(fresh_server, authority, "--client-ca", str(authority.certificate))
+    server = encrypted(fresh_server, authority, "--client-ca", str(authority.certificate), "--admin", "worker")
     shown = authority.issue("worker", "worker")
     with Client(server.address, loop_thread, "renewed", settings(server, authority, shown)) as client:
         task_def = client.work("greet", greet)
@@ -140,13 +140,12 @@ def test_workers_use_renewed_certificates(
 @pytest.mark.once
 def test_a_client_keeps_its_last_pair_during_a_renewal(fresh_server: ServerProcess, authority: Authority) -> None:
     """09/E-6730: the certificate is replaced before its key, which is missing for a moment."""
-    server = encrypted(fresh_server, authority, "--client-ca", str(authority.certificate))
+    server = encrypted(fresh_server, authority, "--client-ca", str(authority.certificate), "--admin", "worker")
     certificate, key = authority.issue("client", "former")
     new_certificate, new_key = authority.issue("renewed", "renewed")
     with LHConfig() as config:
         config.load(settings(server, authority, (certificate, key)))
-        for name in ("renewed", "former"):
-            config.stub().PutPrincipal(PutPrincipalRequest(id=name))
+        config.stub().Whoami(Empty())
         names = []
         for step in (lambda: new_certificate.replace(certificate), key.unlink, lambda: new_key.replace(key)):
             step()

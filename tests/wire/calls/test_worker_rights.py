@@ -28,7 +28,7 @@ def test_a_worker_with_minimal_rights(
 ) -> None:
     """08/A-8, P-11: it registers its TaskDef, polls and reports, but cannot start a run."""
     authority = Authority(tmp_path / "certificates")
-    server = encrypted(fresh_server, authority, "--client-ca", str(authority.certificate))
+    server = encrypted(fresh_server, authority, "--client-ca", str(authority.certificate), "--admin", "boss")
     boss, worker = (settings(server, authority, authority.issue(name, name)) for name in ("boss", "worker"))
 
     def put(name: str, acls: ServerACLs) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse._cli.access.connection import Connection, ConnectionSettings
+from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.display.output import Block, CommandResult, FieldList
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.acls import (
@@ -25,7 +25,6 @@ from littlehorse._cli.input.acls import (
 from littlehorse._cli.lookup import find
 from littlehorse._cli.parser import whole_number
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._connection.trouble import common_name
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
     ALL_ACTIONS,
@@ -196,7 +195,7 @@ def whoami(connection: Connection, _arguments: argparse.Namespace) -> CommandRes
     settings = connection.settings
     name = reply.id.id
     if name == ANONYMOUS:
-        name += f" ({_why_anonymous(settings)})"
+        name += " (the server does not authenticate callers)"
     encryption = "encrypted" if settings.is_tls else "not encrypted"
     facts = [
         ("Principal", name),
@@ -209,17 +208,6 @@ def whoami(connection: Connection, _arguments: argparse.Namespace) -> CommandRes
     ]
     is_open = reply.id.id == ANONYMOUS and EVERYTHING in describe(reply.global_acls).split("; ")
     return CommandResult(reply, [FieldList(facts)], OPEN_TO_ALL if is_open else "")
-
-
-def _why_anonymous(settings: ConnectionSettings) -> str:
-    if settings.has_token:
-        return "this identity has not been given any rights"
-    if settings.client_cert is None or not settings.is_tls:
-        return "the server does not know this identity"
-    name = common_name(settings.client_cert.read_bytes())
-    if not name:
-        return "your certificate has no common name"
-    return f"your certificate says {name}: nobody has given {name} rights, or the server asks for no certificate"
 
 
 def _rights(found: Principal) -> Iterator[tuple[str, str]]:

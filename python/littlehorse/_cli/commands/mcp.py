@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 from littlehorse._cli.access.command_config import CommandConfig
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.errors import CliError
+from littlehorse._connection.loopback import is_loopback
 from littlehorse._process.own_version import own_version
 from littlehorse._runs.display.terminal import Screen, visible
 from littlehorse._text.properties_file import read_text
@@ -37,7 +38,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--workflow",
         action="append",
         metavar="NAME",
-        help="offer only this workflow, or with NAME* all whose names start with NAME; repeatable (default: all)",
+        help="reach only this workflow, with its runs and forms; NAME* is a prefix; repeatable (default: all)",
     )
     parser.add_argument(
         "--http",
@@ -60,6 +61,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="with --http: accept requests without a token; every program that can connect then has your rights",
     )
     parser.add_argument(
+        "--trusted-network",
+        action="store_true",
+        help="with --no-token: accept an address that other machines can reach",
+    )
+    parser.add_argument(
         "--origin",
         action="append",
         default=[],
@@ -76,6 +82,12 @@ def serve(connection: Connection, arguments: argparse.Namespace) -> NoReturn:
     """
     if arguments.http is None and (arguments.token_file or arguments.no_token or arguments.origin):
         raise CliError("--token-file, --no-token and --origin need --http.", exit_code=2)
+    if arguments.no_token and not (is_loopback(arguments.http) or arguments.trusted_network):
+        raise CliError(
+            f"Anyone who can reach {arguments.http} would have your rights: leave out --no-token, or listen on "
+            "127.0.0.1. If everyone in that network may have them, add --trusted-network.",
+            exit_code=2,
+        )
     if find_spec("mcp") is None:
         raise CliError("lh mcp needs another package: pip install 'mcp>=2.4,<3'.")
     from littlehorse._mcp.server import WorkflowServer

@@ -9,7 +9,7 @@ from littlehorse._server.data_services import DataServices
 from littlehorse._server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse._server.errors import RpcError
 from littlehorse._server.permissions import ANONYMOUS, is_admin
-from littlehorse._server.settings.listeners import NONE, Listener
+from littlehorse._server.settings.listeners import Listener
 from littlehorse.model import Principal
 
 logger = logger_of(__name__)
@@ -33,13 +33,6 @@ def log_access(listeners: Sequence[Listener], services: DataServices) -> None:
                 settings = f"{listener.name}:MTLS or {listener.name}:OAUTH in --listeners-authentication-map"
             logger.warning(
                 "Anyone who can reach %s has full access; set %s to authenticate callers", listener.address, settings
-            )
-        elif listener.authentication != NONE:
-            logger.warning(
-                "Anyone with a valid %s has full access at %s; use `lh principals put` to give rights to your "
-                "users, then take them from anonymous",
-                listener.authentication,
-                listener.address,
             )
 
 

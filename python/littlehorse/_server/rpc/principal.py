@@ -55,7 +55,7 @@ def put(services: Services, call: Call, request: PutPrincipalRequest) -> Princip
         )
         change = MetadataChange(principal)
         was_admin = before is not None and is_admin(Principal.FromString(before.value))
-        if was_admin and not is_admin(principal) and not _expect_another_admin(services, request.id, change):
+        if was_admin and not is_admin(principal) and not _expect_another_admin(services, call, request.id, change):
             text = f"Principal '{request.id}' is the last Admin: create another one first."
             raise RpcError(Code.FAILED_PRECONDITION, text)
         caller = expect_grant(services, call, "PutPrincipal", request, change)
@@ -72,7 +72,7 @@ def put(services: Services, call: Call, request: PutPrincipalRequest) -> Princip
 
 
 def delete(services: Services, call: Call, request: DeletePrincipalRequest) -> Empty:
-    """Deletes a principal; callers that authenticate with its id act as `anonymous` from then on (P-6)."""
+    """Deletes a principal; callers with its id then have only the rights of their groups (P-6)."""
     name = request.id.id
     if name == ANONYMOUS:
         raise invalid(f"Principal '{ANONYMOUS}' cannot be deleted; take away its rights instead.")
@@ -86,7 +86,7 @@ def delete(services: Services, call: Call, request: DeletePrincipalRequest) -> E
         if before is None:
             raise not_found(f"Couldn't find provided PrincipalModel '{name}'.")
         if is_admin(Principal.FromString(before.value)):
-            if not _expect_another_admin(services, name, change):
+            if not _expect_another_admin(services, call, name, change):
                 raise invalid(f"Principal '{name}' is the last Admin: create another one first.")
             if not is_admin(caller):
                 raise RpcError(Code.PERMISSION_DENIED, "Only an admin can delete an admin.")
@@ -135,10 +135,12 @@ def expect_admin(services: Services, call: Call, change: MetadataChange[Any]) ->
     change.expects.setdefault(stored.key, stored.version)
 
 
-def _expect_another_admin(services: Services, name: str, change: MetadataChange[Any]) -> bool:
+def _expect_another_admin(services: Services, call: Call, name: str, change: MetadataChange[Any]) -> bool:
     """Requires another admin beside this one, also at the time of the write; returns False if there is none."""
     for stored in services.definitions.all(Kind.PRINCIPAL, CLUSTER_SCOPE):
-        if stored.name != name and is_admin(Principal.FromString(stored.value)):
+        # An authenticated caller cannot become `anonymous`, so it would be locked out.
+        is_reachable = stored.name != ANONYMOUS or call.principal == ANONYMOUS
+        if stored.name != name and is_reachable and is_admin(Principal.FromString(stored.value)):
             change.expects.setdefault(stored.key, stored.version)
             return True
     return False

@@ -193,7 +193,8 @@ class ServerConfig:
     oauth_client_id: str | None = None
     oauth_client_secret: str | None = None
     oauth_audience: str | None = None
-    require_authentication: bool = False
+    admin: str | None = None
+    trusted_network: bool = False
     listeners: str | None = None
     listeners_protocol_map: str | None = None
     listeners_authentication_map: str | None = None

@@ -28,6 +28,13 @@ def _parse_issuer(text: str) -> str:
     return text
 
 
+def _parse_admins(text: str) -> str:
+    for name in list_items(text):
+        if name == "anonymous" or (not name.startswith("group:") and re.search(r"[/\\]", name)):
+            raise ValueError(f"{name!r} cannot be the name of an authenticated caller")
+    return text
+
+
 IDENTITY_SETTINGS: tuple[Setting, ...] = (
     Setting(
         "tls_cert", "FILE", None, Path, "PEM file",
@@ -68,12 +75,16 @@ IDENTITY_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "oauth_audience", "NAME,...", None, str, "list",
-        "Tokens must be for one of these audiences (`aud`). `--oauth-issuer` needs it; without it, introspection "
-        "accepts tokens for other applications of the same provider, too.",
+        "Tokens must be for one of these audiences (`aud`). Both `--oauth-issuer` and introspection need it.",
     ),
     Setting(
-        "require_authentication", "on/off", "off", parse_switch, "switch; the flag alone means on",
-        "Refuse to start if anyone on another machine could call without authentication.",
+        "admin", "NAME,...", None, _parse_admins, "list",
+        "Principals that each start makes admins, such as the common name of a certificate, or `group:NAME`. Callers "
+        "without a principal have no rights on a server that authenticates.",
+    ),
+    Setting(
+        "trusted_network", "on/off", "off", parse_switch, "switch; the flag alone means on",
+        "Let other machines call without authentication. Everyone who can connect then has full access.",
     ),
     Setting(
         "listeners", "NAME:PORT,...", None, str, "list",

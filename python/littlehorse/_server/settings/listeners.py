@@ -71,17 +71,18 @@ def listeners_of(config: ServerConfig) -> Sequence[Listener]:
     needs_introspection = not config.oauth_issuer and any(listener.authentication == TOKEN for listener in found)
     if missing and (len(missing) < len(OAUTH_SETTINGS) or needs_introspection):
         raise ValueError(f"{_flag(missing[0])} is missing: the server needs it to check tokens")
-    if config.oauth_issuer and not any(list_items(config.oauth_audience)):
+    if config.checks_tokens and not any(list_items(config.oauth_audience)):
+        method = "oauth_issuer" if config.oauth_issuer else "oauth_introspect_url"
         raise ValueError(
-            f"{_flag('oauth_issuer')} needs {_flag('oauth_audience')}, too: otherwise the tokens of all other "
+            f"{_flag(method)} needs {_flag('oauth_audience')}, too: otherwise the tokens of all other "
             "applications of the provider would be accepted"
         )
     open_addresses = [listener.address for listener in found if listener.is_open]
-    if config.require_authentication and open_addresses:
+    if open_addresses and not config.trusted_network:
         raise ValueError(
-            f"anyone who can reach {' and '.join(open_addresses)} could call without authentication, which "
-            "--require-authentication forbids; use --client-ca, --oauth-issuer or --oauth-introspect-url, or listen "
-            "on 127.0.0.1"
+            f"anyone who can reach {' and '.join(open_addresses)} could call without authentication: use --client-ca, "
+            "--oauth-issuer or --oauth-introspect-url, or listen on 127.0.0.1. If everyone in that network may have "
+            f"full access, set {_flag('trusted_network')}"
         )
     return found
 

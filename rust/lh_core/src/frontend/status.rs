@@ -105,6 +105,16 @@ pub fn certificate_of_group() -> Status {
     Status::unauthenticated("Invalid certificate: names that begin with group: are reserved for groups")
 }
 
+/// Returns the status for a certificate that identifies no caller (08/N-2).
+pub fn certificate_without_name() -> Status {
+    Status::unauthenticated("Invalid certificate: its subject has no common name; issue one with a single name")
+}
+
+/// Returns the status for a certificate or token that would select the rights of callers without either (08/P-3).
+pub fn reserved_name() -> Status {
+    Status::unauthenticated("The name anonymous is reserved for callers that are not authenticated")
+}
+
 /// Returns the status for a subject such as `CN=bob,CN=Users`, in which one name may be that of many people (08/N-2).
 pub fn certificate_with_several_names() -> Status {
     Status::unauthenticated("Invalid certificate: its subject has several common names; issue one with a single name")

@@ -53,10 +53,19 @@ def test_a_directory_with_other_data_is_unchanged(single_server: ServerProcess, 
 
 def test_the_new_server_must_be_reachable(single_server: ServerProcess, tmp_path: Path) -> None:
     """A server for remote clients needs an address for its peers. This is checked before any data is copied."""
-    code, message = start_refused_server(tmp_path / "a", "--listen", "0.0.0.0:0", "--join", single_server.address)
+    code, message = start_refused_server(
+        tmp_path / "a", "--listen", "0.0.0.0:0", "--trusted-network", "--join", single_server.address
+    )
     assert (code, "--peer-listen HOST:PORT" in message) == (EXIT_CONFIG, True), message
     code, message = start_refused_server(
-        tmp_path / "b", "--listen", "0.0.0.0:0", "--peer-listen", "0.0.0.0:0", "--join", single_server.address
+        tmp_path / "b",
+        "--listen",
+        "0.0.0.0:0",
+        "--trusted-network",
+        "--peer-listen",
+        "0.0.0.0:0",
+        "--join",
+        single_server.address,
     )
     assert (code, "--peer-cert" in message) == (EXIT_CONFIG, True), message
     code, message = start_refused_server(

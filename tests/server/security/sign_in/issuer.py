@@ -63,7 +63,7 @@ class Issuer(Provider):
     @property
     def issuer_flags(self) -> tuple[str, ...]:
         """Flags that make a server verify the tokens of this issuer."""
-        return "--oauth-issuer", self.url, "--oauth-audience", AUDIENCE
+        return "--oauth-issuer", self.url, "--oauth-audience", AUDIENCE, "--admin", "group:admins"
 
     def claims(self, user: str = "ann", **others: Any) -> dict[str, Any]:
         """Returns the claims of a valid token."""

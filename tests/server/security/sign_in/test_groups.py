@@ -71,17 +71,17 @@ def test_rights_of_groups_add_up_in_each_tenant(office: Office) -> None:
 
 
 def test_an_own_principal_counts_alone(office: Office) -> None:
-    """08/P-3, P-12: so one command locks a person out. Without any principal, the caller is `anonymous`."""
+    """08/P-3, P-12: so one command locks a person out. Without any principal, the caller has no rights."""
     token = office.issuer.token("leaver", "admins")
     assert office.callers.code(token, "SearchWfSpec") == "OK"
     office.callers.put(office.admin, "leaver", ServerACLs())
     assert office.callers.code(token, "SearchWfSpec") == "PERMISSION_DENIED"
     visitor = office.issuer.token("visitor", "others")
-    assert office.callers.call(visitor, "Whoami", Empty()).id.id == "anonymous"
+    assert office.callers.call(visitor, "Whoami", Empty()).id.id == "visitor"
     assert profile(office.callers, visitor) == CallerProfile(
         user_id="visitor",
         token_groups=["others"],
-        principals=["anonymous"],
+        principals=["visitor"],
         account={"name": "visitor", "issuer": office.issuer.url, "subject": "id-visitor"},
     )
 
@@ -153,7 +153,7 @@ def test_both_methods_and_an_outage(tmp_path: Path, issuer: Issuer) -> None:
     issuer.token_info["opaque"] = answer | {"aud": "lh", "username": "bob", "groups": ["staff", "warehouse"]}
     try:
         with Callers(server.start()) as callers:
-            token = issuer.token("ann")
+            token = issuer.token("ann", "admins")
             assert callers.code(token, "Whoami") == "UNAVAILABLE"
             issuer.is_broken = False
             eventually(lambda: callers.code(token, "Whoami") == "OK", "the server has the keys")
@@ -172,7 +172,15 @@ def test_a_real_provider(tmp_path: Path) -> None:
     ann = {"preferred_username": "ann", "name": "Ann", "groups": ["warehouse"], "roles": ["staff"]}
     with RealProvider(tmp_path, {"id-1": ann}) as provider, RealProvider(tmp_path, {"id-1": ann}) as other:
         audiences = f"{provider.PUBLIC_CLIENT},{provider.RESOURCE}"
-        server = ServerProcess(tmp_path / "data", "--oauth-issuer", provider.issuer, "--oauth-audience", audiences)
+        server = ServerProcess(
+            tmp_path / "data",
+            "--oauth-issuer",
+            provider.issuer,
+            "--oauth-audience",
+            audiences,
+            "--admin",
+            "group:warehouse",
+        )
         plain, for_server = provider.tokens("id-1"), provider.tokens("id-1", provider.RESOURCE)
         try:
             with Callers(server.start()) as callers:

@@ -79,7 +79,7 @@ def test_lists_and_counts(office: Office) -> None:
 
 
 def test_search_finds_only_what_rows_show(office: Office) -> None:
-    """06/U-96: masked and other variables can neither be seen nor guessed."""
+    """06/U-96, E-7163: a clerk can neither see nor guess a variable, and a reader of runs no masked one."""
     secrets = {"iban": "DE-1234", "private": "salary"}
     task = office.offer("text-1", "text", customer="Straße & Söhne", notes="Call 100% today " + "x" * 20_000, **secrets)
     office.offer("text-2", "text", customer="Miller")
@@ -88,9 +88,12 @@ def test_search_finds_only_what_rows_show(office: Office) -> None:
         "STRASSE söhne": ["text-1"], "100% call": ["text-1"], "miller": ["text-2"], "miller call": [], ".*": [],
         " Stocktake  SHELF": ["text-1", "text-2"], "DE-1234": [], "salary": [], "customer": [],
     }.items():  # fmt: skip
+        assert runs_of(office.search(office.admin, text=text, groups=["text"])) == runs, text
+        expected = [] if text in ("STRASSE söhne", "miller") else runs
         found = office.search(clerk, text=text)
-        assert (runs_of(found), found.matches, found.available) == (runs, len(runs), 2), text
-    row, whole = office.search(clerk).tasks[0], office.get(clerk, task)
+        assert (runs_of(found), found.matches, found.available) == (expected, len(expected), 2), text
+    assert [*office.search(clerk).tasks[0].title_values, *office.get(clerk, task).title_values] == []
+    row, whole = office.search(office.admin, groups=["text"]).tasks[0], office.get(office.admin, task)
     assert {it.name: it.value for it in row.title_values} == values(customer="Straße & Söhne", iban="*****")
     assert (len(row.task.notes), len(whole.task.notes), len(whole.form.fields)) == (1000, 20_016, 2)
     assert not any(secret.encode() in whole.SerializeToString() for secret in secrets.values())
@@ -200,7 +203,7 @@ def test_deleted_definitions_and_runs(office: Office) -> None:
     task, clerk = office.offer("orphan", "orphans", "short"), office.clerk("otto", "orphans")
     office.call("DeleteWfSpec", DeleteWfSpecRequest(id=spec.id))
     office.call("DeleteUserTaskDef", DeleteUserTaskDefRequest(id={"name": form.name, "version": form.version}))
-    (row,) = office.search(clerk, text="gone").tasks
+    (row,) = office.search(office.admin, text="gone", groups=["orphans"]).tasks
     assert (row.HasField("form"), row.deadline.cancels, row.title_values[0].name) == (False, True, "team")
     office.call("DeleteWfRun", DeleteWfRunRequest(id=task.wf_run_id))
     assert office.search(clerk).available == 0

@@ -40,9 +40,9 @@ def test_a_principal_that_has_replaced_the_groups_still_does(office: Office) -> 
     assert (list(profile.on_call_applications), profile.has_inbox) == (["orders"], False)
 
 
-def test_a_group_keeps_the_rights_of_anonymous(office: Office) -> None:
+def test_a_group_does_not_get_the_rights_of_anonymous(office: Office) -> None:
     office.callers.put(office.admin, "anonymous", acls(("ACL_USER_TASK", "READ")))
     grant_on_call(office, "group:pager")
     profile = profile_of(office, office.issuer.token("cleo", "pager"))
     office.callers.put(office.admin, "anonymous", ServerACLs())
-    assert (list(profile.on_call_applications), profile.may_read_all_tasks) == (["orders"], True)
+    assert (list(profile.on_call_applications), profile.may_read_all_tasks) == (["orders"], False)

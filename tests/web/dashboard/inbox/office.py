@@ -32,8 +32,8 @@ FORM = PutUserTaskDefRequest(
 
 def _workflow(name: str, deadline_seconds: int | None) -> Workflow:
     def entrypoint(thread: WorkflowThread) -> None:
-        thread.declare_str("supplier").searchable()
-        task = thread.assign_user_task(FORM.name, user_group=thread.declare_str("group"))
+        supplier = thread.declare_str("supplier").searchable()
+        task = thread.assign_user_task(FORM.name, user_group=thread.declare_str("group")).with_notes(supplier)
         if deadline_seconds:
             thread.cancel_user_task_run_after(task, deadline_seconds)
 

@@ -174,7 +174,7 @@ def test_a_server_with_tls_has_a_dashboard(tmp_path: Path, provider: OpenIdProvi
     """It trusts the certificate of its own server, whatever host name that is for."""
     authority = Authority(tmp_path / "certificates")
     certificate, key = authority.issue("server", "server", host="engine.example")
-    flags = ("--tls-cert", str(certificate), "--tls-key", str(key), "--shards", "1", *provider.flags)
+    flags = ("--tls-cert", str(certificate), "--tls-key", str(key), "--shards", "1", *provider.flags, "--admin", "user")
     server = ServerProcess(tmp_path / "data", *flags)
     server.start()
     url = eventually(lambda: re.search(r"The dashboard is at (http://\S+)", server.log()), "the log names it")[1]
@@ -189,7 +189,16 @@ def test_a_personal_dashboard(tmp_path: Path) -> None:
     """`lh dashboard` uses the certificate of its user; other local users do not have its code."""
     authority = Authority(tmp_path / "certificates")
     (certificate, key), (own, own_key) = authority.issue("server", "server"), authority.issue("ann", "ann")
-    flags = ("--tls-cert", str(certificate), "--tls-key", str(key), "--client-ca", str(authority.certificate))
+    flags = (
+        "--tls-cert",
+        str(certificate),
+        "--tls-key",
+        str(key),
+        "--client-ca",
+        str(authority.certificate),
+        "--admin",
+        "ann",
+    )
     server = ServerProcess(tmp_path / "data", "--shards", "1", *flags)
     host, _, port = server.start().rpartition(":")
     settings = {

@@ -60,7 +60,11 @@ def search(services: Services, call: Call, request: SearchInboxRequest) -> Searc
             return [(entry, summary) for entry, summary in summaries if summary.is_offered_to(user, profile.account)]
 
         def matching(tasks: list[tuple[FoundEntry, Summary]], owner: str) -> list[tuple[FoundEntry, Summary]]:
-            return [it for it in tasks if text.matches(it[1], with_title=_may_see_title(profile, owner, it[1].group))]
+            return [
+                (entry, summary)
+                for entry, summary in tasks
+                if text.matches(summary, with_title=_may_see_title(profile, owner, summary.group, summary.is_signed))
+            ]
 
         mine = summarize(listing.entries(reader, ASSIGNED, "user", users))
         mine = [it for it in mine if profile.may_read_all_tasks or not it[1].sender or it[1].group in profile.groups]
@@ -169,7 +173,7 @@ def _for_caller(row: InboxTask, reader: TaskReader, profile: CallerProfile) -> I
     if not profile.may_read_all_tasks and not _is_in_inbox(profile, holder, task.user_group):
         text = f"The user task belongs neither to {profile.user_id} nor to a group of this user."
         raise RpcError(Code.PERMISSION_DENIED, text)
-    if not _may_see_title(profile, holder, task.user_group):
+    if not _may_see_title(profile, holder, task.user_group, row.has_recorded_values):
         row.ClearField("title_values")
         row.ClearField("changed_values")
     if not profile.may_read_runs:
@@ -209,5 +213,6 @@ def _is_in_inbox(profile: CallerProfile, user: str, group: str) -> bool:
     return profile.has_inbox and (user == profile.user_id or group in profile.groups)
 
 
-def _may_see_title(profile: CallerProfile, user: str, group: str) -> bool:
-    return profile.may_read_runs or _is_in_inbox(profile, user, group)
+def _may_see_title(profile: CallerProfile, user: str, group: str, is_signed: bool) -> bool:
+    """The right `inbox` shows values of a run only if they are part of the form, so that its user signs them."""
+    return profile.may_read_runs or (is_signed and _is_in_inbox(profile, user, group))

@@ -43,6 +43,8 @@ class Summary(NamedTuple):
     restriction: Restriction | None
     sender: str
     """The user who has handed the task to its present user, if any."""
+    is_signed: bool
+    """Whether the title values are those that the form has recorded for its signature."""
 
     def is_offered_to(self, user: str, caller: Account) -> bool:
         """Returns whether the list of this user has the task. A list without a user has all tasks (06/E-4704)."""
@@ -142,6 +144,7 @@ def _summarize(row: InboxTask, restriction: Restriction | None, id_text: str) ->
         folded(title_text),
         restriction,
         row.hand_over.sender,
+        row.has_recorded_values,
     )
 
 

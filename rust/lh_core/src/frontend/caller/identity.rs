@@ -44,7 +44,7 @@ static BY_KEY: HeaderName = HeaderName::from_static("lh-by-key");
 static OPEN_RUN: HeaderName = HeaderName::from_static("lh-open-run");
 static EVENT_ID: HeaderName = HeaderName::from_static("lh-event-id");
 
-/// Id of the Principal of callers without a stored identity (08/P-3).
+/// Id of the Principal of callers at listeners without authentication (08/P-3).
 pub const ANONYMOUS: &str = "anonymous";
 
 /// Authentication method of a listener (08 section 5).
@@ -79,7 +79,7 @@ enum CertificateIdentity {
 
 /// Result of authentication. Authorization comes later.
 pub enum AuthOutcome {
-    /// The authenticated identity; `None` if the call carries none, so that it acts as `anonymous`.
+    /// The authenticated identity; `None` at a listener without authentication, where callers are `anonymous`.
     Identified(Option<AuthenticatedIdentity>),
     /// The call is rejected with this status.
     Rejected(Status),
@@ -105,8 +105,9 @@ impl ConnectionInfo {
     /// Authenticates a request with these headers (08 section 1, step 2).
     pub fn authenticate(&self, headers: &HeaderMap) -> AuthOutcome {
         match (&self.listener.authentication, &self.certificate) {
-            (Authentication::None, _) | (Authentication::Certificate, CertificateIdentity::NoName) => {
-                AuthOutcome::Identified(None)
+            (Authentication::None, _) => AuthOutcome::Identified(None),
+            (Authentication::Certificate, CertificateIdentity::NoName) => {
+                AuthOutcome::Rejected(status::certificate_without_name())
             }
             (Authentication::Certificate, CertificateIdentity::Name(name)) if name.starts_with(GROUP_PREFIX) => {
                 AuthOutcome::Rejected(status::certificate_of_group())
@@ -247,7 +248,7 @@ pub struct IdentitySnapshot {
     pub metadata: MetaSnapshot,
     /// Names of the stored tenants.
     pub tenants: OrdSet<String>,
-    /// The principal of callers without a stored identity (08/P-3); `None` before the first objects are stored.
+    /// The principal of callers that are not authenticated (08/P-3); `None` before the first objects are stored.
     pub anonymous: Option<Arc<pb::Principal>>,
     /// All principals by id.
     pub principals: OrdMap<String, Arc<pb::Principal>>,
@@ -261,29 +262,29 @@ pub struct IdentitySnapshot {
 
 impl IdentitySnapshot {
     /// Returns the stored Principal of an identity. If it has none, or only an additive one, returns a Principal that
-    /// unites this with the rights of its groups, and the ids of the united principals. The last resort is
-    /// [`ANONYMOUS`] (08/P-3, P-12, E-6212). Errors: that Principal is not stored yet either.
+    /// unites this with the rights of its groups, and the ids of the united principals. An unknown identity thus has no
+    /// rights (08/P-3, P-12, E-6212). Errors: [`ANONYMOUS`] is not stored yet, or the identity has that name.
     pub(super) fn principal(
         &self,
         identity: Option<&AuthenticatedIdentity>,
     ) -> Result<(Arc<pb::Principal>, Box<[String]>), Status> {
-        if let Some(identity) = identity {
-            let own = self.principals.get(&*identity.name);
-            if let Some(own) = own.filter(|own| !groups::is_additive(own)) {
-                return Ok((own.clone(), Box::default()));
-            }
-            let of_group = |group: &String| self.principals.get(&format!("{GROUP_PREFIX}{group}"));
-            let mut found: Vec<_> = own.into_iter().chain(identity.groups().iter().filter_map(of_group)).collect();
-            if !found.is_empty() && found.iter().all(|principal| groups::is_additive(principal)) {
-                // All rights of an open server are not inherited, or no role could confine anybody there.
-                found.extend(self.anonymous.iter().filter(|anonymous| !authorization::is_admin(anonymous)));
-            }
-            if !found.is_empty() {
-                let ids = found.iter().map(|principal| id_of(principal).to_owned()).collect();
-                return Ok((Arc::new(groups::unite(&identity.name, &found)), ids));
-            }
+        let Some(identity) = identity else {
+            return Ok((self.anonymous.clone().ok_or_else(status::initializing)?, Box::default()));
+        };
+        if *identity.name == *ANONYMOUS {
+            return Err(status::reserved_name());
         }
-        Ok((self.anonymous.clone().ok_or_else(status::initializing)?, Box::default()))
+        let own = self.principals.get(&*identity.name);
+        if let Some(own) = own.filter(|own| !groups::is_additive(own)) {
+            return Ok((own.clone(), Box::default()));
+        }
+        let of_group = |group: &String| self.principals.get(&format!("{GROUP_PREFIX}{group}"));
+        let found: Vec<_> = own.into_iter().chain(identity.groups().iter().filter_map(of_group)).collect();
+        if found.is_empty() && self.anonymous.is_none() {
+            return Err(status::initializing());
+        }
+        let ids = found.iter().map(|principal| id_of(principal).to_owned()).collect();
+        Ok((Arc::new(groups::unite(&identity.name, &found)), ids))
     }
 
     /// Returns the principal whose quota applies to a caller. Of several groups, that is the first with a quota.
@@ -452,7 +453,7 @@ mod tests {
         identities
     }
 
-    /// 08/G-2: an open stream ends with the permission of its caller, also if that was `anonymous` and is now a stored
+    /// 08/G-2: an open stream ends with the permission of its caller, also if that was unknown and is now a stored
     /// principal.
     #[tokio::test]
     async fn permissions_are_rechecked() {
@@ -469,8 +470,8 @@ mod tests {
             ..IdentitySnapshot::default()
         });
         change.await;
-        assert!(!is_allowed(&ann), "the principal was deleted, and `anonymous` has no permission");
-        assert!(!is_allowed(&bob), "the stream was opened as `anonymous`");
+        assert!(!is_allowed(&ann), "the principal was deleted");
+        assert!(!is_allowed(&bob), "the stream was opened by an unknown caller");
     }
 
     /// 08/T-1, T-2: no header, one, several, surrounding blanks.
@@ -499,13 +500,14 @@ mod tests {
         }
     }
 
-    /// 08/P-3: an identity that is not stored is `anonymous`, and no call is served before that principal is stored.
+    /// 08/P-3: only a call without an identity is `anonymous`, and none is served before that principal is stored.
     #[test]
-    fn unknown_identities_are_anonymous() {
+    fn unknown_identities_are_not_anonymous() {
         let resolved = |id: Option<&str>| {
             identities().caller(id.map(Into::into), &HeaderMap::new()).unwrap().principal_id().to_owned()
         };
-        assert_eq!([resolved(None), resolved(Some("bob")), resolved(Some("ann"))], [ANONYMOUS, ANONYMOUS, "ann"]);
+        assert_eq!([resolved(None), resolved(Some("bob")), resolved(Some("ann"))], [ANONYMOUS, "bob", "ann"]);
+        assert!(identities().caller(Some(ANONYMOUS.into()), &HeaderMap::new()).is_err());
         let error = Identities::default().caller(None, &HeaderMap::new()).map(drop).unwrap_err();
         assert_eq!((error.code(), error.message()), (tonic::Code::Unavailable, "Server Initializing"));
     }

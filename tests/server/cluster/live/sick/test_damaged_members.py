@@ -258,7 +258,7 @@ def test_a_first_server_without_credentials_names_them(tmp_path: Path, monkeypat
             return status if "1 of 3 servers may fail." in status else None
 
         for server in servers.servers:
-            server.arguments += ("--tls-cert", certificate, "--tls-key", key, "--client-ca", trusted)
+            server.arguments += ("--tls-cert", certificate, "--tls-key", key, "--client-ca", trusted, "--admin", "ann")
         servers.start_first()
         with monkeypatch.context() as patch:
             for name, value in settings.items():
