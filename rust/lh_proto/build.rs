@@ -13,7 +13,7 @@ use protox::prost_reflect::prost_types::{
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
 /// The field 1163 is an `lhadmin.ScheduledTime`, and the field 1260 an `lhadmin.RunTitle`.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 41] = [
+const ADDED_FIELDS: [(&str, &str, i32, Type); 46] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
@@ -33,6 +33,7 @@ const ADDED_FIELDS: [(&str, &str, i32, Type); 41] = [
     ("ScheduledTask", "apart_claim", 1230, Type::Bytes), // 04/E-2311
     ("ScheduledTask", "outlasts_silence", 1280, Type::Bool), // 04/E-2820
     ("ScheduledTask", "has_retry_left", 1390, Type::Bool), // 04/E-4610
+    ("ScheduledTask", "awaits_timeout_report", 1700, Type::Bool), // 04/E-7030
     ("ReportTaskRun", "has_not_begun", 1280, Type::Bool), // 04/E-2810
     ("PollTaskRequest", "fit", 1095, Type::Bytes),
     ("PollTaskRequest", "workflow", 1000, Type::String),
@@ -53,6 +54,10 @@ const ADDED_FIELDS: [(&str, &str, i32, Type); 41] = [
     ("VariableValue", "type_notes", 1220, Type::Bytes),    // 03/E-2200
     ("RunWfRequest", "given_key", 1600, Type::String),     // 03/E-6308
     ("RunWfRequest", "result_schema", 1601, Type::String), // 03/E-6307
+    ("RunWfRequest", "requires_same_inputs", 1700, Type::Bool), // 03/E-7060
+    ("RunWfRequest", "call_key", 1701, Type::String),      // 04/E-7002
+    ("ScheduleWfRequest", "waits_for_open_run", 1700, Type::Bool), // 07/E-7041
+    ("CheckpointId", "call_key", 1700, Type::Bytes),       // 04/E-7001
     ("WfRun", "outcome", 1000, Type::Bytes),
     ("WfRun", "title", 1260, Type::Bytes),
 ];

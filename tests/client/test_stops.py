@@ -22,13 +22,17 @@ pytestmark = pytest.mark.usefixtures("workflows")
 class Payments:
     """A task with a name of its own. It does not return for a negative amount."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, retries: int = 0) -> None:
         self.name = name
         self.begun: asyncio.Queue[int] = asyncio.Queue()
         self.cancelled: asyncio.Queue[int] = asyncio.Queue()
         with LHConfig() as config:
             create_task_def(self.pay, name, config)
-        deploy(name, lambda thread: thread.execute(name, thread.declare_int("amount"), timeout_seconds=600) and None)
+
+        def entrypoint(thread: WorkflowThread) -> None:
+            thread.execute(name, thread.declare_int("amount"), timeout_seconds=600, retries=retries)
+
+        deploy(name, entrypoint)
 
     async def pay(self, amount: int) -> None:
         """Records its start and its cancellation."""
@@ -74,15 +78,14 @@ async def test_a_stopped_task_waits_and_gets_the_correction(client: AsyncClient)
 
 @with_client
 async def test_a_correction_names_the_task_that_a_worker_has(client: AsyncClient) -> None:
-    """03/E-752: that attempt keeps the old amount, and the one after a stop gets the new one."""
-    payments = Payments("pay-at-worker")
+    """03/E-752: that attempt keeps the old amount, and the one after a hand-back gets the new one."""
+    payments = Payments("pay-at-worker", retries=1)
     async with payments.workers():
         run = await client.start(payments.name, inputs={"amount": -1})
         assert await next_of(payments.begun) == -1
         assert await run.set_variable("amount", 50) == (payments.name,)
-        await run.stop()
-        assert await next_of(payments.cancelled) == -1
-        await run.resume()
+    assert await next_of(payments.cancelled) == -1
+    async with payments.workers():
         assert await next_of(payments.begun) == 50
 
 

@@ -111,7 +111,7 @@ async def announcer() -> None:
 
 @workflow
 async def launcher(key: str, count: int) -> list[str]:
-    ids = [await listener.with_options(key=key).start(count), await listener.with_options(key=key).start(9)]
+    ids = [await listener.with_options(key=key).start(count) for _ in range(2)]
     await receive("end")
     return [*ids, await names.start()]
 

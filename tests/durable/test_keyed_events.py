@@ -23,9 +23,14 @@ Lh = Callable[..., str]
 async def instalments(number: str, count: int) -> list[int]:
     amounts: list[int] = []
     while len(amounts) < count:
-        amount = await receive("instalment", int, key=number)
+        amount = await receive("instalment", int, key=number, broadcast=True)
         amounts.append(amount)
     return amounts
+
+
+@workflow
+async def deposits(number: str, count: int) -> list[int]:
+    return [await receive("deposit", int, key=number) for _ in range(count)]
 
 
 @workflow
@@ -42,22 +47,22 @@ async def impatient(number: str) -> list[int]:
 async def sales(customer: str, till: str, count: int) -> list[int]:
     amounts: list[int] = []
     while len(amounts) < count:
-        sale = await receive("sale", dict[str, Any], key=till)
+        sale = await receive("sale", dict[str, Any], key=till, broadcast=True)
         amounts.append(sale["cents"])
     return amounts
 
 
 @workflow
 async def paused_sales(customer: str, till: str) -> list[int]:
-    first = await receive("sale", dict[str, Any], key=till)
+    first = await receive("sale", dict[str, Any], key=till, broadcast=True)
     await receive("resume")
-    second = await receive("sale", dict[str, Any], key=till)
+    second = await receive("sale", dict[str, Any], key=till, broadcast=True)
     return [first["cents"], second["cents"]]
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    with site_with([instalments, impatient, sales, paused_sales], tmp_path_factory.mktemp("keyed")) as found:
+    with site_with([instalments, deposits, impatient, sales, paused_sales], tmp_path_factory.mktemp("keyed")) as found:
         yield found
 
 
@@ -76,7 +81,19 @@ def lh(site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pyte
     return lh
 
 
+def test_an_event_that_a_run_has_used_reaches_no_other(site: Site) -> None:
+    """05/E-7050, also after a crash."""
+    for amount in (1, 2, 3):
+        site.client.send_event("deposit", "a", amount)
+    assert site.client.start(deposits, "a", 2).result(timeout=60) == [1, 2]
+    site.server.kill()
+    site.server.start()
+    site.client.send_event("deposit", "a", 4)
+    assert site.client.start(deposits, "a", 2).result(timeout=60) == [3, 4]
+
+
 def test_each_event_counts_once_for_each_run(site: Site) -> None:
+    """If they ask for a broadcast."""
     send = site.client.send_event
     assert send("instalment", "a", 10)
     assert send("instalment", "a", 10, event_id="transfer/2")

@@ -135,7 +135,9 @@ def test_each_request_gets_its_own_reply(site: Site) -> None:
     with ThreadPoolExecutor(4) as pool:
         replies = pool.map(lambda n: run.request("add", Item("pen", n), reply=Item, timeout=SECONDS), range(1, 5))
         assert list(replies) == [Item("pen", 2 * n) for n in range(1, 5)]
-    assert [run.request("add", Item("ink", n), key="once")["count"] for n in (5, 6)] == [10, 10]
+    assert [run.request("add", Item("ink", n), key="once")["count"] for n in (5, 5)] == [10, 10]
+    with pytest.raises(InvalidRequest, match="other content"):
+        run.request("add", Item("ink", 6), key="once")
     with pytest.raises(RequestFailed, match="no unicorn") as refused:
         run.request("add", Item("unicorn", 1), timeout=SECONDS)
     assert (refused.value.is_instance(SoldOutError), refused.value.fields) == (True, {"name": "unicorn"})

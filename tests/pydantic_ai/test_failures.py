@@ -271,27 +271,28 @@ async def test_a_stopping_worker_ends_between_two_steps() -> None:
 
 
 @in_event_loop
-async def test_a_stop_interrupts_a_tool_without_using_a_retry() -> None:
-    """The run continues with that tool when it is resumed."""
+async def test_a_stop_pauses_the_agent_after_its_running_tool() -> None:
+    """04/E-7020: the run continues with the next step when it is resumed."""
     world, states = World(), []
 
     async def slow() -> None:
         states.append("begun")
-        try:
-            if len(states) == 1:
-                await asyncio.Event().wait()
-        finally:
-            states.append("ended")
+        await async_until(lambda: as_coroutine(worker_context()._attempt.is_halted), "the stop")
+        states.append("ended")
 
-    agent = Agent(world.model(calls("pay"), calls("slow"), "done"), name="a", tools=[slow, world.tool("pay")])
+    async def is_halted() -> bool:
+        return await run.status() == "HALTED"
+
+    agent = Agent(world.model(calls("slow"), calls("pay"), "done"), name="a", tools=[slow, world.tool("pay")])
     async with serving(DurableAgent(agent)) as client:
         run = await client.start("a", inputs=HI)
         await async_until(lambda: as_coroutine(bool(states)), "the tool")
         await run.stop()
-        await async_until(lambda: as_coroutine(len(states) == 2), "the interruption")
+        await async_until(is_halted, "the pause")
+        assert tools_in(world) == []
         await run.resume()
         assert await run.result(timeout=30) == "done"
-    assert (tools_in(world), len(states)) == (["pay"], 4)
+    assert (tools_in(world), states) == (["pay"], ["begun", "ended"])
 
 
 @in_event_loop
@@ -301,7 +302,7 @@ async def test_a_stop_waits_for_a_tool_in_a_thread() -> None:
 
     def pay() -> None:
         states.append("begun")
-        until(lambda: len(states) > 1 or worker_context().cancelled, "the stop")
+        until(lambda: len(states) > 1 or worker_context()._attempt.is_halted, "the stop")
         states.append("paid")
 
     async with serving(DurableAgent(Agent(world.model(calls("pay"), "done"), name="a", tools=[pay]))) as client:

@@ -88,7 +88,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "calling+context+task_definition",
         "checkpoints",
         "reports",
-        "attempt",
+        "attempt call_keys",
         "progress",
         "failover transport step_workers",
         "settings",

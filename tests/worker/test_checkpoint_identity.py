@@ -17,7 +17,7 @@ from pydantic import BaseModel, SecretStr
 from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
 from littlehorse.durable import CONTEXT, Backoff, task, workflow
-from littlehorse.model import CheckpointId
+from littlehorse.model import CheckpointId, TaskRunId
 from littlehorse.testing import Server
 from littlehorse.worker import WorkerContext
 from tests.worker.runs import SECONDS
@@ -47,7 +47,8 @@ async def concurrent(context: WorkerContext) -> Any:
 
 
 async def reordered(context: WorkerContext) -> Any:
-    return await asyncio.gather(*(upload(context, name) for name in ["c", "d"][:: -1 if context.attempt_number else 1]))
+    names = ["c", "d"][:: -1 if context.attempt_number else 1]
+    return dict(zip(names, await asyncio.gather(*(upload(context, name) for name in names)), strict=True))
 
 
 async def overtaken(context: WorkerContext) -> Any:
@@ -190,8 +191,8 @@ async def threaded(context: WorkerContext) -> Any:
 
 
 def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server, caplog: pytest.LogCaptureFixture) -> None:
-    """09/E-1608, E-1609, E-1805, E-1806, E-1886."""
-    errors = dict.fromkeys(("reordered", "overtaken", "alike"), "Give each checkpoint a name")
+    """09/E-1608, E-1609, E-1805, E-1806, E-1886, E-7003."""
+    errors = dict.fromkeys(("in_turn", "alike"), "Give each checkpoint a name")
     losses = {"unpassable": "it cannot be passed"}
     errors |= losses
     cases = concurrent, reordered, named, optional, repeated, nested, typed, unannotated, threaded
@@ -227,11 +228,13 @@ def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server, caplog: py
 
 
 keys: dict[str, list[str]] = {"job": [], "workflow": []}
+task_runs: dict[str, TaskRunId] = {}
 
 
 @task(masked="return")
 async def debit(kind: str, context: WorkerContext = CONTEXT) -> str:
     keys[kind].append(context.unique_idempotency_key)
+    task_runs.setdefault(kind, context.task_run_id)
     for number in range(len(keys[kind])):
         assert await upload(context, f"{kind} {number}") == f"{kind} {number}"
     if len(keys[kind]) < 3:
@@ -245,7 +248,7 @@ async def collect() -> None:
 
 
 def test_a_rescue_keeps_the_key_and_the_checkpoints(lh_server: Server) -> None:
-    """04/E-1610, E-1802: also a second one, and although the result is masked."""
+    """04/E-1610, E-1802, E-7001: also a second one, and although the result is masked."""
 
     async def scenario() -> None:
         async with lh_server.workers(collect), AsyncClient() as client:
@@ -257,9 +260,8 @@ def test_a_rescue_keeps_the_key_and_the_checkpoints(lh_server: Server) -> None:
                 assert await run.wait(timeout=SECONDS) == "COMPLETED"
 
     asyncio.run(scenario())
-    wf_run, guid = keys["job"][0].split("/")
     with LHConfig() as config:
-        first = CheckpointId(task_run={"wf_run_id": {"id": wf_run}, "task_guid": guid})
+        first = CheckpointId(task_run=task_runs["job"])
         assert config.stub().GetCheckpoint(first).value.str == "*****"
     assert [len(set(each)) for each in keys.values()] == [1, 1]
     assert [effects[f"{kind} {number}"] for kind in keys for number in range(3)] == [1] * 6

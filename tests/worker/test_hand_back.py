@@ -13,10 +13,10 @@ import grpc
 import pytest
 
 import littlehorse.worker
-from littlehorse.client import AsyncClient, Client
+from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
 from littlehorse.model import LHErrorType, PollTaskRequest, PutTaskDefRequest, ScheduledTask, TaskRun, TaskStatus
-from littlehorse.worker import Workers
+from littlehorse.worker import WorkerContext, Workers
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.compatibility.incompatible_tasks import IncompatibleTasks
@@ -27,8 +27,7 @@ from tests.worker.runs import SECONDS, attempts, start, until
 pytestmark = pytest.mark.usefixtures("lh_server")
 
 
-@pytest.mark.parametrize("operation", ["stop", "cancel"])
-def test_a_decorated_function_is_cancelled(operation: str) -> None:
+def test_a_decorated_function_is_cancelled() -> None:
     """04/TW-55b: a wrapper without `async` runs in a thread, and the coroutine that it returns in the event loop."""
     events: list[str] = []
 
@@ -49,24 +48,23 @@ def test_a_decorated_function_is_cancelled(operation: str) -> None:
             await workers.ready()
             run = await start(client)
             await until(lambda: events, "it has begun")
-            await getattr(run, operation)()
+            await run.cancel()
             await until(lambda: len(events) == 2 and attempts(run)[0].HasField("end_time"), "the attempt has ended")
             assert events == ["begun", "cancelled"]
 
     asyncio.run(scenario())
 
 
-def test_a_failure_in_a_stopped_run_is_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
-    """04/TW-55b: a function that has not noticed the stop has run to its end, so `resume` must not repeat it.
+def test_a_failure_in_a_stopped_run_is_a_failure() -> None:
+    """04/TW-55b: the function has run to its end, so `resume` must not repeat it.
 
     See 04/E-1451.
     """
-    has_begun, is_cancelled, cancel = threading.Event(), threading.Event(), RunningAttempt.cancel
-    monkeypatch.setattr(RunningAttempt, "cancel", lambda *arguments: (cancel(*arguments), is_cancelled.set()))
+    has_begun = threading.Event()
 
-    def job(value: str) -> str:
+    def job(value: str, context: WorkerContext) -> str:
         has_begun.set()
-        is_cancelled.wait(SECONDS)
+        eventually(lambda: context._attempt.is_halted, "the worker knows of the stop")
         raise ConnectionError("charged, but the receipt is missing")
 
     async def scenario() -> None:
@@ -114,9 +112,8 @@ def test_a_function_does_not_continue_after_its_lease() -> None:
     """04/E-1450, 04/TW-54a: its `await` ends before any timer of the worker when the event loop was blocked."""
     steps: list[str] = []
 
-    async def job(value: str) -> str:
-        with Client() as client:
-            client.run("blocking").wait(SECONDS)  # blocks the event loop until the attempt has timed out
+    async def job(value: str, context: WorkerContext) -> str:
+        eventually(context._attempt.is_overdue, "its time is over")  # blocks the event loop
         try:
             await asyncio.sleep(0)
             steps.append("continued")
@@ -135,7 +132,7 @@ def test_a_function_does_not_continue_after_its_lease() -> None:
 
 
 def test_a_task_that_is_handed_back_again_and_again_fails(monkeypatch: pytest.MonkeyPatch) -> None:
-    """04/TW-55c: its run fails with the reason, whichever workers had it. Stops of the run do not count."""
+    """04/TW-55c: its run fails with the reason, whichever workers had it."""
     monkeypatch.setattr(littlehorse.worker, "HAND_BACKS_MAX", 2)
     monkeypatch.setattr(littlehorse.worker, "HAND_BACK_SECONDS", SECONDS)
     begun: list[str] = []
@@ -153,13 +150,8 @@ def test_a_task_that_is_handed_back_again_and_again_fails(monkeypatch: pytest.Mo
             async with Workers({"job": job}, drain_seconds=0) as workers:
                 await workers.ready()
                 run = await start(client, retries=1)
-                for times in (1, 2, 3):
-                    await has_begun(times)
-                    await run.stop()
-                    await until(lambda times=times: len(attempts(run)) > times, "it was handed back")  # type: ignore[misc]
-                    await run.resume()
-                await has_begun(4)
-            for times in (5, 6, 7):  # the last one is its retry
+                await has_begun(1)
+            for times in (2, 3, 4):  # the last one is its retry
                 async with Workers({"job": job}, drain_seconds=0):
                     await has_begun(times)
             assert await run.wait(SECONDS) == "ERROR"

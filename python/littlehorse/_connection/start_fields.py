@@ -14,6 +14,10 @@ from littlehorse.model import RunWfRequest, WfRun
 _GIVEN_KEY_TAG = b"\x82\x64"
 _RESULT_SCHEMA_TAG = b"\x8a\x64"
 """The tags of the fields 1600 and 1601 of a RunWfRequest (rust/lh_proto/build.rs)."""
+_SAME_INPUTS = b"\xa0\x6a\x01"
+"""The field 1700 of a RunWfRequest with the value true."""
+_CALL_KEY_TAG = b"\xaa\x6a"
+"""The tag of its field 1701."""
 _OUTCOME_FIELD = 1000
 
 _KEY_BYTES_MAX = 4_096
@@ -21,12 +25,23 @@ _KEY_BYTES_MAX = 4_096
 
 
 def with_key(request: RunWfRequest, key: Key | None) -> RunWfRequest:
-    """Adds the key from which the id of a request was derived, if the two differ (03/E-6308). Returns the request."""
-    if key is None or (text := key_text(key)) == request.id:
+    """Has the server compare the inputs if the key is in use (03/E-7060). Returns the request.
+
+    It also adds the key, if that differs from the id which was derived from it (03/E-6308).
+    """
+    if key is None:
+        return request
+    request.MergeFromString(_SAME_INPUTS)
+    if (text := key_text(key)) == request.id:
         return request
     encoded = text.encode(errors="replace")
     is_storable = len(encoded) <= _KEY_BYTES_MAX and encoded.decode() == text  # UTF-8 has no lone surrogates
     return _with_text(request, _GIVEN_KEY_TAG, text) if is_storable else request
+
+
+def with_call_key(request: RunWfRequest, call_key: str) -> RunWfRequest:
+    """Adds the key from which the run derives those of its tasks, for a start by a task (04/E-7002)."""
+    return _with_text(request, _CALL_KEY_TAG, call_key)
 
 
 def with_result_schema(request: RunWfRequest, schema: str) -> RunWfRequest:

@@ -101,6 +101,9 @@ SENDING, REPLYING = "@sending", "@replying"
 MASKED = "@masked"
 """Marks a node whose task output, event or answer is masked (03/E-1285)."""
 
+BROADCAST = "@broadcast"
+"""Marks an EXTERNAL_EVENT node that gets every event of its key, and leaves it to other runs (05/E-7050)."""
+
 REQUEST_PREFIX = "request-"
 """Start of the name of the ExternalEventDef of a request, whose content is an object with `id` and `content`."""
 

@@ -7,10 +7,14 @@ from littlehorse._connection.reads import Call
 from littlehorse._connection.rpc_table import RPC
 from littlehorse.model import DeleteScheduledWfRunRequest, ScheduledWfRun, ScheduledWfRunId, ScheduleWfRequest
 
+_WAITS_FOR_OPEN_RUN = b"\xa0\x6a\x01"
+"""The field 1700, which our server adds to a ScheduleWfRequest, with the value true (07/E-7041)."""
+
 
 def create(call: Call, request: ScheduleWfRequest) -> ScheduledWfRun:
-    """Creates a schedule without options. LittleHorse servers, and rights for certain names, allow only this way."""
-    created: ScheduledWfRun = call(RPC.ScheduleWf, request)
+    """Creates a schedule with the default options. Rights for certain names allow only this way."""
+    waiting = ScheduleWfRequest.FromString(request.SerializeToString() + _WAITS_FOR_OPEN_RUN)
+    created: ScheduledWfRun = call(RPC.ScheduleWf, waiting)
     return created
 
 

@@ -185,7 +185,8 @@ class LoopPass(ABC):
             return await self.steps.resume()
         adapt_libraries()
         if "run" not in self.steps.journal.records:
-            self.steps.journal.note("run", {"id": str(uuid.uuid4()), "has_paths": True})
+            id = uuid.uuid5(uuid.NAMESPACE_URL, self.steps.context.unique_idempotency_key)
+            self.steps.journal.note("run", {"id": str(id), "has_paths": True, "has_call_key": True})
         self._require_same_prompt(prompt)
         return await self.steps.run_loop(self._run_agent(prompt, deps))
 

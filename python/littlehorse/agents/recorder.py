@@ -58,6 +58,7 @@ from littlehorse.agents.step_context import StepContext, current_context
 from littlehorse.agents.steps import Result, Step, Steps
 from littlehorse.agents.supervisor import Supervisor
 from littlehorse.durable.direct import NoSender
+from littlehorse.worker.call_keys import in_scope
 from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES
 
 WHOLE_LOOP = "loop"
@@ -188,7 +189,8 @@ class StepRecorder:
         context_token = current_context.set(context)
         step_token = enclosing_step.set(enclosing)
         try:
-            yield
+            with in_scope(lambda: context.unique_idempotency_key):
+                yield
         except Exception:
             if enclosing.positions.last_response is not None:
                 record["last_response"] = enclosing.positions.last_response

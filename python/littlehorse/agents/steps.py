@@ -79,7 +79,7 @@ class StepError:
 
 
 class Suspended(Exception):
-    """The loop must wait for these approvals. Without any, the worker is stopping, and another worker continues."""
+    """The loop must wait for these approvals. Without any, the worker or the run is stopping."""
 
     def __init__(self, approvals: list[Review]) -> None:
         self.approvals = approvals
@@ -186,7 +186,8 @@ class Steps:
     async def finish_despite_interruption(self, call: Coroutine[Any, Any, Result]) -> Result:
         """Awaits a call that runs in a thread, even if the pass is interrupted meanwhile.
 
-        A thread cannot be stopped. If its result were not recorded, the next pass would repeat the call.
+        A thread cannot be stopped. If its result were not recorded, the next pass would repeat the call. If the agent
+        itself cancels the call, as its deadline does, the cancellation waits too, so that no retry runs beside it.
         """
         token = _is_in_thread.set(True)
         task = asyncio.create_task(_as_thread_of_step(call))
@@ -194,12 +195,14 @@ class Steps:
         try:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
-            if self._interruption is None:  # the agent itself has cancelled the call
-                task.cancel()
-                raise
+            is_cancelled_by_agent = self._interruption is None
         while not task.done():
             with suppress(asyncio.CancelledError):  # the step raises it again once it is recorded
                 await asyncio.wait([task])
+        if is_cancelled_by_agent:
+            if not task.cancelled():
+                task.exception()  # retrieving it keeps asyncio from logging it
+            raise asyncio.CancelledError
         return task.result()
 
     async def replay(self, step: Step) -> Any:
@@ -280,11 +283,12 @@ class Steps:
             self._loop.cancel()
 
     async def _before_step(self) -> None:
-        """Ends the loop between two steps if the worker is stopping, so that no running step has to be interrupted."""
+        """Ends the loop between two steps if the worker or the run is stopping, so that no step is interrupted."""
         if self._parked.done():
             self.abandon()
         self._raise_if_interrupted()
-        if self.context._attempt.is_draining and self._has_executed and not self._running:
+        attempt = self.context._attempt
+        if (attempt.is_draining or attempt.is_halted) and self._has_executed and not self._running:
             await self.interrupt(Suspended([]))
 
     async def _record(self, step: Step, record: Record, log: str, *others: Entry) -> None:

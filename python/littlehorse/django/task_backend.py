@@ -26,11 +26,12 @@ from django.utils.json import normalize_json
 from littlehorse import durable
 from littlehorse._text.keys import id_of_key
 from littlehorse.client import ClientError
-from littlehorse.client.keys import new_run_id
 from littlehorse.django.task_results import AttemptError, Request, find_result, is_retried, new_result
 from littlehorse.django.transactions import outbox
 from littlehorse.durable import CONTEXT, Limit, TaskDefinition
+from littlehorse.outbox.writer import KeyOptions
 from littlehorse.worker import WorkerContext
+from littlehorse.worker.call_keys import key_of_plain_call
 
 _DEFAULT_OPTIONS = {"retries": 0, "timeout": 86_400, "heartbeat_timeout": 60}
 """Django's tasks have no time limit and are not repeated. Heartbeats still reveal a dead worker soon."""
@@ -58,7 +59,10 @@ class TaskBackend(BaseTaskBackend):
         self.validate_task(task)
         request = Request.of(task, args, kwargs)
         delay = 0.0 if task.run_after is None else max(task.run_after.timestamp() - timezone.now().timestamp(), 0)
-        start = outbox.task(self.task_of_queue(task.queue_name), key=new_run_id(), delay=delay)
+        # The retry of a task enqueues the same job, although the request has another time.
+        key = key_of_plain_call(request.path, [args, kwargs])
+        of_key: KeyOptions = {} if key is None else {"if_open": "join", "if_ended": "join"}
+        start = outbox.task(self.task_of_queue(task.queue_name), key=key, delay=delay, **of_key)
         result = new_result(start(*request), request, task)
         task_enqueued.send(type(self), task_result=result)
         return result

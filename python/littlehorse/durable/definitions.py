@@ -52,6 +52,7 @@ from littlehorse.durable.direct import (
     require_uncancelled,
     run_directly,
     start_directly,
+    with_derived_key,
     with_direct_context,
 )
 from littlehorse.durable.options import (
@@ -223,6 +224,10 @@ class TaskDefinition[**P, R](_Definition, DeclaredTask):
         return f'The limits of {self.name} ({limits}) do not cover it under the name {name}: write @task(name="{name}")'
 
     async def _call(self, call: partial[Any]) -> R:
+        with with_derived_key(self.name, call):
+            return await self._call_in_scope(call)
+
+    async def _call_in_scope(self, call: partial[Any]) -> R:
         await asyncio.sleep(0)  # as in a run, other branches continue during every task
         call = with_direct_context(self._with_sent_defaults(call), self.__signature__, self.name)
         is_wrapped = self.call_rules.is_wrapped
@@ -404,7 +409,7 @@ class WorkflowDefinition[**P, R](_Definition):
         check_inline_call(self.name, self.overrides, self.options.limits)
 
         async def run() -> R:
-            with as_one_run():
+            with as_one_run(), with_derived_key(self.name, call):
                 result = await run_directly(self.name, self.overrides.get("key"), call)
                 return cast(R, passed_workflow_result(result, self.signature.return_annotation, self.__name__))
 

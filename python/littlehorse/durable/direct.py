@@ -22,6 +22,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cache, partial
+from itertools import chain
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast, overload
 from weakref import WeakValueDictionary
 
@@ -34,6 +35,7 @@ from littlehorse.durable.machine.scope import scope
 from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import TaskDefId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.worker.call_keys import content_of, current_scope, scope_of_call
 from littlehorse.worker.context import CheckpointContext, WorkerContext
 
 if TYPE_CHECKING:
@@ -84,9 +86,15 @@ def with_direct_context(call: partial[Any], signature: inspect.Signature, task: 
     return partial(call, **{name: direct_context(task)})
 
 
+def with_derived_key(name: str, call: partial[Any]) -> contextlib.AbstractContextManager[None]:
+    """Returns the scope of a direct call, which gives it a key of its own if a task makes the call (04/E-7002)."""
+    return scope_of_call(name, chain(call.args, *sorted(call.keywords.items())))
+
+
 def direct_context(task: str) -> WorkerContext:
-    """Returns the context for a direct call of a task."""
-    id = TaskRunId(wf_run_id=WfRunId(id="direct"), task_guid=uuid.uuid4().hex)
+    """Returns the context for a direct call of a task. Inside another task, its key is derived from that task's."""
+    key = uuid.uuid4().hex if (keys := current_scope()) is None else keys.key()
+    id = TaskRunId(wf_run_id=WfRunId(id="direct"), task_guid=key)
     scheduled = ScheduledTask(task_run_id=id, task_def_id=TaskDefId(name=task))
     scheduled.created_at.GetCurrentTime()
     resources = mailbox.resources if (mailbox := current_mailbox.get()) else None
@@ -108,7 +116,7 @@ def check_inline_call(callee: str, overrides: Collection[str], limits: Sequence[
     """Inside a task, raises RuntimeError for options from `with_options`, and warns once about declared limits.
 
     Only the calls of a workflow reach the server. Inside a task, the same call is a plain function call, which has no
-    attempts, no permit and no key of its own (09/E-5140).
+    attempts and no permit (09/E-5140).
     """
     caller = calling_task() if overrides or limits else None
     if caller is None:
@@ -313,7 +321,14 @@ class DirectCall(NamedTuple):
 current_call: contextvars.ContextVar[DirectCall | None] = contextvars.ContextVar("call", default=None)
 """The innermost direct call of a workflow."""
 
-_keyed_children = contextvars.ContextVar[dict[str, tuple[str, asyncio.Task[object]]] | None]("children", default=None)
+
+class _KeyedChild(NamedTuple):
+    workflow: str
+    inputs: dict[str, bytes]
+    task: asyncio.Task[object]
+
+
+_keyed_children = contextvars.ContextVar[dict[str, _KeyedChild] | None]("children", default=None)
 """The child runs of the current call by their keys, each with the name of its workflow and its asyncio task."""
 
 _mailboxes: WeakValueDictionary[tuple[object, str], Mailbox] = WeakValueDictionary()
@@ -336,17 +351,22 @@ def mailboxes() -> dict[str, Mailbox]:
     return {id: mailbox for (loop, id), mailbox in _mailboxes.items() if loop is asyncio.get_running_loop()}
 
 
-async def run_directly[R](name: str, key: str | None, call: Callable[[], Awaitable[R]]) -> R:
+async def run_directly[R](name: str, key: str | None, call: partial[Awaitable[R]]) -> R:
     """Executes the call of a workflow. A child with a repeated key waits for the first child instead (03/E-5100)."""
     children = _keyed_children.get()
     if key is None or children is None:
         return await _run_generations(name, key, call)
+    bound = inspect.signature(call.func).bind(*call.args, **call.keywords)
+    bound.apply_defaults()
+    inputs = {parameter: content_of(value) for parameter, value in bound.arguments.items()}
     if key not in children:
-        children[key] = name, asyncio.create_task(_run_generations(name, key, call))
-    first_name, child = children[key]
-    if first_name != name:
-        raise RuntimeError(f"The key {key} belongs to a run of {first_name}, not of {name}.")
-    return cast(R, await child)
+        children[key] = _KeyedChild(name, inputs, asyncio.create_task(_run_generations(name, key, call)))
+    first = children[key]
+    if first.workflow != name:
+        raise RuntimeError(f"The key {key} belongs to a run of {first.workflow}, not of {name}.")
+    if others := [parameter for parameter in sorted(inputs) if inputs[parameter] != first.inputs.get(parameter)]:
+        raise RuntimeError(f"The key {key} has already started a run with other inputs: {', '.join(others)}.")
+    return cast(R, await first.task)
 
 
 async def _run_generations[R](name: str, key: str | None, call: Callable[[], Awaitable[R]]) -> R:

@@ -69,23 +69,43 @@ def _read_event(name: str, content: Any, annotation: Any) -> Any:
 
 
 @overload
-async def receive(name: str, /, *, key: Key | None = None, timeout: float | timedelta | None = None) -> Any: ...
+async def receive(
+    name: str, /, *, key: Key | None = None, timeout: float | timedelta | None = None, broadcast: bool = False
+) -> Any: ...
 
 
 @overload
 async def receive(
-    name: str, annotation: None, /, *, key: Key | None = None, timeout: float | timedelta | None = None
+    name: str,
+    annotation: None,
+    /,
+    *,
+    key: Key | None = None,
+    timeout: float | timedelta | None = None,
+    broadcast: bool = False,
 ) -> None: ...
 
 
 @overload
 async def receive[T](
-    name: str, annotation: type[T], /, *, key: Key | None = None, timeout: float | timedelta | None = None
+    name: str,
+    annotation: type[T],
+    /,
+    *,
+    key: Key | None = None,
+    timeout: float | timedelta | None = None,
+    broadcast: bool = False,
 ) -> T: ...
 
 
 async def receive(
-    name: str, annotation: Any = Any, /, *, key: Key | None = None, timeout: float | timedelta | None = None
+    name: str,
+    annotation: Any = Any,
+    /,
+    *,
+    key: Key | None = None,
+    timeout: float | timedelta | None = None,
+    broadcast: bool = False,
 ) -> Any:
     """Waits for an event, and returns its content. Events that arrived earlier count too, oldest first.
 
@@ -97,6 +117,8 @@ async def receive(
         key: Waits for `client.send_event(name, key, content)` instead, so the sender does not need a run id.
             `run.send_event` chooses this wait with `correlation_key`.
         timeout: Seconds or a timedelta after which it raises TimeoutError. With 0, only a stored event is returned.
+        broadcast: Gets every event of the key, and leaves them to other runs. By default, each event of a key is used
+            up by one run. It must be a constant.
     """
     async with _within(timeout):
         content = await _mailbox(f"the event {name}").take((name, optional_key_text(key)))

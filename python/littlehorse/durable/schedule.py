@@ -8,7 +8,14 @@ from datetime import date, timedelta
 from zoneinfo import ZoneInfo
 
 from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest
-from littlehorse._connection.admin.schedules import CatchUp, Overlap, set_dates, set_policies, set_times
+from littlehorse._connection.admin.schedules import (
+    DEFAULT_OVERLAP,
+    CatchUp,
+    Overlap,
+    set_dates,
+    set_policies,
+    set_times,
+)
 from littlehorse._text.keys import id_of_key
 
 default_time_zone = ""
@@ -28,7 +35,7 @@ class Schedule:
         every: The time between two starts, instead of `cron`.
         inputs: Arguments by the names of the function's parameters.
         time_zone: A name such as Europe/Berlin; by default the zone of the Django project, or else of the server.
-        overlap: What a start does while the previous run is open: `allow`, `skip`, `wait` or `replace`.
+        overlap: What a start does while the previous run is open: `wait`, `skip`, `replace` or `allow`.
         catch_up: Which starts that an outage has missed are made up for: `all`, the `latest`, or `none`.
         first_date: No run starts before this day.
         last_date: No run starts after this day.
@@ -40,7 +47,7 @@ class Schedule:
     every: timedelta | None = None
     inputs: Mapping[str, object] = field(default_factory=dict, repr=False, hash=False)
     time_zone: str | ZoneInfo | None = None
-    overlap: Overlap = "allow"
+    overlap: Overlap = DEFAULT_OVERLAP
     catch_up: CatchUp = "all"
     first_date: date | None = None
     last_date: date | None = None

@@ -30,6 +30,7 @@ from littlehorse.durable.deploying.job_workflow import Job
 from littlehorse.durable.options import Duration, seconds_of
 from littlehorse.model import TaskDef, TaskDefId, VariableDef, VariableValue
 from littlehorse.outbox.message import Kind, Message
+from littlehorse.worker.call_keys import key_of_call
 from littlehorse.worker.task_definition import task_inputs
 
 P = ParamSpec("P")
@@ -48,7 +49,7 @@ _task_defs: dict[str, tuple[Callable[..., Any], TaskDef]] = {}
 class KeyOptions(TypedDict, total=False):
     """What a start does if its key is in use. No caller could get a refusal, so "refuse" is missing."""
 
-    if_open: Literal["return", "replace"]
+    if_open: Literal["return", "join", "replace"]
     if_ended: IfEnded
     request_id: Key | None
 
@@ -214,6 +215,7 @@ class OutboxWriter:
         if not message.name:
             raise ValueError(f"The {message.kind.removeprefix('run-')} needs a name")
         _require_sizes(message)
+        _identify(message)
         unsaved = [row for row in rows if orm().identity_of(row) is None or orm().unsaved_values(row)]
         if unsaved and self._add_draft is not None:
             # Everything but the rows keeps the value that it has now.
@@ -246,12 +248,13 @@ class OutboxRun:
 def _start_message(
     kind: Kind, name: str, key: Key | None, delay: float | timedelta, of_key: Mapping[str, Any]
 ) -> Message:
-    """Returns a start without its inputs."""
+    """Returns a start without its inputs. `_identify` gives it a key if it has none."""
     check_options({**of_key, "delay": delay}, key)
     if of_key.get("if_open") == "refuse":
         raise ValueError('if_open is "refuse", but the caller is gone by the time of the start: use a client for it')
-    message = Message(kind, name, new_run_id() if key is None else key_text(key), {})
-    id_of_key(message.key)
+    message = Message(kind, name, "" if key is None else key_text(key), {})
+    if key is not None:
+        id_of_key(key)
     message.delay_seconds = seconds_of(delay, "delay")
     message.options_of_key = {option: of_key[option] for option in ("if_open", "if_ended") if option in of_key}
     if (request_id := of_key.get("request_id")) is not None:
@@ -302,6 +305,13 @@ def _event_message(kind: Kind, name: str, key: str, content: Any, event_id: Key 
     if record := record_type(content):
         message.schema = json.dumps(event_schema(name, record))
     return message
+
+
+def _identify(message: Message) -> None:
+    """Gives a key to a start that has none. The retry of a task gives the same start the same key."""
+    if not message.key:
+        values = (message.values[name] for name in sorted(message.values))
+        message.key = key_of_call(f"{message.kind}/{message.name}", values) or new_run_id()
 
 
 def _require_sizes(message: Message) -> None:

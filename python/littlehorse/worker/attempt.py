@@ -43,7 +43,7 @@ class Cancellation(enum.Enum):
     """The task returns to the server, which gives it to a worker with a free slot."""
 
     STOPPED = "its run was stopped"
-    """The task returns to the server, which schedules it again when the run resumes."""
+    """The task was cancelled, or its run was stopped before the function began. It returns to the server."""
 
     SHUTDOWN = "the worker stopped before this task ended"
     """The task returns to the server, which gives it to another worker."""
@@ -52,7 +52,7 @@ class Cancellation(enum.Enum):
     """The attempt has perhaps timed out. If not, it returns to the server, or fails if it has begun without retries."""
 
     ENDED = "its attempt has timed out or its run was deleted"
-    """The attempt has timed out, or its run was deleted. There is nothing to report."""
+    """The attempt has timed out, or its run was deleted. The worker only reports when its function has stopped."""
 
 
 _RANKS = {reason: rank for rank, reason in enumerate((None, *Cancellation))}
@@ -121,6 +121,10 @@ class RunningAttempt:
         """Whether it has arrived in excess of the concurrency of its function."""
         self.is_quarantined = False
         """Whether it is the one quarantined attempt that this process may run at a time."""
+        self.is_halted = False
+        """Whether an operator has stopped its run, which then waits for the function."""
+        self.is_over = False
+        """Whether a server has said that it no longer waits for the attempt."""
         self.turn_began: float | None = None
         """Time at which it got its turn, the right to call the function (see `Slots`); None without a turn."""
         self.ended = math.inf
@@ -223,6 +227,8 @@ class RunningAttempt:
 
     def begin(self) -> None:
         """Must be called right before the function. Raises AttemptCancelled if it must not be called any more."""
+        if self.is_halted and self.cancellation is None:
+            self.cancellation = Cancellation.STOPPED
         if self.must_stop():
             raise AttemptCancelled
         self.has_begun = True
@@ -239,8 +245,7 @@ class RunningAttempt:
             self.work.cancel()
         elif self.is_in_thread and reason in (Cancellation.LOST, Cancellation.ENDED):
             _log.about(self.task).warning(
-                "%s, but the function still runs, perhaps at the same time as the next attempt. A function in a "
-                "thread should check `context.cancelled`",
+                "%s, but the function still runs. A function in a thread should check `context.cancelled`",
                 reason.value,
             )
 

@@ -1,4 +1,4 @@
-"""Cancels the functions of attempts that must stop: their runs were stopped, or they are about to time out.
+"""Cancels the functions of attempts that must stop: they were cancelled, or they are about to time out.
 
 A worker that is cut off from its servers stops an attempt by its own clock. The server tells how long the attempt may
 continue, its lease, and the worker counts that time from the moment of its request. So it never continues longer than
@@ -240,11 +240,14 @@ class AttemptWatch:
         from littlehorse._connection.admin.admin_pb2 import WatchTaskAttemptResponse
 
         self._is_reachable, remaining = True, response.remaining_ms / 1000
-        if response.state == WatchTaskAttemptResponse.STOPPED:
+        attempt.is_halted = response.state == WatchTaskAttemptResponse.HALTED
+        attempt.is_over = response.state == WatchTaskAttemptResponse.ENDED
+        if response.state == WatchTaskAttemptResponse.STOPPED or (attempt.is_halted and _has_no_effect(attempt)):
             attempt.cancel(Cancellation.STOPPED)
-        if response.state == WatchTaskAttemptResponse.ENDED or remaining <= settings.LEASE_MARGIN_SECONDS:
+        is_overdue = response.state == WatchTaskAttemptResponse.OVERDUE
+        if attempt.is_over or is_overdue or remaining <= settings.LEASE_MARGIN_SECONDS:
             # An attempt that the server has ended early may belong to a deleted run, which is no timeout.
-            if response.state != WatchTaskAttemptResponse.ENDED or attempt.has_ended():
+            if not attempt.is_over or attempt.has_ended():
                 attempt.on_timeout()
             attempt.cancel(Cancellation.ENDED)
         else:
@@ -297,6 +300,11 @@ class AttemptWatch:
         rpc = rpc_on(self._config.channel(server, channel, async_channel=True), RPC.WatchTaskAttempt)
         response: WatchTaskAttemptResponse = await rpc(request, timeout=timeout)
         return response
+
+
+def _has_no_effect(attempt: RunningAttempt) -> bool:
+    """Returns whether an attempt can be handed back at once. For one in a thread, `begin` decides."""
+    return attempt.is_activation or (not attempt.has_begun and attempt.work is not None)
 
 
 def _request(attempt: RunningAttempt, wait_ms: int) -> WatchTaskAttemptRequest:

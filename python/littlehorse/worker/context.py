@@ -15,7 +15,6 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import grpc
-from google.protobuf.unknown_fields import UnknownFieldSet
 from google.protobuf.wrappers_pb2 import UInt64Value
 
 import littlehorse.worker.settings as settings
@@ -26,6 +25,7 @@ from littlehorse.model.service_pb2 import PutCheckpointRequest, PutCheckpointRes
 from littlehorse.model.task_run_pb2 import Checkpoint, VarNameAndVal
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.call_keys import in_scope, key_of, key_prefix_of, replaced_tasks
 from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.calling.task_log import TaskLog
 from littlehorse.worker.checkpoints import matching as checkpoints
@@ -42,10 +42,6 @@ T = TypeVar("T")
 
 _SERIAL_TAG = b"\xa0\x47"
 """Tag of the number in field 1140, which the server adds to `PutCheckpointRequest` (rust/lh_proto/build.rs)."""
-_REPLACED_FIELD = 1141
-"""Field that the server adds to `ScheduledTask`, with the tasks that a rescue has replaced by this one."""
-_RUN_OF_KEY_FIELD = 1240
-"""Field that the server adds to `ScheduledTask` in a rerun, with the run whose idempotency key the task keeps."""
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:
@@ -129,7 +125,7 @@ class WorkerContext(_Log):
 
     @property
     def cancelled(self) -> bool:
-        """Whether the function should stop: its attempt is timing out, or its run or worker was stopped.
+        """Whether the function should stop: its attempt is timing out or was cancelled, or its worker stops.
 
         Functions that run in threads check it and raise any exception. An `async` function is interrupted by a
         CancelledError instead.
@@ -184,21 +180,13 @@ class WorkerContext(_Log):
 
     @property
     def idempotency_key(self) -> str:
-        """Identical for all attempts of this task, also after a rescue. Other WfRuns may use the same key."""
-        return self._replaced[0][0] if self._replaced else self.task_run_id.task_guid
+        """Names this call: identical after a retry, a rescue and a restore, and different for every other call."""
+        return key_of(self._scheduled_task)
 
     @property
     def unique_idempotency_key(self) -> str:
-        """Identical for all attempts of this task, and different for every other task, also of a deleted run."""
-        if run_of_key := self._added_text(_RUN_OF_KEY_FIELD):  # a rerun has kept the key (04/E-2410)
-            return f"{run_of_key}/{self.idempotency_key}"
-        parts = [self.idempotency_key]
-        wf_run_id = self.wf_run_id
-        while True:
-            parts.append(wf_run_id.id)
-            if not wf_run_id.HasField("parent_wf_run_id"):
-                return "/".join(reversed(parts))
-            wf_run_id = wf_run_id.parent_wf_run_id
+        """The `idempotency_key` with a prefix, which also keeps it unique on the servers of other releases."""
+        return f"{key_prefix_of(self._scheduled_task)}/{self.idempotency_key}"
 
     @property
     def task_def_name(self) -> str:
@@ -233,22 +221,24 @@ class WorkerContext(_Log):
     async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any], key: Key | None = None) -> Any:
         """Returns the result of `callable`, or the one that an earlier attempt of this task has stored (PY-39).
 
-        `callable` may be a coroutine function. Checkpoints are told apart by their `key`, or else by the order of the
-        calls. A retry gets a result that equals the first one; if that is impossible, the first attempt warns. A retry
-        raises RuntimeError if it would get other data, or if the order has changed. So does any attempt that the server
-        says must end. A result that is too large for the server fails the attempt, without a retry. During an outage of
-        the server, the call waits, and the worker keeps the result even if the function is cancelled meanwhile.
+        `callable` may be a coroutine function. Checkpoints are told apart by their `key`, or else by their function and
+        the values that it uses. A retry gets a result that equals the first one; if that is impossible, the first
+        attempt warns. A retry raises RuntimeError if it would get other data, or cannot be sure which result is its
+        own. So does any attempt that the server says must end. A result that is too large for the server fails the
+        attempt, without a retry. During an outage of the server, the call waits, and the worker keeps the result even
+        if the function is cancelled meanwhile.
         """
         annotation = checkpoint_values.return_annotation(callable)
+        await self._in_worker_loop(self._load())
         with self._calls.calling(callable, key) as call:
-            await self._in_worker_loop(self._load())
             if (found := self._calls.find(call)) is not None:
                 self._checkpoints += 1
                 return checkpoint_values.restore(*found, annotation)
             context = CheckpointContext(self._scheduled_task.variables)
             try:
-                result = callable(context)
-                result = await result if inspect.isawaitable(result) else result
+                with in_scope(lambda: f"{self.unique_idempotency_key}/checkpoint/{call.place}"):
+                    result = callable(context)
+                    result = await result if inspect.isawaitable(result) else result
             except BaseException:
                 self._calls.record_failure(call)
                 raise
@@ -279,24 +269,13 @@ class WorkerContext(_Log):
         future = asyncio.run_coroutine_threadsafe(call, self._loop)
         return future.result() if running is None else await asyncio.wrap_future(future)
 
-    @cached_property
-    def _replaced(self) -> list[tuple[str, int]]:
-        """The guid and the number of checkpoints of each task that a rescue has replaced by this one (04/E-1610)."""
-        replaced = (task.rpartition(":") for task in self._added_text(_REPLACED_FIELD).split())
-        return [(guid, int(count)) for guid, _, count in replaced]
-
-    def _added_text(self, number: int) -> str:
-        """Returns a field that our server adds to the contract's ScheduledTask."""
-        fields: Any = UnknownFieldSet(self._scheduled_task)
-        return next((field.data.decode() for field in fields if field.field_number == number), "")
-
     async def _load(self) -> None:
         """Reads the checkpoints of earlier attempts, once."""
         if self._is_loaded:
             return
-        own = self.task_run_id.task_guid
+        own, replaced = self.task_run_id.task_guid, replaced_tasks(self._scheduled_task)
         async with self._storing:
-            for guid, count in () if self._is_loaded else [*self._replaced, (own, self._next_number or 0)]:
+            for guid, count in () if self._is_loaded else [*replaced, (own, self._next_number or 0)]:
                 task_run = TaskRunId(wf_run_id=self.wf_run_id, task_guid=guid)
                 for number in range(count):
                     try:
@@ -320,7 +299,7 @@ class WorkerContext(_Log):
                 task_run_id=self.task_run_id,
                 task_attempt=self.attempt_number,
                 value=value,
-                logs=checkpoints.labelled(logs, kind | self._calls.label(call, number)),
+                logs=checkpoints.labelled(logs, kind | self._calls.label(call)),
             )
             if (size := request.ByteSize()) > settings.REPORT_MAX_BYTES:
                 raise ReportTooLarge("The result of a checkpoint", size)

@@ -48,6 +48,7 @@ from littlehorse.worker.calling.activations import (
     call_admin,
 )
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
+from littlehorse.worker.calling.task_threads import wait_for_calls_of
 from littlehorse.worker.compatibility.incompatible_tasks import IncompatibleTasks
 from littlehorse.worker.concurrency.slots import PollStream, Slots
 from littlehorse.worker.execution import await_activation, await_preview, run_task
@@ -236,7 +237,12 @@ class Dispatcher:
                 self.slots.release()
                 self._give_up(attempt)
                 raise
-            self._spawn(self._hand_back(attempt))
+            attempt.work = None  # nothing is left to cancel
+            if await wait_for_calls_of(attempt):
+                self._spawn(self._hand_back(attempt))
+            else:
+                self.slots.release()
+                self._give_up(attempt)
             return
         finally:
             attempt.work = None

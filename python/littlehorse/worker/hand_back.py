@@ -39,7 +39,11 @@ def report_of_cancelled(attempt: RunningAttempt) -> ReportTaskRun | None:
     if reason is Cancellation.ENDED and attempt.has_begun:
         if attempt.cancellation is None:  # the function has noticed it first
             attempt.on_timeout()
-        return None
+        if attempt.is_over or attempt.is_activation or not attempt.delivered.awaits_timeout_report:
+            return None
+        report = new_report(attempt.task)
+        set_error(report, TaskStatus.TASK_TIMEOUT, LHErrorType.TIMEOUT, "The function has stopped for its timeout")
+        return report
     cause = "it could not begin before its timeout" if reason is Cancellation.ENDED else reason.value
     report = new_report(attempt.task)
     set_error(report, TaskStatus.TASK_FAILED, LHErrorType.INTERNAL_ERROR, _PREFIX + cause)

@@ -311,15 +311,9 @@ class Workers:
         """Returns whether code continues long after its attempt has ended, which only a restart of the process ends."""
         return any(worker.stuck_functions() for worker in self._all)
 
-    def _clogged(self) -> list[str]:
-        """Returns the TaskDefs that have lost half of their own or of the total concurrency to stuck functions."""
-        stuck = [(name, it.slots, count) for name, it in self._workers.items() if (count := it.stuck_functions())]
-        in_total = sum(count for _, slots, count in stuck if slots.total is not None)
-        return [
-            name
-            for name, slots, count in stuck
-            if 2 * count >= slots.limit or (slots.total is not None and 2 * in_total >= slots.total.limit)
-        ]
+    def _stuck_task_defs(self) -> list[str]:
+        """Returns the TaskDefs with stuck functions. Their attempts cannot be retried while this process lives."""
+        return [name for name, worker in self._workers.items() if worker.stuck_functions()]
 
     def _has_open_attempts(self) -> bool:
         """Returns whether an attempt is running that has not used up its time."""

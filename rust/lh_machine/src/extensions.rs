@@ -84,6 +84,9 @@ pub const RENEWING: &str = "@renewing";
 /// Marks a node whose task output, event or answer is masked (03/E-1285).
 pub const MASKED: &str = "@masked";
 
+/// Marks an EXTERNAL_EVENT node that gets every event of its key, and leaves it to other runs (05/E-7050).
+pub const BROADCAST: &str = "@broadcast";
+
 /// Start of the guid of an ExternalEvent that stores the reply to a request (03/E-1164).
 pub const REPLY_PREFIX: &str = "reply_";
 
@@ -111,7 +114,7 @@ fn mark_of(handler: &pb::FailureHandlerDef) -> Option<&str> {
 
 /// Returns whether a handler only marks its node, and handles no failure.
 pub fn is_mark(handler: &pb::FailureHandlerDef) -> bool {
-    let marks = [EXCLUSIVE, AWAITED, GUARDED, REPEATED, DETACHED, SENDING, REPLYING, RENEWING, MASKED];
+    let marks = [EXCLUSIVE, AWAITED, GUARDED, REPEATED, DETACHED, SENDING, REPLYING, RENEWING, MASKED, BROADCAST];
     mark_of(handler).is_some_and(|name| marks.contains(&name))
 }
 

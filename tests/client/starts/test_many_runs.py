@@ -148,8 +148,9 @@ def payment(client: Client) -> PreparedStart[Any]:
 
 
 def test_the_first_item_with_a_key_applies(client: Client) -> None:
-    """The others get its run, and each of them is yielded."""
-    runs = client.start_many(client.workflow(double, key=number % 3).prepare(number) for number in range(9))
+    """The others join its run, and each of them is yielded."""
+    joining: dict[str, Any] = {"if_open": "join", "if_ended": "join"}
+    runs = client.start_many(client.workflow(double, key=number % 3, **joining).prepare(number) for number in range(9))
     assert [run.is_new for run in runs] == [True] * 3 + [False] * 6
     assert sorted(run.result() for run in client.as_completed([*runs, runs[0]])) == [0] * 4 + [2] * 3 + [4] * 3
 

@@ -12,7 +12,17 @@ from typing import Any
 
 import pytest
 
-from littlehorse.client import AsyncClient, Client, Conflict, NotFound, RunFailed, TimedOut, Unreachable, UserTask
+from littlehorse.client import (
+    AsyncClient,
+    Client,
+    Conflict,
+    InvalidRequest,
+    NotFound,
+    RunFailed,
+    TimedOut,
+    Unreachable,
+    UserTask,
+)
 from littlehorse.client.connection import Connection
 from littlehorse.client.synchronous.run_end import start_and_read_at_end
 from littlehorse.model import COMPLETED, WfRun
@@ -84,9 +94,12 @@ def test_start_and_result_are_one_call(calls: list[str]) -> None:
 def test_it_answers_like_a_start_and_a_result() -> None:
     with Client() as client:
         first = client.workflow("echo", key="e").prepare(receipt=RECEIPT, tags=["a"]).result()
-        assert first == client.run("e").result() == client.workflow("echo", key="e").prepare(receipt={}).result()
+        joining = client.workflow("echo", key="e", if_ended="join").prepare(receipt={})
+        assert first == client.run("e").result() == joining.result()
         assert client.workflow("echo", key="e", if_ended="start").prepare(receipt={"a": 1}).result() == {"a": 1}
-        assert client.workflow("echo", key="e").prepare(receipt={}).result() == {"a": 1}
+        assert joining.result() == {"a": 1}
+        with pytest.raises(InvalidRequest, match="other inputs"):
+            client.workflow("echo", key="e").prepare(receipt={}).result()
         with pytest.raises(Conflict, match="belongs to a run of echo"):
             client.workflow("doomed", key="e").prepare().result()
         with pytest.raises(RunFailed, match="there is no tea"):

@@ -58,16 +58,18 @@ def run_in(state: str, client: Client, server: Server, key: str) -> Run:
 def test_each_option_in_each_state(client: Client, lh_server: Server) -> None:
     """03/E-1660, E-1661, E-1662: the earlier run stays visible, and the key leads to the latest one."""
     cases: list[tuple[str, dict[str, Any], str]] = [
-        ("RUNNING", {"if_ended": "start"}, "old"),
+        ("RUNNING", {"if_ended": "start"}, "other inputs"),
+        ("RUNNING", {"if_open": "join", "if_ended": "start"}, "old"),
         ("RUNNING", {"if_open": "refuse"}, "refused"),
         ("RUNNING", {"if_open": "replace"}, "new"),
-        ("HALTED", {"if_ended": "start"}, "old"),
+        ("HALTED", {"if_open": "join", "if_ended": "start"}, "old"),
         ("HALTED", {"if_open": "replace"}, "new"),
-        ("COMPLETED", {"if_open": "replace"}, "old"),
-        ("COMPLETED", {"if_open": "refuse", "if_ended": "start-if-failed"}, "old"),
+        ("COMPLETED", {"if_open": "replace", "if_ended": "join"}, "old"),
+        ("COMPLETED", {"if_open": "join"}, "other inputs"),
+        ("COMPLETED", {"if_open": "refuse", "if_ended": "start-if-failed"}, "other inputs"),
         ("COMPLETED", {"if_ended": "start"}, "new"),
         ("EXCEPTION", {"if_ended": "start-if-failed"}, "new"),
-        ("ERROR", {"if_open": "refuse"}, "old"),
+        ("ERROR", {"if_open": "refuse", "if_ended": "join"}, "old"),
         ("ERROR", {"if_ended": "start-if-failed"}, "new"),
     ]
     for number, (state, options, expected) in enumerate(cases):
@@ -77,10 +79,15 @@ def test_each_option_in_each_state(client: Client, lh_server: Server) -> None:
             with pytest.raises(Conflict, match=r"is in use: .* has not ended"):
                 start()
             continue
+        if expected == "other inputs":
+            with pytest.raises(InvalidRequest, match="other inputs"):
+                start(note="second")
+            assert start().id == old.id
+            continue
         run = start(note="second", secret="swordfish")
         assert (run.is_new, run.id != old.id) == (expected == "new",) * 2, (state, options)
-        assert client.start("inbox", key=key).id == run.id
-        assert client.start_many([client.workflow("inbox", key=key).prepare()])[0].id == run.id
+        joining = client.workflow("inbox", key=key, if_open="join", if_ended="join")
+        assert joining().id == client.start_many([joining.prepare()])[0].id == run.id
         assert client.run(key).variable("note") == ("second" if run.is_new else "")
         assert old.status() == ("EXCEPTION" if run.is_new and "if_open" in options else state)
         assert not run.is_new or run.variable("secret") == "*****"
@@ -105,7 +112,7 @@ def test_a_repeated_or_invalid_start_changes_nothing(client: Client) -> None:
     assert [run.id for run in client.runs("inbox", status="RUNNING")] == ids[2:]
     mistakes: list[tuple[dict[str, Any], str]] = [
         ({"if_open": "replace"}, "needs a key"),
-        ({"key": "k", "if_ended": "again"}, "give one of return, start, start-if-failed"),
+        ({"key": "k", "if_ended": "again"}, "give one of return, join, start, start-if-failed"),
         ({"delay": float("nan")}, "0 or more"),
         ({"if_opened": "refuse"}, "not an option"),
     ]

@@ -49,8 +49,8 @@ async def bill() -> None: ...
 
 @workflow
 async def at_once(first: str) -> list[str]:
-    keys = {first: "a", "second": "b", "third": "a"}
-    parcels = await asyncio.gather(*(ship.with_options(key=key)(order) for order, key in keys.items()))
+    keys = [(first, "a"), ("second", "b"), (first, "a")]
+    parcels = await asyncio.gather(*(ship.with_options(key=key)(order) for order, key in keys))
     return [parcel.pop() for parcel in parcels]
 
 
@@ -60,7 +60,7 @@ async def in_turn() -> list[str]:
     parcels = await ship.with_options(key="a")("first")
     await pause()
     parcels += await ship.with_options(key="b")("second")
-    return parcels + await ship.with_options(key="a")("third")
+    return parcels + await ship.with_options(key="a")("first")
 
 
 @workflow
@@ -86,7 +86,7 @@ async def cancelled() -> list[bool]:
 
 @workflow
 async def renewed(is_first: bool) -> list[str]:
-    parcel = await ship.with_options(key="a")(str(is_first))
+    parcel = await ship.with_options(key="a")("first")
     if is_first:
         renewed.continue_as_new(False)
     return parcel
@@ -98,9 +98,15 @@ async def mixed() -> None:
     await bill.with_options(key="a")()
 
 
+@workflow
+async def changed() -> None:
+    await ship.with_options(key="a")("first")
+    await ship.with_options(key="a")("second")
+
+
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    workflows = [at_once, in_turn, in_a_join, sold_out, cancelled, renewed, mixed]
+    workflows = [at_once, in_turn, in_a_join, sold_out, cancelled, renewed, mixed, changed]
     with site_with(workflows, tmp_path_factory.mktemp("keys")) as found:
         yield found
 
@@ -139,12 +145,19 @@ def test_all_calls_get_the_exception_or_the_cancellation(execute: Callable[..., 
 
 
 def test_a_key_outlasts_continue_as_new(execute: Callable[..., object]) -> None:
-    assert execute(renewed, True) == dispatched == ["True"]
+    assert execute(renewed, True) == dispatched == ["first"]
 
 
 def test_a_key_of_another_workflow_is_an_error(execute: Callable[..., object]) -> None:
     with pytest.raises(Exception, match="The key a belongs to a run of ship, not of bill"):
         execute(mixed)
+
+
+def test_a_key_with_other_inputs_is_an_error(execute: Callable[..., object]) -> None:
+    """03/E-7061."""
+    with pytest.raises(Exception, match="The key a has already started a run with other inputs: order"):
+        execute(changed)
+    assert dispatched == ["first"]
 
 
 def failed(site: Site, order: str, *call: object) -> Run:
@@ -180,7 +193,7 @@ async def fixed() -> list[str]:
     parcels = await ship.with_options(key="a")("first")
     await pause()
     parcels += await ship.with_options(key="b")("fixed")
-    return parcels + await ship.with_options(key="a")("third")
+    return parcels + await ship.with_options(key="a")("first")
 
 
 def test_a_migrated_rerun_keeps_the_same_keys(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -140,7 +140,7 @@ def test_changes(server: Server) -> None:
         first = schedule.status().next_start
         server.skip(minutes=10)
         assert client.schedule("nap", every=HOUR, key="a/b", inputs={"minutes": 1}).status().next_start == first
-        with pytest.raises(Conflict, match="with other policies"):
+        with pytest.raises(Conflict, match="with another policy for overlaps"):
             client.schedule("nap", every=HOUR, key="a/b", inputs={"minutes": 1}, overlap="skip")
         assert first
         assert client.get_schedule("a/b").pause().next_start is None
@@ -244,7 +244,7 @@ def test_lh_and_notifications(server: Server, capsys: pytest.CaptureFixture[str]
     assert "Run first has started" in lh("schedules run naps --id first")
     assert "The schedule naps has started it on request at" in lh("runs describe first")
     assert "the previous run is still open" in lh("schedules run naps", 1)
-    assert "Overlap allow" in lh("schedules create nap '0 9 * * *' --id naps --update --var token=s3cret")
+    assert "Overlap wait" in lh("schedules create nap '0 9 * * *' --id naps --update --var token=s3cret")
     with LHConfig() as config:
         config.stub().DeleteWfRun(DeleteWfRunRequest(id=WfRunId(id="first")))
         config.stub().DeleteWfSpec(DeleteWfSpecRequest(id=WfSpecId(name="nap")))

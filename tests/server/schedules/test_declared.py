@@ -68,7 +68,7 @@ def test_a_deployment_replaces_the_options_and_keeps_a_pause(client: Client) -> 
     schedule.pause()
     deploy(task(schedules=Schedule("at night", "0 3 * * *", time_zone="Asia/Tokyo"))(sweep))
     status = schedule.status()
-    assert (status.cron, status.time_zone, status.overlap) == ("0 3 * * *", "Asia/Tokyo", "allow")
+    assert (status.cron, status.time_zone, status.overlap) == ("0 3 * * *", "Asia/Tokyo", "wait")
     assert (status.last_date, status.is_paused) == (None, True)
 
 

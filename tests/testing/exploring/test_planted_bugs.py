@@ -9,7 +9,7 @@ from uuid import uuid4
 
 import pytest
 
-from littlehorse.durable import UserTaskCancelled, ask, on, receive, shielded, task, until, workflow
+from littlehorse.durable import UserTaskCancelled, ask, external_task, on, receive, shielded, task, until, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.testing import World, explore
 
@@ -38,6 +38,10 @@ async def undo(what: str) -> None: ...
 def do_in_thread(what: str) -> None: ...
 
 
+@external_task
+def do_externally(what: str) -> None: ...
+
+
 @task(retries=2)
 async def pay(reference: str | None) -> str:
     return reference or uuid4().hex
@@ -50,7 +54,7 @@ def remaining(world: World) -> set[str]:
 
 
 def require_all_or_nothing(world: World, saga: object, is_fixed: bool) -> None:
-    world.rely_on(do_in_thread)  # `effect_after_timeout` has its own bug
+    world.rely_on(do_externally)  # `effect_after_timeout` has its own bug
     run = world.run(saga, is_fixed)
     assert remaining(world) == ({"a", "b"} if run.status() == "COMPLETED" else set())
 
@@ -108,10 +112,11 @@ async def compensates_beside_a_branch(is_fixed: bool) -> None:
 
 @workflow
 async def abandons_a_thread(is_fixed: bool) -> None:
+    """A timeout waits for the program's own tasks (03/E-7031), but not for an external one."""
     try:
         async with asyncio.timeout(10):
             with shielded() if is_fixed else contextlib.nullcontext():
-                await do_in_thread("a")
+                await do_externally("a")
         await do("b")
     except BaseException:
         await undo_all("ab")
@@ -250,7 +255,7 @@ def effect_after_timeout(world: World, is_fixed: bool) -> None:
     def book(what: str) -> None:
         booked[what] = booked.get(what, True) if is_fixed else True
 
-    world.replace(do_in_thread, book)
+    world.replace(do_externally, book)
     world.replace(undo, lambda what: booked.update({what: False}))
     assert world.run(abandons_a_thread, True).status() == "COMPLETED" or not booked["a"]
 
@@ -287,6 +292,7 @@ def absent_workers(world: World, is_fixed: bool) -> None:
 def test_the_bug_is_found_and_its_correction_passes(check: Check, fault: str) -> None:
     def test(world: World, is_fixed: bool) -> None:
         world.allow(do, undo, do_in_thread, pay)
+        world.replace(do_externally, lambda what: None)
         world.rely_on(undo)
         check(world, is_fixed)
 

@@ -18,6 +18,7 @@ from littlehorse.config import LHConfig
 from littlehorse.model import DeleteWfRunRequest
 from littlehorse.testing import Server, async_until
 from littlehorse.worker import LEASE_MARGIN_SECONDS, WorkerContext, Workers, attempt_watch
+from littlehorse.worker.calling.task_threads import TaskThreads
 from littlehorse.worker.failover import first_response
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.client.loop import with_client
@@ -75,8 +76,8 @@ async def is_halted(run: AsyncRun) -> bool:
 
 
 @pytest.mark.parametrize("name", ["think", "count"])
-def test_a_stopped_run_cancels_its_task(name: str) -> None:
-    """04/TW-55b: the task ends, and runs again when the run resumes. This uses up no retry."""
+def test_a_cancelled_run_cancels_its_task(name: str) -> None:
+    """04/TW-55b."""
 
     @with_client
     async def scenario(client: AsyncClient) -> None:
@@ -84,12 +85,35 @@ def test_a_stopped_run_cancels_its_task(name: str) -> None:
         async with Workers({name: getattr(task, name)}):
             run = await client.run_task(getattr(task, name))
             await when(task.started)
-            await run.stop()
+            await run.cancel()
             await when(task.cancelled)
+            assert (await run.wait(SECONDS), task.attempts) == ("EXCEPTION", 1)
+
+    scenario()
+
+
+def test_a_stopped_run_lets_its_task_finish() -> None:
+    """04/E-7020: the run waits for the result, and does not repeat the task when it resumes."""
+    started, calls = threading.Event(), list[bool]()
+
+    async def think(context: WorkerContext) -> str:
+        async def knows_of_stop() -> bool:
+            return context._attempt.is_halted
+
+        started.set()
+        await async_until(knows_of_stop, seconds=SECONDS)
+        calls.append(context.cancelled)
+        return "done"
+
+    @with_client
+    async def scenario(client: AsyncClient) -> None:
+        async with Workers({"think": think}):
+            run = await client.run_task(think)
+            await when(started)
+            await run.stop()
             await async_until(lambda: is_halted(run), seconds=SECONDS)
-            assert task.attempts == 1
             await run.resume()
-            assert await run.result(str, timeout=SECONDS) == "attempt 2"
+            assert (await run.result(str, timeout=SECONDS), calls) == ("done", [False])
 
     scenario()
 
@@ -176,21 +200,54 @@ def test_a_timeout_by_the_clock_of_the_server_cancels(lh_server: Server) -> None
     scenario()
 
 
-def test_a_thread_that_continues_is_reported(
-    lh_server: Server, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize(("is_left_behind", "calls"), [(False, [0]), (True, [0, 1])])
+def test_a_timeout_waits_for_a_thread_that_continues(
+    lh_server: Server, monkeypatch: pytest.MonkeyPatch, *, is_left_behind: bool, calls: list[int]
 ) -> None:
-    """It may work at the same time as the next attempt, which only its author can prevent."""
-    release, attempts = threading.Event(), list[int]()
+    """04/E-7030: no retry runs beside it. The retry takes the late result of the function itself."""
+    release, contexts = threading.Event(), list[WorkerContext]()
 
-    def think(context: WorkerContext) -> str:
-        attempts.append(context.attempt_number)
+    def block(context: WorkerContext) -> str:
+        contexts.append(context)
         if context.attempt_number == 0:
             end_leases(monkeypatch)
             release.wait(2 * SECONDS)
         return "done"
 
-    async def is_logged() -> bool:
-        return "the function still runs" in caplog.text
+    async def leave_behind(context: WorkerContext) -> str:
+        return await asyncio.to_thread(block, context)
+
+    async def is_cancelled() -> bool:
+        return bool(contexts) and contexts[0]._attempt.cancellation is not None
+
+    @with_client
+    async def scenario(client: AsyncClient) -> None:
+        asyncio.get_running_loop().set_default_executor(TaskThreads(None))  # as `lh work` does
+        async with Workers({"think": leave_behind if is_left_behind else block}) as workers:
+            await workers.ready()
+            await asyncio.to_thread(register, HOUR_SECONDS)
+            run = await client.start("brief")
+            await async_until(is_cancelled, seconds=SECONDS)
+            restore_leases(monkeypatch)
+            await lh_server.async_skip(seconds=HOUR_SECONDS + 60, patience=0.1)
+            assert await attempt_statuses(run) == ["TASK_RUNNING"]
+            release.set()
+            assert await run.result(str, timeout=SECONDS) == "done"
+            assert await attempt_statuses(run) == ["TASK_TIMEOUT", "TASK_SUCCESS"]
+
+    scenario()
+    assert [context.attempt_number for context in contexts] == calls
+
+
+def test_a_function_that_never_returns_does_not_block_its_run(lh_server: Server) -> None:
+    """04/E-7030."""
+    started, release = threading.Event(), threading.Event()
+
+    def think(context: WorkerContext) -> str:
+        if context.attempt_number == 0:
+            started.set()
+            release.wait(2 * SECONDS)
+        return f"attempt {context.attempt_number}"
 
     @with_client
     async def scenario(client: AsyncClient) -> None:
@@ -198,14 +255,12 @@ def test_a_thread_that_continues_is_reported(
             await workers.ready()
             await asyncio.to_thread(register, HOUR_SECONDS)
             run = await client.start("brief")
-            await async_until(is_logged, seconds=SECONDS)
-            restore_leases(monkeypatch)
-            await lh_server.async_skip(seconds=HOUR_SECONDS, patience=1)
-            assert await run.result(str, timeout=SECONDS) == "done"
+            await when(started)
+            await lh_server.async_skip(seconds=HOUR_SECONDS + 610, patience=0.01)
+            assert await run.result(str, timeout=SECONDS) == "attempt 1"
             release.set()
 
     scenario()
-    assert attempts == [0, 1]
 
 
 def test_a_worker_without_its_server_stops_by_its_own_clock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -88,17 +88,19 @@ def test_the_attempts_of_a_dead_process_end_at_once(tmp_path: Path) -> None:
     ids=str,
 )
 def test_hung_calls_do_not_stop_a_task(tmp_path: Path, options: tuple[str, ...]) -> None:
-    """09/E-2840: a long attempt of another task neither delays the successor nor is cancelled."""
+    """09/E-2840, 04/E-7030: a long attempt of another task neither delays the successor nor is cancelled."""
     source = program(tmp_path, STUCK_FUNCTION_SECONDS=0.5)
     with lh_work(tmp_path, source, "--drain=0.1", *options) as work, Client() as client:
         long = client.task(programs.in_loop, timeout=3600)(str(tmp_path / "long"))
         begun(tmp_path / "long")
-        assert client.task(programs.in_thread, timeout=2)(str(tmp_path / "hung")).wait(SECONDS) == "ERROR"
+        hung = client.task(programs.in_thread, timeout=2)(str(tmp_path / "hung"))
+        begun(tmp_path / "hung")
         release(path := tmp_path / "next")
         assert client.run_task(programs.in_thread, str(path)).result(timeout=SECONDS) == "done"
         work.wait_for("calls of in-thread hang")
+        assert hung.status() == "RUNNING", "its function is still running"
         release(tmp_path / "long")
-        assert long.result(timeout=SECONDS) == "done"
+        assert (long.result(timeout=SECONDS), hung.wait(SECONDS)) == ("done", "ERROR")
 
 
 @pytest.mark.slow

@@ -145,7 +145,7 @@ def test_a_watch_ends_with_a_stop_or_its_cancellation(jobs: Jobs, hand: HandSess
     assert hand.results[cancelled].response == b""
     jobs.client.stub.StopWfRun(StopWfRunRequest(wf_run_id=run.id))
     hand.read_until(lambda: kept in hand.results)
-    assert hand.results[kept].response.startswith(b"\x08\x01"), "STOPPED"
+    assert hand.results[kept].response.startswith(b"\x08\x03"), "HALTED"
 
 
 def test_a_worker_that_does_not_read_gets_few_tasks(jobs: Jobs, hand: HandSession) -> None:

@@ -26,6 +26,7 @@ from littlehorse._connection.admin.scheduled_time import local_text
 from littlehorse._connection.admin.schedules import (
     CATCH_UPS,
     DATE_OPTIONS,
+    DEFAULT_OVERLAP,
     OUTCOMES,
     OVERLAPS,
     date_of,
@@ -71,7 +72,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def _add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--time-zone", metavar="ZONE", help="e.g. Europe/Berlin; at first that of the server")
     parser.add_argument(
-        "--overlap", choices=OVERLAPS, help="what a start does while the previous run is open; at first allow"
+        "--overlap", choices=OVERLAPS, help="what a start does while the previous run is open; at first wait"
     )
     parser.add_argument(
         "--catch-up", choices=CATCH_UPS, help="which starts are made up for after an outage; at first all, up to 100"
@@ -162,7 +163,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         else:
             # Options that the command does not give are reset to their defaults.
             whole = ChangeScheduleRequest(target=request, time_zone="", keeps_existing=not arguments.update)
-            set_policies(whole, "allow", "all")
+            set_policies(whole, DEFAULT_OVERLAP, "all")
             set_dates(whole, dict.fromkeys(DATE_OPTIONS))
             whole.MergeFrom(change)
             reply = schedules.change(connection.call_admin, whole).schedule

@@ -24,6 +24,8 @@ Outcome = Literal["started", "waiting", "skipped", "missed", "failed"]
 OVERLAPS: tuple[Overlap, ...] = get_args(Overlap)
 CATCH_UPS: tuple[CatchUp, ...] = get_args(CatchUp)
 OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
+DEFAULT_OVERLAP: Overlap = "wait"
+"""It loses no start, and no two runs do the same work at once. The contract's own default is `allow`."""
 DATE_OPTIONS = ("first_date", "last_date")
 
 _DECISION_SECONDS = 10.0

@@ -26,15 +26,13 @@ from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.catalog.expected import ExpectedValue
 from littlehorse.client.catalog.readers import Reader, reader_of
 from littlehorse.client.catalog.schemas import StructDefs, invalid_value, schema_of, struct_def_in
-from littlehorse.client.catalog.workflow import Workflow, changed_variables
+from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.errors import InvalidRequest, NotAllowed
-from littlehorse.client.repetitions import differs, differs_by_schema
 from littlehorse.model import (
     ExternalEventDef,
     ExternalEventDefId,
     VariableType,
     VariableValue,
-    WfRunVariableAccessLevel,
     WfSpec,
     WfSpecId,
 )
@@ -63,13 +61,6 @@ class WorkflowInterface:
         retention = workflow.wf_spec.retention_policy
         self.retention_seconds = retention.seconds_after_wf_termination if retention.ListFields() else None
         """How long a run is stored after its end; None for ever."""
-        changed = changed_variables(workflow.wf_spec)
-        self.constant_inputs = {
-            name
-            for name, each in workflow.inputs.items()
-            if name not in changed and each.access_level != WfRunVariableAccessLevel.PUBLIC_VAR
-        }
-        """The inputs that neither the workflow nor a child can change."""
         schemas = workflow.schema["properties"]
         self.filters = {
             name: single
@@ -153,15 +144,6 @@ class WorkflowInterface:
             return self._workflow.declared_value(name, content)
         except ValueError as error:
             raise invalid_value(name, error) from error
-
-    def differs(self, name: str, sent: VariableValue, stored: VariableValue) -> bool:
-        """Returns whether the `stored` value of an input certainly did not result from the `sent` value."""
-        if of_agent := self._workflow.agent_schema(name):
-            return differs_by_schema(sent, stored, of_agent)
-        if not self._workflow.is_checked:
-            return differs(sent, stored)
-        schema = self.input_schema["properties"][name] | {"$defs": self.input_schema["$defs"]}
-        return differs_by_schema(sent, stored, schema)
 
 
 def _is_python_measure(value: DeclaredValue) -> bool:

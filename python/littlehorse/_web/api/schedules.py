@@ -13,6 +13,7 @@ from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest, ListS
 from littlehorse._connection.admin.schedules import (
     CATCH_UPS,
     DATE_OPTIONS,
+    DEFAULT_OVERLAP,
     OUTCOMES,
     OVERLAPS,
     find_schedule_id,
@@ -102,8 +103,8 @@ async def _change(call: Call, request: ChangeScheduleRequest) -> Response:
 
 
 async def _put(call: Call) -> Response:
-    fields: dict[str, Any] = {"time_zone": "", "overlap": "allow", "catch_up": "all"} | dict.fromkeys(DATE_OPTIONS)
-    fields |= await call.fields()
+    fields: dict[str, Any] = {"time_zone": "", "overlap": DEFAULT_OVERLAP, "catch_up": "all"}
+    fields |= dict.fromkeys(DATE_OPTIONS) | await call.fields()
     if fields.keys().isdisjoint(_TIMING):
         raise Problem(422, "A schedule needs cron or every_seconds")
     if named_task(name := fields["workflow"]):

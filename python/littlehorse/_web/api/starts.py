@@ -8,6 +8,7 @@ import grpc
 from starlette.responses import Response
 
 from littlehorse._connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
+from littlehorse._connection.refusals import reason_of
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.start_fields import unknown_inputs_of, with_key
 from littlehorse._values.converter.json_schema import Schema
@@ -18,7 +19,7 @@ from littlehorse._web.api.operation import KEY_HEADER, Call, Operation
 from littlehorse._web.api.responses import Problem, json_response, problem_of, refusals_at
 from littlehorse._web.api.runs import state_of, wait_for_end
 from littlehorse.client.catalog.descriptions import summary
-from littlehorse.client.errors import ClientError, Conflict
+from littlehorse.client.errors import ClientError, Conflict, InvalidRequest
 from littlehorse.client.keys import id_of_key
 from littlehorse.client.starts.start_options import (
     DELAY_SECONDS_MAX,
@@ -29,7 +30,7 @@ from littlehorse.client.starts.start_options import (
     run_with_key,
     with_options,
 )
-from littlehorse.model import RunWfRequest, VariableId, WfRun, WfRunId
+from littlehorse.model import RunWfRequest, WfRun, WfRunId
 
 START_QUERY: dict[str, Schema] = {
     "if_open": {"type": "string", "enum": list(IF_OPEN), "description": "If the latest run of the key has not ended"},
@@ -87,18 +88,23 @@ async def _start(call: Call) -> Response:
         request = RunWfRequest(wf_spec_name=workflow.id.name, id=id, variables=await call.read(workflow.read_inputs))
         with_key(request, call.key_text if key is None else key)
         found: WfRun | WfRunId
-        if options:
-            response = await start_with_options(call, with_options(request, options))
-            found = response.wf_run if response.HasField("wf_run") else response.wf_run_id
-        else:
-            found = await start_once(connection.with_metadata(call.trace_context), request)
+        try:
+            if options:
+                response = await start_with_options(call, with_options(request, options))
+                found = response.wf_run if response.HasField("wf_run") else response.wf_run_id
+            else:
+                found = await start_once(connection.with_metadata(call.trace_context), request)
+        except InvalidRequest as error:
+            if (reason := reason_of(error.__cause__)).code != "OTHER_INPUTS":
+                raise
+            raise Problem(422, error.message, run=reason.parameters["run"]) from error
         if isinstance(found, WfRun):
             return found, True
         run = await connection.read(connection.rpcs.GetWfRun, found)
         if run is None:  # e.g. with rights for certain names only (decision 026)
             raise Problem(409, f"This {KEY_HEADER} has already started a run, which you cannot read", run=found.id)
-        if key is None:
-            await _require_repetition(connection, workflow, request, run)
+        if run.wf_spec_id.name != request.wf_spec_name:
+            raise Problem(409, f"This {KEY_HEADER} belongs to a run of {run.wf_spec_id.name}", run=run.id.id)
         return run, False
 
     run, is_new = await call.services.start_with(connection, call.path["workflow"], start)
@@ -110,28 +116,6 @@ async def _start(call: Call) -> Response:
             state["problem"] = problem_of(error).detail
     state |= {"is_new": is_new, **schemas.unknown_fields(unknown_inputs_of(run))}
     return json_response(state, 201 if is_new else 200, {"Location": call.url_of(f"/runs/{state['run']}")})
-
-
-async def _require_repetition(
-    connection: CallerConnection, workflow: WorkflowInterface, request: RunWfRequest, run: WfRun
-) -> None:
-    """Raises Problem if the run with the key is certainly the result of another request."""
-    if run.wf_spec_id.name != request.wf_spec_name:
-        raise Problem(409, f"This {KEY_HEADER} belongs to a run of {run.wf_spec_id.name}", run=run.id.id)
-    if run.wf_spec_id != workflow.id or run.old_wf_spec_versions:  # another version may change other variables
-        return
-    different = set()
-    for name in workflow.constant_inputs.intersection(request.variables):
-        id = VariableId(wf_run_id=run.id, thread_run_number=0, name=name)
-        stored = await connection.read(connection.rpcs.GetVariable, id)
-        if stored is not None and workflow.differs(name, request.variables[name], stored.value):
-            different.add(name)
-    if different:
-        history = await connection.call_admin(RPC.GetWfRunHistory, run.id)
-        different -= {correction.name for correction in history.corrections}
-    if different:
-        names = ", ".join(sorted(different))
-        raise Problem(422, f"This {KEY_HEADER} has already started a run with another {names} as input", run=run.id.id)
 
 
 def _typed(operation: Operation, workflow: WorkflowInterface) -> Operation:

@@ -81,7 +81,7 @@ class AsyncBulkStart:
                 await self._send_batch()
                 self._outcomes[position] = await start._start()
                 return
-            request = await start._request()
+            request = await start._first_request()
         except Exception as error:  # converting the inputs executes code of the program
             self._fail(position, error)
             return
@@ -115,7 +115,8 @@ class AsyncBulkStart:
         if self._outage is not None:
             return
         try:
-            self._outcomes[item.position] = await item.start._send(await item.start._corrected(item.request, rejection))
+            request = await item.start._second_request(item.request, rejection)
+            self._outcomes[item.position] = await item.start._send(request)
         except Exception as error:
             self._fail(item.position, error)
 
@@ -130,8 +131,11 @@ class AsyncBulkStart:
                 continue
             try:
                 existing = None if isinstance(run, ClientError) else run
-                self._outcomes[item.position] = item.start._existing_run(item.request, conflict, existing)
-            except Conflict as error:
+                if item.start._needs_restart(existing):
+                    self._outcomes[item.position] = await item.start._send_as_call(item.request)
+                else:
+                    self._outcomes[item.position] = item.start._existing_run(item.request, conflict, existing)
+            except ClientError as error:
                 self._fail(item.position, error)
 
     def _fail(self, position: int, error: Exception) -> None:

@@ -9,7 +9,7 @@ from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, Unpack,
 from zoneinfo import ZoneInfo
 
 from littlehorse._connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
-from littlehorse._connection.admin.schedules import CatchUp, Overlap, set_dates
+from littlehorse._connection.admin.schedules import DEFAULT_OVERLAP, CatchUp, Overlap, set_dates
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import is_pause
 from littlehorse._runs.fallback.names import named_task
@@ -356,7 +356,7 @@ class AsyncClient:
         key: Key | None = None,
         inputs: Mapping[str, Any] | None = None,
         time_zone: str | ZoneInfo | None = None,
-        overlap: Overlap = "allow",
+        overlap: Overlap = DEFAULT_OVERLAP,
         catch_up: CatchUp = "all",
         first_date: date | None = None,
         last_date: date | None = None,
@@ -379,8 +379,8 @@ class AsyncClient:
             key: A string, integer or UUID that identifies the schedule. None creates a new schedule each time.
             inputs: Values by the names of the workflow's variables.
             time_zone: A name such as Europe/Berlin; by default that of the server.
-            overlap: What a start does while the previous run is open: `allow` starts anyway, `skip` starts none,
-                `wait` starts after its end, and `replace` cancels it first.
+            overlap: What a start does while the previous run is open: `wait` starts after its end, `skip` starts
+                none, `replace` cancels it first, and `allow` starts anyway.
             catch_up: Which starts that an outage has missed are made up for: `all` (up to 100), the `latest`, `none`.
             first_date: No run starts before this day, in the schedule's zone. An interval is counted from its start.
             last_date: No run starts after this day.
@@ -395,7 +395,7 @@ class AsyncClient:
         options.keeps_existing = not update
         set_dates(options, {"first_date": first_date, "last_date": last_date})
         has_times = any(option is not None for option in (every, time_zone, first_date, last_date))
-        is_plain = not has_times and (overlap, catch_up, update) == ("allow", "all", False)
+        is_plain = not has_times and (overlap, catch_up, update) == (DEFAULT_OVERLAP, "all", False)
         name = workflow_name(scheduled_workflow(workflow))
         refuse_unused_options(workflow)
         if named_task(name):

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from littlehorse._connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
-from littlehorse._connection.start_fields import with_key
+from littlehorse._connection.start_fields import with_call_key, with_key
 from littlehorse._definitions.calls import BINDING_INPUT
 from littlehorse._runs.fallback.names import is_job_workflow
 from littlehorse._runs.ignored_fields import ReceivedEvent
@@ -37,6 +37,7 @@ from littlehorse.client.values import inputs_as_declared, to_sent_value
 from littlehorse.client.waiting import ENDS, deadline
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.model import (
+    COMPLETED,
     ExternalEvent,
     ExternalEventDefId,
     ExternalEventId,
@@ -48,6 +49,7 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
+from littlehorse.worker.call_keys import key_of_call
 
 T = TypeVar("T")
 
@@ -78,6 +80,8 @@ class AsyncPreparedStart[R = Any](ABC):
         self.key = key
         """The key of the run; None if each start is a new run."""
         self._options: StartOptions = {}
+        self._call_key: str | None = None
+        """The key of the latest start, if a task has made it."""
 
     def _with(self, options: StartOptions) -> AsyncPreparedStart[R]:
         self._options = options
@@ -119,7 +123,8 @@ class AsyncPreparedStart[R = Any](ABC):
         """
         name = event_name(name)
         connection, value = self._connection, to_sent_value(content, name, has_schema=False)
-        guid = new_id(self._options.get("request_id") if event_id is None else event_id)
+        given_id = self._options.get("request_id") if event_id is None else event_id
+        guid = new_id(key_of_call(f"{self.key}/{name}", [value]) if given_id is None else given_id)
         definition = ExternalEventDefId(name=name)
 
         async def send(run: RunWfRequest) -> StartWfRunResponse:
@@ -165,12 +170,43 @@ class AsyncPreparedStart[R = Any](ABC):
 
     async def _attempt(self, send: Callable[[RunWfRequest], Awaitable[T]]) -> T:
         """Sends the request with `send`. After a rejection that may be correctable, sends a corrected request once."""
-        request = await self._request()
+        request = await self._first_request()
         try:
             return await send(request)
         except CORRECTABLE as rejection:
-            corrected = await self._corrected(request, rejection)
+            corrected = await self._second_request(request, rejection)
         return await send(corrected)
+
+    async def _first_request(self) -> RunWfRequest:
+        """Returns the request. Inside a task, the retry of that task gets the same run for the same start."""
+        request = await self._request()
+        inputs = (request.variables[name] for name in sorted(request.variables))
+        self._call_key = key_of_call(f"{request.wf_spec_name}/{self.key}", inputs)
+        if self._call_key is None:
+            return request
+        if self.key is None:
+            request.id = self._call_key
+        return with_call_key(request, self._call_key)
+
+    async def _second_request(self, first: RunWfRequest, rejection: ClientError) -> RunWfRequest:
+        request = await self._corrected(first, rejection)
+        return request if self._call_key is None else with_call_key(request, self._call_key)
+
+    def _options_of_call(self) -> StartOptions:
+        """Returns the options. The retry of a task repeats a start without a key only if its run has failed."""
+        if self._call_key is None or self._options.get("if_ended") == "start-if-failed":
+            return self._options
+        if self.key is None:
+            return {**self._options, "if_ended": "start-if-failed"}
+        return {"request_id": self._call_key, **self._options}
+
+    def _needs_restart(self, existing: WfRun | None) -> bool:
+        """Returns whether a run is the failed one that an earlier attempt of the calling task has started."""
+        has_failed = existing is not None and existing.status in ENDS and existing.status != COMPLETED
+        return has_failed and self._call_key is not None and self.key is None
+
+    async def _send_as_call(self, request: RunWfRequest) -> AsyncRun[R]:
+        return self._run_of(await self._send_with_options(with_options(request, self._options_of_call())))
 
     async def _send_with_options(self, request: StartWfRunRequest) -> StartWfRunResponse:
         rpcs: Any = self._connection.rpcs
@@ -184,7 +220,7 @@ class AsyncPreparedStart[R = Any](ABC):
 
     async def _send(self, request: RunWfRequest) -> AsyncRun[R]:
         if self._options:
-            return self._run_of(await self._send_with_options(with_options(request, self._options)))
+            return await self._send_as_call(request)
         try:
             return self._new_run(request, await self._connection.call(self._connection.rpcs.RunWf, request))
         except Conflict as refused:
@@ -210,6 +246,8 @@ class AsyncPreparedStart[R = Any](ABC):
 
     async def _run_with_key(self, request: RunWfRequest, refused: Conflict) -> AsyncRun[R]:
         existing = await self._connection.read(self._connection.rpcs.GetWfRun, run_with_key(request, refused))
+        if self._needs_restart(existing):
+            return await self._send_as_call(request)
         return self._existing_run(request, refused, existing)
 
     def _new_run(self, request: RunWfRequest, started: WfRun) -> AsyncRun[R]:

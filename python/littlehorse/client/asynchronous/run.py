@@ -92,6 +92,7 @@ from littlehorse.model import (
     WorkflowEventDefId,
     WorkflowEventId,
 )
+from littlehorse.worker.call_keys import key_of_plain_call
 
 T = TypeVar("T")
 
@@ -301,8 +302,9 @@ class AsyncRun[R = Any]:
             key: Identifies this one request. A repeated call does not reach the handler, and gets the same reply.
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
         """
-        guid, end, began = new_id(key), deadline(timeout), time.monotonic()
         name = event_name(name)
+        guid = new_id(key_of_plain_call(f"{self.id}/{name}", [content]) if key is None else key)
+        end, began = deadline(timeout), time.monotonic()
         definition = ExternalEventDefId(name=REQUEST_PREFIX + name)
         id = ExternalEventId(wf_run_id=self.wf_run_id, external_event_def_id=definition, guid=REPLY_PREFIX + guid)
         if (run := await self._fetch()).status not in ENDS:

@@ -49,6 +49,7 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
+from littlehorse.worker.call_keys import key_of_call
 
 _INSPECTED_THREADS_MAX = 32
 """Number of open threads up to which a waiting request looks for its handler. Each thread costs a call."""
@@ -73,15 +74,13 @@ async def post_to_run(
     key: Key | None,
     by_key: bool = False,
     correlation_key: Key | None = None,
-    refuses_reuse: bool = False,
     keeps: bool = False,
 ) -> tuple[ExternalEvent | None, bool]:
     """Sends an event to a run. Returns the stored event, if it can be read, and whether it is new.
 
     `record` is the `record_type` of the content, and `key` identifies the event. With `by_key`, the event also counts
-    as a repetition if another run with the same run key has received it. Another event that has used the
-    id is logged, or raises InvalidRequest with `refuses_reuse`. Without `keeps`, it raises NotFound or Conflict if
-    the run is not open.
+    as a repetition if another run with the same run key has received it. Raises InvalidRequest if another
+    event has used the id. Without `keeps`, it raises NotFound or Conflict if the run is not open.
     """
     name = event_name(name)
     rpcs, definition, value = connection.rpcs, ExternalEventDefId(name=name), to_request_value(content, name)
@@ -89,7 +88,7 @@ async def post_to_run(
         receiver.adapt({name: value})
     else:
         sent_by_python(value, content)
-    guid = None if key is None else id_of_key(key)
+    guid = key_of_call(f"{run_name(id)}/{name}/{correlation_key}", [value]) if key is None else id_of_key(key)
     request = PutExternalEventRequest(wf_run_id=id, external_event_def_id=definition, guid=guid, content=value)
     waited_key = None if correlation_key is None else key_text(correlation_key)
     put = plan_for_run(request, is_by_key=by_key and bool(guid), correlation_key=waited_key, keeps=keeps)
@@ -98,26 +97,25 @@ async def post_to_run(
     except Conflict as conflict:
         earlier = await connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict))
         if isinstance(earlier, ExternalEvent):  # a stub may be a mock
-            await _check_repetition(connection, earlier, value, waited_key, refuses_reuse)
+            await _check_repetition(connection, earlier, value, waited_key)
         return earlier, False
     log_unknown_content(name, stored.content)
     return stored, True
 
 
 async def _check_repetition(
-    connection: AsyncConnection, earlier: ExternalEvent, content: VariableValue, key: str | None, refuses_reuse: bool
+    connection: AsyncConnection, earlier: ExternalEvent, content: VariableValue, key: str | None
 ) -> None:
     compare = partial(fetch_difference, earlier=earlier, content=content, correlation_key=key)
     difference = await connection.fetch_with(compare)
     if difference is None:
         return
-    if difference.is_certain and refuses_reuse:
+    if difference.is_certain:
         raise InvalidRequest(f"This id has already sent an event with {difference.text}.")
     _log.warning(
-        "The event %s was not sent to run %s, because its id was used before, %swith %s",
+        "The event %s was not sent to run %s, because its id was used before, possibly with %s",
         earlier.id.external_event_def_id.name,
         run_name(earlier.id.wf_run_id),
-        "" if difference.is_certain else "possibly ",
         difference.text,
     )
 
@@ -157,7 +155,6 @@ async def send_to_run(connection: AsyncConnection, to: Recipient, event: Outgoin
         event.id,
         to.is_of_key,
         event.correlation_key,
-        refuses_reuse=True,
         keeps=event.keeps,
     )
     sent = await follow_event(connection, stored, is_new, wait)
@@ -288,8 +285,9 @@ async def send_to_key(
     if record:
         await adapt_to_waiters(connection, id, request.content, record)
     sent_by_python(request.content, content)  # further runs may wait later
+    guid = id_of_event(event_id) or key_of_call(f"{request.key}/{definition.name}", [request.content])
     try:
-        stored = await _send(connection, plan_for_key(request, id_of_event(event_id)))
+        stored = await _send(connection, plan_for_key(request, guid))
     except Conflict as conflict:  # PutCorrelatedEvent returns this status for a duplicate only (05/E-46, E-87)
         return SentEvent.after_conflict(conflict, await connection.read(rpcs.GetCorrelatedEvent, id))
     if record or not isinstance(stored, CorrelatedEvent):  # a record was checked above, and a stub may be a mock

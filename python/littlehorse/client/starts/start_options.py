@@ -13,19 +13,21 @@ from littlehorse._connection.refusals import reason_of
 from littlehorse._text.keys import Key, id_of_key
 from littlehorse.model import RunWfRequest, WfRunId
 
-IfOpen = Literal["return", "refuse", "replace"]
-"""What a start does if the latest run of its key has not ended."""
+IfOpen = Literal["return", "join", "refuse", "replace"]
+"""What a start does if the latest run of its key has not ended. `return` requires the same inputs, and `join` none."""
 
-IfEnded = Literal["return", "start", "start-if-failed"]
+IfEnded = Literal["return", "join", "start", "start-if-failed"]
 """What a start does if the latest run of its key has ended."""
 
 IF_OPEN: dict[str, StartWfRunRequest.IfOpen] = {
     "return": StartWfRunRequest.RETURN_OPEN,
+    "join": StartWfRunRequest.JOIN_OPEN,
     "refuse": StartWfRunRequest.REFUSE,
     "replace": StartWfRunRequest.REPLACE,
 }
 IF_ENDED: dict[str, StartWfRunRequest.IfEnded] = {
     "return": StartWfRunRequest.RETURN_ENDED,
+    "join": StartWfRunRequest.JOIN_ENDED,
     "start": StartWfRunRequest.START,
     "start-if-failed": StartWfRunRequest.START_IF_FAILED,
 }

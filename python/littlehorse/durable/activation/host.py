@@ -103,6 +103,10 @@ class RunHost:
         """See `Host`."""
         return self._request.first_version >= LOSSES_ARE_ERRORS
 
+    def awaits_thread(self, task: str) -> bool:
+        """See `Host`. The worker of an external task may never learn of the cancellation."""
+        return self._request.awaits_threads and task not in self.plan.external_tasks
+
     def request(self, call: Call) -> Request:
         """See `Host`."""
         if self._repeats_calls:

@@ -175,6 +175,7 @@ class Plan:
         replaced = self.replaced_schedules
         staying = [row for row in self._stored_schedules if row.schedule.id.id not in replaced]
         findings.notes += self._schedules.describe_abandoned(staying, self.owners)
+        findings.notes += self._schedules.describe_ended_overlaps(self._stored_schedules)
         findings.changes += self._limits.describe_changes(self._call, "would change")
         findings.changes += [f"The schedule {id} would end." for id in self._ended_schedules]
         for limit, subjects in self._limits.removed(self._call, self.owners):

@@ -10,7 +10,7 @@ import grpc
 from littlehorse._connection.admin import admin_pb2 as admin
 from littlehorse._connection.admin.definition_owners_pb2 import Ownership
 from littlehorse._connection.admin.owners import Owners
-from littlehorse._connection.admin.schedules import find_schedule_id
+from littlehorse._connection.admin.schedules import DEFAULT_OVERLAP, OVERLAPS, find_schedule_id
 from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.calls import keywords_as_inputs
@@ -111,6 +111,16 @@ class DeclaredSchedules:
                 text = f"it would be taken from {target}, which this deployment does not contain"
                 advice = f"Give yours another key, or run `lh schedules delete {id}` first"
                 yield Problem(f"schedule {id}", text, advice)
+
+    def describe_ended_overlaps(self, stored: Iterable[admin.Schedule]) -> list[str]:
+        """Returns a note for each stored schedule whose runs may overlap, and will wait for each other instead."""
+        return [
+            f"The runs of the schedule {schedule.key} no longer overlap: a start waits for the end of the previous "
+            'run. To let them overlap, write overlap="allow".'
+            for row in stored
+            if row.schedule.id.id in self and OVERLAPS[row.options.overlap] == "allow"
+            if (schedule := self._by_id[id_of_key(row.schedule.id.id)].schedule).overlap == DEFAULT_OVERLAP
+        ]
 
     def describe_abandoned(self, stored: Iterable[admin.Schedule], owners: Owners) -> list[str]:
         """Returns a warning for each schedule that seems to have left this program's code, but is not ended."""

@@ -84,6 +84,9 @@ class Host(Protocol):
     def forbids_losses(self) -> bool:
         """Whether the run has begun under the rules by which lost work is an error (03/E-7500)."""
 
+    def awaits_thread(self, task: str) -> bool:
+        """Returns whether a timeout waits for the end of a task that cannot be interrupted (03/E-7031)."""
+
     received: list[tuple[int, Any]]
     """The operations that have received events in this activation, with the contents."""
 

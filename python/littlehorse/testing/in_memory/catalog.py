@@ -10,6 +10,7 @@ from collections.abc import Callable
 from pathlib import PurePath
 from typing import Any
 
+from littlehorse._definitions.spec_extensions import BROADCAST
 from littlehorse._text.class_names import class_name
 from littlehorse._values.passing.conditions import has_own_code
 from littlehorse._values.passing.sending import default_value
@@ -86,6 +87,10 @@ class Version:
         """Returns whether the workflow has a `receive` or a handler for an event."""
         nodes = self.program.facts["nodes"].values()
         return any(node["target"] == event and node["kind"] in (RECEIVE, HANDLE) for node in nodes)
+
+    def is_broadcast(self, node_name: str) -> bool:
+        """Returns whether a node is a `receive` that asks for a broadcast."""
+        return any(mark.specific_failure == BROADCAST for mark in self.nodes[node_name].failure_handlers)
 
     def line_of(self, call: OpenCall) -> str:
         """Returns FILE:LINE of a call; empty if the source does not show it."""

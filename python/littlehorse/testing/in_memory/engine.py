@@ -18,8 +18,6 @@ two agree.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationFailure,
     ActivationVariable,
@@ -29,13 +27,14 @@ from littlehorse._connection.admin.workflow_activation_pb2 import (
 from littlehorse._definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse._runs.fallback.tracebacks import class_and_text
 from littlehorse._text.run_ids import run_id_of, run_name
+from littlehorse._values.notes.messages import data_of_message
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format import nodes as kinds
 from littlehorse.durable.memory.calls import OpenCall, inputs_of, is_masked, value_of
 from littlehorse.model import Node, VariableValue
 from littlehorse.testing.in_memory.agenda import Agenda, Attempt, Rank, Timer
-from littlehorse.testing.in_memory.catalog import Catalog
+from littlehorse.testing.in_memory.catalog import Catalog, Version
 from littlehorse.testing.in_memory.events import Event, Mailboxes
 from littlehorse.testing.in_memory.failures import CANCELLATION, Failure
 from littlehorse.testing.in_memory.masks import mask_flags, note_masked_fields
@@ -71,7 +70,7 @@ class Engine:
     def start(
         self,
         workflow: AnyWorkflow,
-        inputs: Iterable[ActivationVariable],
+        inputs: list[ActivationVariable],
         key: str,
         starter: str,
         parent: ServedRun | None = None,
@@ -82,8 +81,19 @@ class Engine:
         if run_id not in self.runs:
             self.runs[run_id] = ServedRun(self, self.catalog.version(workflow), run_id, parent)
             self.runs[run_id].starter = starter
+            self.runs[run_id].first_inputs = _data_of(self.runs[run_id].version, inputs)
             self._call_workflow(self.runs[run_id], list(inputs))
         return self.runs[run_id]
+
+    def refusal_of_key(self, run_id: str, workflow: AnyWorkflow, inputs: list[ActivationVariable]) -> str:
+        """Returns why a start is refused if the run with its key has other inputs (03/E-7060); otherwise nothing."""
+        first = self.runs.get(run_id)
+        if first is None or first.version.workflow.name != workflow.name:
+            return ""
+        own = _data_of(first.version, inputs)
+        names = [name for name in sorted(own | first.first_inputs) if own.get(name) != first.first_inputs.get(name)]
+        key = run_id.rpartition("_")[2]
+        return f"The key {key} has already started a run with other inputs: {', '.join(names)}." if names else ""
 
     def _call_workflow(self, run: ServedRun, inputs: list[ActivationVariable]) -> None:
         for name in sorted(run.version.omissions.keys() - {variable.name for variable in inputs}):
@@ -274,6 +284,10 @@ class Engine:
                 message = f"The key {key} belongs to a run of {first.version.workflow.name}, not of {call.target}."
                 run.fail(call, Failure.of_server("CHILD_FAILURE", message, Exception))
                 return
+            child = run.version.children[call.target]
+            if refusal := self.refusal_of_key(f"{run.id}_{key}", child, inputs_of(call.node)):
+                run.fail(call, Failure.of_server("CHILD_FAILURE", refusal, Exception))
+                return
             if run.depth + 1 >= _DEPTH_MAX:
                 run.fail(call, Failure.of_server("INTERNAL_ERROR", f"Runs can be nested {_DEPTH_MAX} deep", None))
                 return
@@ -285,6 +299,9 @@ class Engine:
 
     def _start_independent(self, run: ServedRun, call: OpenCall) -> None:
         key = call.node.run_child_wf.child_id.literal_value.str
+        if refusal := self.refusal_of_key(key, run.version.children[call.target], inputs_of(call.node)):
+            run.fail(call, Failure.of_server("CHILD_FAILURE", refusal, ValueError))
+            return
         started = self.start(run.version.children[call.target], inputs_of(call.node), key, run.starter)
         if started.version.workflow.name == call.target:
             run.finish(call, _FINISHED, VariableValue(wf_run_id=run_id_of(started.id)))
@@ -377,3 +394,9 @@ class Engine:
             return
         run.cancel()
         self.wake(run)
+
+
+def _data_of(version: Version, inputs: list[ActivationVariable]) -> dict[str, object]:
+    """Returns inputs as plain data, with the defaults that a server knows."""
+    values = version.omissions | {variable.name: variable.value for variable in inputs}
+    return {name: data_of_message(value) for name, value in values.items()}

@@ -72,7 +72,7 @@ class Mailboxes:
     """Delivers the events of a world to the calls that wait for them.
 
     An event for one run is *posted*, and waits in that run's `unclaimed`. An event with a correlation key is
-    *published*, and waits here for every run that asks for its key.
+    *published*, and waits here until a run uses it up. A broadcast gets it in any case.
     """
 
     def __init__(self) -> None:
@@ -80,9 +80,9 @@ class Mailboxes:
         self.published: list[int] = []
         """The sequence numbers of the events with correlation keys."""
         self._series = defaultdict[tuple[str, str], list[tuple[int, Event]]](list)
-        """The events of each name and correlation key. Every run gets each of them once."""
+        """The events of each name and correlation key."""
         self._taken = Counter[tuple[str, str, str]]()
-        """How many events of a series a run has taken, by run id, event name and key."""
+        """How many events of a series were taken, by run id, event name and key. The id is empty but for broadcasts."""
 
     def post(self, run: ServedRun, event: Event) -> None:
         """Stores an event for a run."""
@@ -116,9 +116,10 @@ class Mailboxes:
             if call.kind != HANDLE:
                 return
         series = self._series.get((call.target, key), ())
-        taken = self._taken[run.id, call.target, key]
+        reader = run.id if run.version.is_broadcast(call.step.node_name) else ""
+        taken = self._taken[reader, call.target, key]
         if taken < len(series):
-            self._taken[run.id, call.target, key] += 1
+            self._taken[reader, call.target, key] += 1
             sequence, event = series[taken]
             run.finish(call, OperationOutcome.FINISHED, event.content, key=key)
             run.put_in_order(sequence)

@@ -76,6 +76,8 @@ class ServedRun(MemoryRun):
         self.validated = version.validated
         self.parent = parent
         self.starter = ""
+        self.first_inputs: dict[str, object] = {}
+        """The inputs for which its key stands."""
         """The name of the person who has started it, or the run that it derives from; empty if there is none."""
         self.parent_calls: list[OpenCall] = []
         """The parent's calls that have waited for this run. With a key, several calls can wait at once (03/E-5100)."""
@@ -273,6 +275,7 @@ class ServedRun(MemoryRun):
         """
         if self._state is not None and len(self._state.heap) <= RELOADED_ROWS_MAX:
             self._state = None
+        request.awaits_threads = True
         known = self.version.results
         if known is None:
             return super().execute(request)

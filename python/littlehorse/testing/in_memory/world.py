@@ -141,7 +141,10 @@ class World:
         variables = [ActivationVariable(name=name, value=value) for name, value in inputs.items()]
         if refusal := self._catalog.version(workflow).schemas.refusal_of_inputs(variables, is_from_workflow=False):
             raise InvalidRequest(refusal)
-        run = self._engine.start(workflow, variables, workflow.overrides.get("key") or "", self._caller)
+        key = workflow.overrides.get("key") or ""
+        if refusal := self._engine.refusal_of_key(key, workflow, variables):
+            raise InvalidRequest(refusal)
+        run = self._engine.start(workflow, variables, key, self._caller)
         if run.version.workflow.name != workflow.name:
             raise Conflict(f"The key {run.id} belongs to a run of {run.version.workflow.name}")
         if run not in self._director.started:

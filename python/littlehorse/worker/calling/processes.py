@@ -261,5 +261,5 @@ def _confirm(attempt: RunningAttempt, loop: asyncio.AbstractEventLoop) -> None:
 
 
 def _must_kill(attempt: RunningAttempt) -> bool:
-    """Returns whether another attempt may start soon. A stopped run waits for the function instead."""
+    """Returns whether another attempt may start soon. A cancelled run waits for the function instead."""
     return (attempt.cancellation not in (None, Cancellation.STOPPED) or attempt.is_overdue()) and attempt.must_stop()

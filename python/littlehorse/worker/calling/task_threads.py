@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import atexit
 import os
 import sys
@@ -14,7 +15,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 import littlehorse.worker.settings as settings
-from littlehorse.worker.attempt import RunningAttempt, current_attempt
+from littlehorse.worker.attempt import Cancellation, RunningAttempt, current_attempt
 from littlehorse.worker.calling.threads import start_in_thread
 
 T = TypeVar("T")
@@ -84,6 +85,19 @@ def _make_call[T](future: Future[T], call: Callable[[], T]) -> Callable[[], obje
         return partial(future.set_exception, error)
     finally:
         del future  # its exception refers to this frame, so the function's locals would wait for the garbage collector
+
+
+async def wait_for_calls_of(attempt: RunningAttempt) -> bool:
+    """Waits for the threads that an interrupted function has left behind, as `asyncio.to_thread` does.
+
+    Returns False if a worker that stops should exit without them. Its exit then ends the attempt.
+    """
+    patience = time.monotonic() + settings.STUCK_FUNCTION_SECONDS
+    while attempt in unfinished_calls.copy().values():
+        if attempt.cancellation is Cancellation.SHUTDOWN and time.monotonic() >= patience:
+            return False
+        await asyncio.sleep(_EXIT_CHECK_SECONDS)
+    return True
 
 
 def stuck_calls(task_def_name: str) -> int:

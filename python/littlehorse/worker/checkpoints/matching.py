@@ -5,22 +5,19 @@ order in which they were stored, which is not enough if they are nested, or conc
 
     await asyncio.gather(context.execute_and_checkpoint(charge), context.execute_and_checkpoint(ship))
 
-So each call gets a *place*: `=KEY` if it has a key, and otherwise its position, such as `1`, or `1.0` for the first
-call inside checkpoint 1. The *parent* of `1.0` is the prefix `1.`, and that of `1` is empty. Where the number does not
-identify the call, the checkpoint's log begins with a *label* that has the place, and digests of the function and its
-values. If a retry cannot be sure that a result belongs to its call, it fails and asks for keys.
+So each call gets a *place*: `=KEY` if it has a key, and otherwise the digests of its function and of its values, with
+the number of equal calls before it, such as `3fa09c11-0`. The place of a call inside that checkpoint has the prefix
+`3fa09c11-0.`, its *parent*. The checkpoint's log begins with a *label* that has the place. If a retry cannot be sure
+that a result belongs to its call, it fails and asks for keys:
 
-A label has only the keys that its call needs:
-
-| Key | Present if | A retry fails if |
+| Key of the label | Meaning | A retry fails if |
 |---|---|---|
-| `place` | the call has a key, is concurrent, or its position is not its number | |
-| `code` | it has `place`, but no key | another function has that place |
-| `captured` | the call was concurrent with a sibling | the function has other values |
-| `branch` | another asyncio task or thread made the call, but alone | its digests differ, and the order is not fixed |
+| `code`, `position` | the function, and its number among siblings | that sibling has the function and other values |
 | `ambiguous` | a concurrent sibling differed only in its objects | it makes such a call |
 
-In this module, a *branch* is such an asyncio task or thread, and *rivals* are siblings that have no fixed order.
+The place of a checkpoint that a release before 0.6.0 has stored is its position. A task that has one goes on that way.
+
+In this module, a *branch* is an asyncio task or a thread, and *rivals* are siblings that have no fixed order.
 """
 
 from __future__ import annotations
@@ -67,6 +64,8 @@ class Call:
     branch: object
     """The asyncio task or thread that makes the call; None for that of the task or the enclosing checkpoint."""
     is_concurrent: bool = False
+    position: int = 0
+    """Its number among the siblings that have no key."""
 
     @property
     def is_named(self) -> bool:
@@ -95,12 +94,15 @@ class _Kind(NamedTuple):
 
 
 class Calls:
-    """The checkpoints of one attempt. The place of a call is its key, or else its position among its siblings."""
+    """The checkpoints of one attempt."""
 
     def __init__(self) -> None:
         self._stored: dict[str, tuple[Label, VariableValue]] = {}
         self._has_stored = False
         """Whether an earlier attempt has stored a checkpoint without a key."""
+        self._has_numbered_places = False
+        """Whether an earlier release has stored one, so that positions serve as places."""
+        self._occurrences: dict[_Kind, Iterator[int]] = {}
         self._positions: dict[str, Iterator[int]] = {}
         """For each parent, the counter of the positions inside it."""
         self._keys = Counter[str]()
@@ -109,10 +111,6 @@ class Calls:
         """For each parent, the call that has just raised. If the next call has equal digests, it gets that place."""
         self._concurrent: set[str] = set()
         """The parents whose checkpoints have no fixed order in this attempt."""
-        self._were_concurrent: set[str] = set()
-        """The parents whose checkpoints had no fixed order in an earlier attempt."""
-        self._doubtful: set[str] = set()
-        """The parents of calls that have found a result with other digests, which is only safe in a fixed order."""
         self._ambiguous: set[_Kind] = set()
         """Parent and digests of concurrent calls that differ only in their objects."""
         self._first: dict[_Kind, Call] = {}
@@ -128,10 +126,14 @@ class Calls:
         """Records a checkpoint of an earlier attempt."""
         line = checkpoint.logs.partition("\n")[0]
         label = json.loads(line.removeprefix(_LABEL_START)) if line.startswith(_LABEL_START + "{") else {}
-        self._stored[place := label.get("place", str(number))] = label, checkpoint.value
-        self._has_stored |= "=" not in place.rpartition(".")[2]
-        if "captured" in label:
-            self._were_concurrent.add(_parent_of(place))
+        self.add_label({"place": str(number)} | label, checkpoint.value)
+
+    def add_label(self, label: Label, value: VariableValue) -> None:
+        """Records a checkpoint of an earlier attempt by its label."""
+        self._stored[place := label["place"]] = label, value
+        is_named = "=" in place.rpartition(".")[2]
+        self._has_stored |= not is_named
+        self._has_numbered_places |= not is_named and "position" not in label
         if "ambiguous" in label:
             self._ambiguous.add(_Kind(_parent_of(place), label["code"], label["captured"]))
 
@@ -150,10 +152,13 @@ class Calls:
         else:
             failed = self._failed.pop(parent, None)
             if failed is not None and (failed.code, failed.captured) == (call.code, call.captured):
-                call.place = failed.place  # the function repeats a call that has failed
-                self._positions.pop(f"{call.place}.", None)
+                call.place, call.position = failed.place, failed.position  # the function repeats a call that has failed
+                self._forget_calls_inside(f"{call.place}.")
             else:
-                call.place = f"{parent}{next(self._positions.setdefault(parent, count()))}"
+                call.position = next(self._positions.setdefault(parent, count()))
+                occurrence = next(self._occurrences.setdefault(_Kind(parent, call.code, call.captured), count()))
+                name = call.position if self._has_numbered_places else f"{call.code}{call.captured}-{occurrence}"
+                call.place = f"{parent}{name}"
             self._note_rivals(call, parent, caller)
         self._open[call.place] = call
         token = _enclosing.set(_Enclosing(self, f"{call.place}.", caller))
@@ -162,6 +167,11 @@ class Calls:
         finally:
             _enclosing.reset(token)
             del self._open[call.place]
+
+    def _forget_calls_inside(self, parent: str) -> None:
+        self._positions.pop(parent, None)
+        for kind in [kind for kind in list(self._occurrences) if kind.parent == parent]:
+            del self._occurrences[kind]
 
     def _note_rivals(self, call: Call, parent: str, caller: object) -> None:
         """Records whether a call could have come before an earlier sibling, and could be mistaken for that sibling."""
@@ -182,17 +192,18 @@ class Calls:
             if call.is_concurrent and not is_same and (first.branch is not call.branch or first.place in self._open):
                 self._ambiguous.add(kind)
 
-    def label(self, call: Call, number: int | None) -> Label:
-        """Returns what identifies the call of a checkpoint with this number, which is None if it is unknown."""
+    def label(self, call: Call) -> Label:
+        """Returns what identifies the call of a checkpoint."""
         if call.is_named:
             return {"place": call.place}
-        label = {"place": call.place, "code": call.code} if call.is_concurrent or call.place != str(number) else {}
-        if _Kind(_parent_of(call.place), call.code, call.captured) in self._ambiguous and call.is_concurrent:
+        label = {"place": call.place, "code": call.code}
+        if not self._has_numbered_places:
+            label["position"] = str(call.position)
+        is_ambiguous = call.is_concurrent and _Kind(_parent_of(call.place), call.code, call.captured) in self._ambiguous
+        if is_ambiguous:
             label["ambiguous"] = ""
-        if call.is_concurrent:
+        if is_ambiguous or self._has_numbered_places:
             label["captured"] = call.captured
-        elif call.branch:  # another one may come first in a retry
-            label["branch"] = call.code + call.captured
         return label
 
     def record_failure(self, call: Call) -> None:
@@ -207,22 +218,27 @@ class Calls:
         found = self._stored.pop(call.place, None)
         if call.is_named:
             return found
-        parent, own = _parent_of(call.place), {} if found is None else found[0]
-        if own.get("branch", call.code + call.captured) != call.code + call.captured:
-            self._doubtful.add(parent)
-        is_other = own.get("code", call.code) != call.code or own.get("captured", call.captured) != call.captured
-        has_no_order = parent in self._concurrent or parent in self._were_concurrent
-        if is_other or (has_no_order and parent in self._doubtful):
-            raise RuntimeError(f"An earlier attempt has made another call as checkpoint {call.place}. {_ADVICE}")
+        parent = _parent_of(call.place)
         if self._has_stored and _Kind(parent, call.code, call.captured) in self._ambiguous:
-            raise RuntimeError(f"A retry cannot tell checkpoint {call.place} from a concurrent one. {_ADVICE}")
-        # Nothing certain is stored at this place. The same call may then be stored at the place of a sibling.
-        if found is None or (call.branch and has_no_order and not own.keys() & {"captured", "branch"}):
-            for place, (label, _) in self._stored.items():
-                is_alike = label.get("code") == call.code and label.get("captured", call.captured) == call.captured
-                if is_alike and _parent_of(place) == parent:
-                    raise RuntimeError(f"An earlier attempt may have made this call as checkpoint {place}. {_ADVICE}")
+            raise RuntimeError(f"A retry cannot tell checkpoint {call.position} from a concurrent one. {_ADVICE}")
+        if found is not None and not _has_digests(found[0], call):
+            raise RuntimeError(f"An earlier attempt has made another call as checkpoint {call.position}. {_ADVICE}")
+        for place, (label, _) in self._stored.items() if found is None else ():
+            if label.get("code") != call.code or _parent_of(place) != parent:
+                continue
+            # The values may be a time that differs in each attempt, or belong to other work. Only a key can tell.
+            if label.get("position") == str(call.position):
+                text = f"An earlier attempt has made checkpoint {call.position} with other values"
+                raise RuntimeError(f"{text}. {_ADVICE}")
+            if self._has_numbered_places and _has_digests(label, call):
+                raise RuntimeError(f"An earlier attempt may have made this call as checkpoint {place}. {_ADVICE}")
         return found
+
+
+def _has_digests(label: Label, call: Call) -> bool:
+    """Returns whether a call has whichever digests a label has."""
+    digests = {"code": call.code, "captured": call.captured, "branch": call.code + call.captured}
+    return all(label.get(name, digest) == digest for name, digest in digests.items())
 
 
 def _caller() -> object:

@@ -2,13 +2,14 @@
 //!
 //! `table` finds the claims of a worker · `reconcile` executes what a worker says about a claim · `lost_attempts`
 //! decides what follows when a worker dies with an attempt · `outages` postpones timeouts · `late_reports` lets a
-//! worker reconcile an attempt that has timed out
+//! worker reconcile an attempt that has timed out · `overruns` lets a timeout wait for the end of its function
 //!
 //! The state of a claim is part of its attempt's timeout deadline, which exists exactly as long as the attempt runs.
 
 pub(crate) mod late_reports;
 pub(crate) mod lost_attempts;
 pub(crate) mod outages;
+pub(crate) mod overruns;
 mod reconcile;
 pub(crate) mod table;
 

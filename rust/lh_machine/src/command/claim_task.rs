@@ -29,7 +29,7 @@ use crate::{
     },
     state::{Context, metric_windows::record},
     step_queues, trace,
-    version::{CLAIM_RECONCILIATION, DECLINED_TASKS, METRICS, STEP_QUEUES},
+    version::{AWAITED_TIMEOUTS, CLAIM_RECONCILIATION, DECLINED_TASKS, METRICS, STEP_QUEUES},
 };
 
 impl CommandBehavior for internal::ClaimTask {
@@ -277,7 +277,12 @@ fn claim(
     let due_ms = now_ms.saturating_add(i64::from(task_run.timeout_seconds) * 1000);
     let checkpoints = task_run.total_checkpoints;
     // `absence_timeout_ms` is stored with the deadline of the heartbeat check, so the claim needs no copy of it.
-    let origin = command.origin.map(|origin| PollOrigin { absence_timeout_ms: 0, ..origin });
+    let origin = command.origin.map(|origin| PollOrigin {
+        absence_timeout_ms: 0,
+        reports_timeouts: origin.reports_timeouts && MachineVersion::from_stamp(stamp).is_at_least(AWAITED_TIMEOUTS),
+        ..origin
+    });
+    task.awaits_timeout_report = origin.is_some_and(|origin| origin.reports_timeouts);
     let claim = deadline::ClaimState { origin, ..Default::default() };
     let claim = MachineVersion::from_stamp(stamp).is_at_least(CLAIM_RECONCILIATION).then_some(claim);
     if let Some(claim) = claim.filter(|claim| lost_attempts::is_quarantined(state, *claim)) {

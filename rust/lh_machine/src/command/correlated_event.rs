@@ -13,7 +13,13 @@ use super::{auxiliary_record, put_external_event};
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
-    internal::{self, correlation::Message as Sent, deadline::Kind, receive_message::Message},
+    internal::{
+        self,
+        await_correlation::Mode,
+        correlation::{Message as Sent, ReceivedEvents},
+        deadline::Kind,
+        receive_message::Message,
+    },
     invariants::invariant_broken,
     key, outbox, pb, placement,
     run::{Run, encoding::tree_record, milliseconds, timestamp, waits::correlation, waits::deadline},
@@ -88,7 +94,11 @@ impl CommandBehavior for internal::PutCorrelatedEvent {
                 return Err(rejection);
             }
         }
-        let waiting = record.kind.correlation().map_or(0, |correlation| correlation.waiting.len());
+        let waiting = record.kind.correlation().map_or(0, |correlation| {
+            // Only one of the exclusive NodeRuns gets a copy.
+            let exclusive = correlation.received.iter().filter(|it| it.mode() == Mode::Exclusive).count();
+            correlation.waiting.len() - exclusive.saturating_sub(1)
+        });
         if waiting.saturating_mul(prost::Message::encoded_len(&content)) > COPIES_BYTES_MAX {
             state.return_run(record);
             let text = format!("{waiting} NodeRuns wait for key {}: too many for a content of this size.", id.key);
@@ -171,7 +181,24 @@ pub(super) fn await_key(
     let record = state.take_auxiliary(&record_key(tenant, id));
     let mut record = record.unwrap_or_else(|| Box::new(empty(tenant, id)));
     let first_new = record.kind.as_key().waiting.len();
-    series::add_waiter(record.kind.as_key(), node_run_id.clone(), message.received.clone());
+    let received = ReceivedEvents { guids: message.received.clone(), mode: message.mode };
+    series::add_waiter(record.kind.as_key(), node_run_id.clone(), received);
+    correlate(state, stamp, &mut record, first_new, effects);
+    auxiliary_record::put_back_or_delete(state, stamp, record, effects);
+}
+
+/// Offers an event that its run has returned to the next NodeRun (05/E-7051).
+pub(super) fn take_back(
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    message: &internal::ReturnCorrelatedEvent,
+    effects: &mut Effects,
+) {
+    let Some(id) = &message.id else { return invariant_broken("the message has its ids") };
+    let Some(mut record) = state.take_auxiliary(&record_key(tenant, id)) else { return };
+    series::remove_copy(record.kind.as_key(), &message.guid);
+    let first_new = record.kind.as_key().waiting.len();
     correlate(state, stamp, &mut record, first_new, effects);
     auxiliary_record::put_back_or_delete(state, stamp, record, effects);
 }
@@ -199,6 +226,7 @@ pub(super) fn remove_event(record: &mut Run) {
         (correlation.event, correlation.event_id) = (None, None);
         correlation.earlier.clear();
         correlation.sent.clear();
+        correlation.broadcast_copies = 0;
     }
     record.deadlines.clear();
 }
@@ -226,7 +254,7 @@ fn correlate(
     effects: &mut Effects,
 ) -> Option<pb::CorrelatedEvent> {
     let (tenant, version) = (record.tenant.clone(), MachineVersion::from_stamp(stamp));
-    let correlation = record.kind.correlation_mut()?;
+    let (correlation, keeps_order) = (record.kind.correlation_mut()?, version.is_at_least(EVENT_ARRIVAL_ORDER));
     let id = correlation.event.as_ref()?.id.clone()?;
     let Some(definition) = state.definitions.external_event_def(&tenant, definition_of(&id)) else {
         return correlation.event.clone();
@@ -234,7 +262,7 @@ fn correlate(
     let Some(config) = definition.correlated_event_config else { return correlation.event.clone() };
     series::remove_expired(correlation, config.ttl_seconds, stamp.now_ms);
     let (indexes, newest) = (series::next_indexes(correlation, first_new), correlation.earlier.len());
-    let (mut contents, mut last_sent) = (BTreeMap::new(), None);
+    let (mut contents, mut last_sent, is_kept) = (BTreeMap::new(), None, !config.delete_after_first_correlation);
     for ((waiting, received), index) in series::take_waiters(correlation).into_iter().zip(indexes) {
         let next = index.and_then(|index| {
             let event = series::event_mut(correlation, index)?;
@@ -263,14 +291,16 @@ fn correlate(
             node_run_position: Some(waiting.position),
             claimed: false,
         };
-        let mut message = internal::DeliverCorrelatedEvent { event: Some(made), ..Default::default() };
-        if version.is_at_least(EVENT_ARRIVAL_ORDER) {
-            message.stored_at_key_ms = event.created_at.as_ref().map(milliseconds);
+        let stored_at_key_ms = event.created_at.as_ref().map(milliseconds).filter(|_| keeps_order);
+        let mut message =
+            internal::DeliverCorrelatedEvent { event: Some(made), stored_at_key_ms, ..Default::default() };
+        if received.mode() == Mode::Broadcast {
+            series::count_broadcast(correlation, index.unwrap_or_default());
         }
-        if version.is_at_least(EVENT_SERIES) || !received.is_empty() {
+        if version.is_at_least(EVENT_SERIES) || !received.guids.is_empty() {
             message.key.clone_from(&id.key);
-            let follows = received.into_iter().next().unwrap_or_default();
-            message.follows = Some(follows).filter(|_| !config.delete_after_first_correlation);
+            message.is_exclusive = is_kept && received.mode() == Mode::Exclusive;
+            message.follows = is_kept.then(|| received.guids.into_iter().next().unwrap_or_default());
         }
         let sequence = outbox::send(state, target, &tenant, Message::DeliverCorrelatedEvent(message), effects);
         if index == Some(newest) {
@@ -279,7 +309,7 @@ fn correlate(
         last_sent = last_sent.max(index);
     }
     let event = correlation.event.clone();
-    match last_sent.filter(|_| config.delete_after_first_correlation) {
+    match last_sent.filter(|_| !is_kept) {
         Some(index) if index == newest => remove_event(record),
         Some(index) => drop(correlation.earlier.drain(..=index)),
         None => {}

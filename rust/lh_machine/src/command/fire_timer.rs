@@ -11,7 +11,7 @@
 use super::{auxiliary_record, correlated_event, delete_wf_run, run_wf::key_runs, scheduled_wf_run};
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
-    claims::{self, late_reports, lost_attempts, outages},
+    claims::{self, late_reports, lost_attempts, outages, overruns},
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{
         self,
@@ -205,7 +205,11 @@ fn handle(run: &mut Run, due: &internal::Deadline, was_missed: bool, context: &m
             // The deadline is stale if the attempt has ended, or has stored a checkpoint since the deadline was set.
             if last_attempt_is(run, at, timeout.attempt_number, TaskStatus::TaskRunning)
                 && run.task(at).is_some_and(|task_run| task_run.total_checkpoints == timeout.checkpoints)
+                && !overruns::wait_for_function(run, at, timeout, context)
             {
+                if let Some(claim) = timeout.claim.filter(|claim| claim.overdue_since_ms != 0) {
+                    return overruns::end(run, at, claim, context);
+                }
                 match timeout.claim.filter(|claim| claim.is_disconnected) {
                     Some(claim) => lost_attempts::record_loss(run, at, claim, "The worker has left without a report"),
                     None => lost_attempts::record_survival(run, at),

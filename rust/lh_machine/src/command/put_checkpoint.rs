@@ -55,7 +55,7 @@ impl CommandBehavior for pb::PutCheckpointRequest {
             return Ok(reply(FlowControlContinue::ContinueTask, None));
         }
         let checkpoint = pb::Checkpoint {
-            id: Some(pb::CheckpointId { task_run: id.cloned(), checkpoint_number: number }),
+            id: Some(pb::CheckpointId { task_run: id.cloned(), checkpoint_number: number, ..Default::default() }),
             value: Some(self.value.clone().unwrap_or_default()),
             logs: self.logs.clone(),
             created_at: Some(timestamp(stamp.now_ms)),
@@ -70,11 +70,14 @@ impl CommandBehavior for pb::PutCheckpointRequest {
         if let Some((_, task_state)) = run.task_mut(at) {
             task_state.checkpoint_serial = latest.max(serial);
         }
+        // The work of an overdue attempt is recorded, so that its retry does not repeat it.
+        let is_overdue = crate::claims::overruns::is_overdue(&run.deadlines, at);
+        let flow = if is_overdue { FlowControlContinue::StopTask } else { FlowControlContinue::ContinueTask };
         move_timeout(&mut run, at, self.task_attempt, stamp.now_ms);
         deadline::update_timer(&mut run, &mut context);
         state.put_run(run);
         state.add_pending_bytes(bytes);
-        Ok(reply(FlowControlContinue::ContinueTask, Some(checkpoint)))
+        Ok(reply(flow, Some(checkpoint)))
     }
 }
 

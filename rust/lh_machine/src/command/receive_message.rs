@@ -40,6 +40,7 @@ pub fn target(message: &internal::ReceiveMessage) -> Option<MessageTarget<'_>> {
     match message.message.as_ref()? {
         Message::AwaitCorrelation(message) => message.id.as_ref().map(MessageTarget::Correlation),
         Message::StopAwaitingCorrelation(message) => message.id.as_ref().map(MessageTarget::Correlation),
+        Message::ReturnCorrelatedEvent(message) => message.id.as_ref().map(MessageTarget::Correlation),
         Message::CheckKey(message) => message.id.as_ref().map(MessageTarget::Correlation),
         Message::KeyChecked(message) => message.node_run_id.as_ref()?.wf_run_id.as_ref().map(MessageTarget::Run),
         Message::DeliverCorrelatedEvent(message) => {
@@ -136,14 +137,13 @@ impl CommandBehavior for internal::ReceiveMessage {
             return Ok(Reply::Done);
         }
         match &self.message {
-            Some(Message::AwaitCorrelation(message)) => {
-                correlated_event::await_key(state, stamp, tenant, message, effects)
-            }
+            Some(Message::AwaitCorrelation(it)) => correlated_event::await_key(state, stamp, tenant, it, effects),
             Some(Message::StopAwaitingCorrelation(message)) => {
                 let (Some(id), Some(node_run_id)) = (&message.id, &message.node_run_id) else { return Ok(Reply::Done) };
                 correlated_event::stop_awaiting_key(state, stamp, tenant, id, node_run_id, effects);
             }
             Some(Message::DeliverCorrelatedEvent(message)) => deliver_event(state, stamp, tenant, message, effects),
+            Some(Message::ReturnCorrelatedEvent(it)) => correlated_event::take_back(state, stamp, tenant, it, effects),
             Some(Message::CheckKey(check)) => return_check(state, tenant, check, effects),
             Some(Message::KeyChecked(check)) => on_key_checked(state, stamp, tenant, check, effects),
             Some(Message::VariableWritten(message)) => {
@@ -162,9 +162,7 @@ impl CommandBehavior for internal::ReceiveMessage {
             Some(Message::CancelWfRun(it)) => drop(it.apply(state, stamp, tenant, effects)), // the run may have ended
             Some(Message::NodeRequest(message)) => node_request::on_request(state, stamp, tenant, message, effects),
             Some(Message::NodeAnswer(message)) => node_request::on_answer(state, stamp, tenant, message, effects),
-            Some(Message::StartRefused(message)) => {
-                scheduled_wf_run::record_refusal(state, stamp, tenant, message, effects);
-            }
+            Some(Message::StartRefused(it)) => scheduled_wf_run::record_refusal(state, stamp, tenant, it, effects),
             Some(Message::WatchScheduledRun(message)) => scheduled_wf_run::on_watch(state, tenant, message, effects),
             Some(Message::ScheduledRunStatus(message)) => {
                 scheduled_wf_run::on_run_status(state, stamp, tenant, message, effects);
@@ -246,7 +244,15 @@ fn deliver_event(
     let Some(wf_run_id) = &id.wf_run_id else { return invariant_broken("the message has its ids") };
     let (name, _) = events::names(id);
     let run_key = key::run(tenant, wf_run_id);
-    let node_ref = NodeRunRef::new(event.thread_run_number(), event.node_run_position());
+    let mut node_ref = NodeRunRef::new(event.thread_run_number(), event.node_run_position());
+    if message.is_exclusive {
+        let key =
+            pb::CorrelatedEventId { key: message.key.clone(), external_event_def_id: id.external_event_def_id.clone() };
+        let Some(waiter) = state.run(&run_key).and_then(|run| correlation::waiter_for(run, &key)) else {
+            return return_event(state, tenant, key, &id.guid, effects);
+        };
+        node_ref = waiter;
+    }
     let is_of_series = |run: &Run| {
         !message.key.is_empty() && correlation::reads_series(run, node_ref, MachineVersion::from_stamp(stamp))
     };
@@ -267,4 +273,12 @@ fn deliver_event(
     let run = advance::advance(run, &mut context);
     let related_runs = context.related_runs;
     state.put_back(run, related_runs);
+}
+
+/// Returns an event that its run no longer waits for to its key, so that another run can use it (05/E-7051).
+fn return_event(state: &mut State, tenant: &str, id: pb::CorrelatedEventId, guid: &str, effects: &mut Effects) {
+    let root = crate::placement::correlation_root(correlated_event::definition_of(&id), &id.key);
+    let target_shard = state.slots.route(tenant, &root);
+    let message = internal::ReturnCorrelatedEvent { id: Some(id), guid: guid.to_owned() };
+    outbox::send(state, target_shard, tenant, Message::ReturnCorrelatedEvent(message), effects);
 }

@@ -8,6 +8,7 @@
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     claims::late_reports,
+    claims::overruns::{self, TimeoutReport},
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal,
     invariants::invariant_broken,
@@ -22,7 +23,10 @@ use crate::{
     },
     schema::entrances,
     value,
-    version::{DERIVED_MASKS, EXCEPTION_ALIASES, EXCEPTIONS_OF_ALL_RUNS, EXTENSIONS, MASKED_REPORTS, STORED_OUTCOMES},
+    version::{
+        AWAITED_TIMEOUTS, DERIVED_MASKS, EXCEPTION_ALIASES, EXCEPTIONS_OF_ALL_RUNS, EXTENSIONS, MASKED_REPORTS,
+        STORED_OUTCOMES,
+    },
 };
 
 impl CommandBehavior for pb::ReportTaskRun {
@@ -65,7 +69,14 @@ impl CommandBehavior for pb::ReportTaskRun {
                 take_if_awaited((state, stamp, effects), (&run_key, at), self, result);
                 return Ok(Reply::Done);
             }
-            AttemptState::Running => {}
+            AttemptState::Running => match overruns::on_report((state, stamp, effects), (&run_key, at), self) {
+                TimeoutReport::Unrelated => {}
+                TimeoutReport::Taken => return Ok(Reply::Done),
+                TimeoutReport::Late => {
+                    take_if_awaited((state, stamp, effects), (&run_key, at), self, result);
+                    return Ok(Reply::Done);
+                }
+            },
         }
         let Some(mut run) = state.take_run(&run_key) else { return Err(unknown()) };
         let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
@@ -105,6 +116,9 @@ fn take_if_awaited(
     report: &pb::ReportTaskRun,
     reported: ReportedOutcome,
 ) {
+    if report.status() == TaskStatus::TaskTimeout && MachineVersion::from_stamp(stamp).is_at_least(AWAITED_TIMEOUTS) {
+        return;
+    }
     let Some((run, id)) = state.run(run_key).zip(report.task_run_id.as_ref()) else { return };
     let Some((index, _)) = late_reports::find(run, id, report.attempt_number) else { return };
     late_reports::take_late_report((state, stamp, effects), run_key, |run, context| {

@@ -2,6 +2,7 @@
 
 pub(crate) mod key_runs;
 pub(super) mod put_event_by_key;
+pub(crate) mod same_inputs;
 mod start_wf_run;
 
 use crate::{
@@ -18,7 +19,7 @@ use crate::{
     read::{public_wf_run, response_size::fit},
     request_size,
     run::{
-        Run, history::signed_values, related_runs, scope::masking, start, waits::early_events::EarlyEvents,
+        Run, call_keys, history::signed_values, related_runs, scope::masking, start, waits::early_events::EarlyEvents,
         waits::events,
     },
     schema::entrances,
@@ -36,13 +37,18 @@ impl CommandBehavior for internal::RunWf {
             .advancing(AdvancedRun::New(self.request.as_ref().map_or("", |request| &request.wf_spec_name)))
     }
 
-    fn records(&self, _state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
+    fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
         let Some(request) = &self.request else { return Vec::new() };
         let parent = request.parent_wf_run_id.as_ref();
         let mut keys = ancestor_records(tenant, parent);
         if !self.id_is_generated {
             let id = request.id.clone().unwrap_or_default();
-            keys.push(key::run(tenant, &pb::WfRunId { id, parent_wf_run_id: parent.cloned().map(Box::new) }));
+            let id = pb::WfRunId { id, parent_wf_run_id: parent.cloned().map(Box::new) };
+            keys.push(key::run(tenant, &id));
+            if request.requires_same_inputs {
+                let holder = key_runs::latest_id(state, tenant, &id);
+                keys.extend((holder != id).then(|| key::run(tenant, &holder)));
+            }
         }
         keys
     }
@@ -74,7 +80,7 @@ impl CommandBehavior for internal::RunWf {
             None => below,
         };
         let mut run = Box::new(start::new_run(tenant, id, spec, stamp.now_ms));
-        run.history.incarnation = start::new_incarnation(&context);
+        start::begin_history(&mut run, identity(self, tenant), &context);
         run.history.trace = trace;
         run.history.scheduled.clone_from(&self.scheduled);
         run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
@@ -104,11 +110,8 @@ impl CommandBehavior for internal::RunWf {
         if self.delay_ms > 0 {
             run_start::delay(&mut run, stamp.now_ms.saturating_add(self.delay_ms));
         } else if self.predecessor.is_none() {
-            run_start::schedule(
-                &mut run,
-                Some(self).filter(|it| !it.is_from_node && !it.is_never_refused),
-                &mut context,
-            );
+            let refusable = Some(self).filter(|it| !it.is_from_node && !it.is_never_refused);
+            run_start::schedule(&mut run, refusable, &mut context);
         }
         let run = run_start::advance_unless_undecided(run, &mut context);
         let mut wf_run = Box::new(fit(public_wf_run(&run, context.machine_version)));
@@ -127,6 +130,16 @@ impl CommandBehavior for internal::RunWf {
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
         Ok(reply)
+    }
+}
+
+/// Returns the identity of a run whose start a restored server would repeat, or else nothing (04/E-7002).
+fn identity(command: &internal::RunWf, tenant: &str) -> Vec<u8> {
+    let call_key = command.request.as_ref().map_or("", |request| &request.call_key);
+    match command.scheduled.as_deref().filter(|time| !time.is_manual) {
+        Some(time) => call_keys::identity_of_time(tenant, time),
+        None if !call_key.is_empty() => call_keys::identity_of_call(tenant, call_key),
+        None => command.identity.clone(),
     }
 }
 
@@ -170,18 +183,28 @@ fn accept(
     let request = command.request.as_ref().ok_or_else(|| Rejection::invalid("The request is empty."))?;
     let (spec, id) = check(state, tenant, request, version)?;
     check_declarations(request, version)?;
-    let inputs = match request.variables.clone() {
-        inputs if command.is_from_node => inputs, // the node has checked them
-        mut inputs => {
-            inputs.values_mut().for_each(|value| crate::value::type_notes::require_validation(value, version));
-            entrances::inputs(&spec, inputs, &state.definitions, tenant, version)?
-        }
-    };
-    let definitions = state.definitions.of(tenant);
-    let job_defaults = entrances::job_defaults(&spec, &inputs, &state.definitions, tenant, version);
-    let mut values = start::initial_values(&spec, &spec.wf_spec.entrypoint_thread_name, inputs, &definitions)?;
-    values.extend(job_defaults);
+    let values = initial_values(state, tenant, &spec, request.variables.clone(), command.is_from_node, version)?;
     Ok(AcceptedStart { spec, id, values })
+}
+
+/// Returns the values with which a run of this version would begin. `is_checked` says that a node has checked `inputs`.
+fn initial_values(
+    state: &State,
+    tenant: &str,
+    spec: &CompiledWfSpec,
+    mut inputs: BTreeMap<String, pb::VariableValue>,
+    is_checked: bool,
+    version: MachineVersion,
+) -> Result<BTreeMap<String, pb::VariableValue>, Rejection> {
+    if !is_checked {
+        inputs.values_mut().for_each(|value| crate::value::type_notes::require_validation(value, version));
+        inputs = entrances::inputs(spec, inputs, &state.definitions, tenant, version)?;
+    }
+    let definitions = state.definitions.of(tenant);
+    let job_defaults = entrances::job_defaults(spec, &inputs, &state.definitions, tenant, version);
+    let mut values = start::initial_values(spec, &spec.wf_spec.entrypoint_thread_name, inputs, &definitions)?;
+    values.extend(job_defaults);
+    Ok(values)
 }
 
 /// Checks the inputs of a start that finds a run of its version. Another version may have taken them (03/E-1760).
@@ -259,6 +282,11 @@ fn check(
         // The server repeats the command.
         let text = format!("A limit has not decided yet whether an earlier start of WfRun {} is refused.", run_id.id);
         return Err(Rejection::new(RejectionCode::Unavailable, text));
+    }
+    if request.requires_same_inputs
+        && let Some(holder) = state.run(&key::run(tenant, &key_runs::latest_id(state, tenant, &run_id)))
+    {
+        same_inputs::require(state, holder, request, version)?;
     }
     if let Some(later) = key_runs::latest(state, &run_key).filter(|latest| *latest != run_id.id) {
         let text = format!("WfRun with id {} already exists! The latest one with this key is {later}.", run_id.id);

@@ -28,7 +28,7 @@ use crate::{
     run::{Run, TreeRecord, encoding::tree_record, start::initial_values, timestamp, waits::deadline},
     spec::CompiledWfSpec,
     value::mask,
-    version::{CALENDAR_SCHEDULES, SCHEDULE_CHECK, SCHEDULE_OPTIONS},
+    version::{CALENDAR_SCHEDULES, SCHEDULE_CHECK, SCHEDULE_OPTIONS, SEPARATE_SCHEDULED_RUNS},
 };
 use timetable::Timetable;
 
@@ -65,7 +65,7 @@ fn zone_name(schedule: &internal::Schedule) -> &str {
 
 /// Returns a request without the type notes that a client of an earlier release would have left out.
 fn essence_of(request: &pb::ScheduleWfRequest) -> pb::ScheduleWfRequest {
-    let mut essence = request.clone();
+    let mut essence = pb::ScheduleWfRequest { waits_for_open_run: false, ..request.clone() };
     for value in essence.variables.values_mut().filter(|value| !crate::value::type_notes::are_required(value)) {
         value.type_notes.clear();
     }
@@ -146,9 +146,12 @@ impl CommandBehavior for internal::ScheduleWf {
         let version = MachineVersion::from_stamp(stamp);
         let mut schedule = internal::Schedule {
             command: Some(Self {
-                request: Some(request.clone()),
+                request: Some(pb::ScheduleWfRequest { waits_for_open_run: false, ..request.clone() }),
                 time_zone: self.time_zone.clone(),
                 zone_rules: vec![],
+            }),
+            options: (request.waits_for_open_run && version.is_at_least(SEPARATE_SCHEDULED_RUNS)).then(|| {
+                admin::ScheduleOptions { overlap: admin::schedule_options::Overlap::Wait.into(), ..Default::default() }
             }),
             created_ms: stamp.now_ms,
             zone_rules: if version.is_at_least(SCHEDULE_OPTIONS) { self.zone_rules.clone() } else { Vec::new() },

@@ -63,6 +63,11 @@ fn start(
     let target_shard = context.slots.route(&run.tenant, &id);
     let id = pb::WfRunId { id, parent_wf_run_id: None };
     let mut start = run_child_wf::command(run, node_ref, node, id.clone(), context)?;
+    let request = start.request.get_or_insert_default();
+    request.requires_same_inputs = run.history.has_single_effects;
+    let call =
+        run_child_wf::call_digest(&request.wf_spec_name, node.child_id.as_ref().map(|_| &id), &request.variables);
+    start.identity = crate::run::call_keys::next_key(run, call, context.machine_version);
     start.trace = trace::of_child(run, node_ref, context.now_ms).and_then(|it| it.context).map(Box::new);
     start.starter.clone_from(&run.history.starter);
     start.follows_signed_form = signed_values::follows_signed_form(run, &context.related_runs);

@@ -5,12 +5,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::NodeProgress;
 use crate::{
     MachineVersion, Rejection, check,
+    command::run_wf::same_inputs,
     extensions::EXPECTED_RESULT,
     internal, key,
     limits::run_start,
     pb::{self, node_run::NodeType, run_child_wf_node::WfSpec, variable_value::Value},
     run::{
         NodeRunRef, Run,
+        call_keys::{self, CallDigest},
         control::retention,
         failure, related_runs,
         scope::{RunScope, masking},
@@ -166,12 +168,9 @@ pub(super) fn arrive(
     let id = child_id(run, node_ref, node, context).map_err(invalid)?;
     let is_keyed =
         node.child_id.is_some() && run.spec.is_resumable && context.machine_version.is_at_least(KEYED_CHILD_JOINS);
-    if is_keyed && let Some((first_id, wf_spec_id)) = child_with_key(run, &id) {
-        if wf_spec_id.name != inputs.spec.id.name {
-            let message =
-                format!("The key {} belongs to a run of {}, not of {}.", id.id, wf_spec_id.name, inputs.spec.id.name);
-            return Err(failure::technical("CHILD_FAILURE", message));
-        }
+    let digests = (is_keyed && run.history.has_single_effects).then(|| same_inputs::of_values(&inputs.values));
+    if is_keyed && let Some((first_id, first)) = child_with_key(run, &id) {
+        let wf_spec_id = require_same_call(first, &id.id, &inputs.spec, digests.as_ref())?;
         record_start(run, node_ref, &first_id, wf_spec_id, &mut inputs);
         return Ok(());
     }
@@ -200,12 +199,14 @@ pub(super) fn arrive(
     let below = related_runs::register_child(run, &id.id);
     if is_keyed && let Some(registered) = run.children.get_mut(&id.id) {
         registered.keyed_wf_spec_id = Some(spec.id.clone());
+        registered.keyed_inputs = digests;
     }
+    let call = call_digest(&spec.id.name, node.child_id.as_ref().map(|_| &id), &values);
     let mut child = Box::new(start::new_run(&run.tenant, id, spec, context.now_ms));
     let triggering = run.node_run_id(node_ref);
     let trigger = pb::wf_run::ParentTriggerReference { triggering_node_run: Some(triggering), waiting_node_run: None };
     child.wf_run.parent_trigger = Some(trigger);
-    child.history.incarnation = start::new_incarnation(context);
+    start::begin_history(&mut child, call_keys::next_key(run, call, context.machine_version), context);
     child.history.trace = trace::of_child(run, node_ref, context.now_ms);
     child.history.unsampled_trace.clone_from(&run.history.unsampled_trace);
     child.history.starter.clone_from(&run.history.starter);
@@ -225,16 +226,45 @@ pub(super) fn arrive(
     Ok(())
 }
 
-/// Returns the id and the WfSpec of the child that already has the key of `id`. In a rerun, that may be a child of the
+/// Returns the digest of the start of a run. `chosen_id` is its id unless that was generated.
+pub(super) fn call_digest(
+    name: &str,
+    chosen_id: Option<&pb::WfRunId>,
+    values: &BTreeMap<String, pb::VariableValue>,
+) -> CallDigest {
+    // The slash keeps it apart from the call of a task with the same name.
+    let name = format!("{name}/{}", chosen_id.map_or("", |id| &id.id));
+    let given = values.iter().filter(|(name, value)| *name != EXPECTED_RESULT && value.value.is_some());
+    CallDigest::new(&name, given.map(|(_, value)| value))
+}
+
+/// Returns the id and the state of the child that already has the key of `id`. In a rerun, that may be a child of the
 /// original run (03/E-5101).
-fn child_with_key(run: &Run, id: &pb::WfRunId) -> Option<(pb::WfRunId, pb::WfSpecId)> {
+fn child_with_key<'a>(run: &'a Run, id: &pb::WfRunId) -> Option<(pb::WfRunId, &'a internal::ChildRun)> {
+    let is_keyed = |child: &&internal::ChildRun| child.keyed_wf_spec_id.is_some();
     if let Some(child) = related_runs::child(&run.children, &id.id) {
-        return Some((id.clone(), child.keyed_wf_spec_id.clone()?));
+        return Some(child).filter(is_keyed).map(|child| (id.clone(), child));
     }
     run.history.ended_children.iter().find_map(|ended| {
         let ended_id = ended.id.as_ref().filter(|ended_id| ended_id.id == id.id)?;
-        Some((ended_id.clone(), ended.result.as_ref()?.keyed_wf_spec_id.clone()?))
+        Some((ended_id.clone(), ended.result.as_ref().filter(is_keyed)?))
     })
+}
+
+/// Checks that a call is the one that has started the `first` child with its key. Returns the WfSpec of that child.
+fn require_same_call(
+    first: &internal::ChildRun,
+    key: &str,
+    spec: &CompiledWfSpec,
+    inputs: Option<&internal::InputDigests>,
+) -> Result<pb::WfSpecId, pb::Failure> {
+    let wf_spec_id = first.keyed_wf_spec_id.clone().unwrap_or_default();
+    let refusal = if wf_spec_id.name == spec.id.name {
+        first.keyed_inputs.as_ref().zip(inputs).and_then(|(first, own)| same_inputs::difference(key, first, own))
+    } else {
+        Some(format!("The key {key} belongs to a run of {}, not of {}.", wf_spec_id.name, spec.id.name))
+    };
+    refusal.map_or(Ok(wf_spec_id), |message| Err(failure::technical("CHILD_FAILURE", message)))
 }
 
 /// Returns the latest revision of the pinned major version, or, if the name is computed at run time, of the major

@@ -34,6 +34,7 @@ use crate::{
     },
     run::{
         self, NodeRunRef, Run, TaskRunRef,
+        call_keys::{self, CallDigest},
         control::withdrawal,
         failure,
         maxima::size_limit,
@@ -144,10 +145,13 @@ pub(super) fn new_task_run(
             .iter()
             .any(|it| it.masked || it.value.as_ref().is_some_and(mask::has_masked_fields));
     let masks_output = masks_output || masking::is_marked(run, at.node_run);
-    Ok((
-        task_run,
-        internal::TaskState { return_type: task_def.return_type.clone(), masks_output, ..Default::default() },
-    ))
+    // The workflow's own code has no effects, and how often it is executed depends on timing.
+    let call_key = match task_def_name(&task_run).ends_with(COMPUTING_TASK) {
+        true => Vec::new(),
+        false => call_keys::next_key(run, CallDigest::of_task(&task_run), context.machine_version),
+    };
+    let return_type = task_def.return_type.clone();
+    Ok((task_run, internal::TaskState { return_type, masks_output, call_key, ..Default::default() }))
 }
 
 /// Returns the TaskDef of a node, if the run may schedule it (04/TW-78).

@@ -71,13 +71,21 @@ pub(crate) fn end_lost_attempt(
     let Some(mut run) = state.take_run(run_key) else { return };
     let mut context = state.context_with_ancestors(&run.tenant, &run.id(), stamp, effects);
     let claim = claims::state_of(&run, at).map(|claim| ClaimState { is_disconnected: true, ..claim });
-    if let Some(claim) = claim {
-        lost_attempts::record_loss(&mut run, at, claim, evidence);
-    } else if let Some(attempt) = run.task_mut(at).and_then(|(task_run, _)| task_run.attempts.last_mut()) {
-        let error = pb::LhTaskError { r#type: pb::LhErrorType::Timeout as i32, message: format!("{evidence}.") };
-        attempt.result = Some(task_attempt::Result::Error(error));
+    match claim {
+        Some(claim) if claim.overdue_since_ms != 0 => claims::overruns::end(&mut run, at, claim, &mut context),
+        Some(claim) => {
+            lost_attempts::record_loss(&mut run, at, claim, evidence);
+            fire_timer::time_out(&mut run, at, Some(claim), stamp.now_ms, &mut context);
+        }
+        None => {
+            if let Some(attempt) = run.task_mut(at).and_then(|(task_run, _)| task_run.attempts.last_mut()) {
+                let error =
+                    pb::LhTaskError { r#type: pb::LhErrorType::Timeout as i32, message: format!("{evidence}.") };
+                attempt.result = Some(task_attempt::Result::Error(error));
+            }
+            fire_timer::time_out(&mut run, at, None, stamp.now_ms, &mut context);
+        }
     }
-    fire_timer::time_out(&mut run, at, claim, stamp.now_ms, &mut context);
     let run = advance::advance(run, &mut context);
     let related_runs = context.related_runs;
     state.put_back(run, related_runs);

@@ -5,14 +5,14 @@ use prost::Message;
 use super::{FetchedRecords, ReadInterrupt, get::record_in, view::with_run};
 use crate::{
     MachineVersion, Rejection, State,
-    claims::outages::AttemptTimeout,
+    claims::{outages::AttemptTimeout, overruns},
     internal::{self, deadline::Kind},
     node::{
         task,
         task_heartbeats::{grace_ms, heartbeat_timeout_ms},
     },
     pb::TaskStatus,
-    run::{TaskRunRef, control::withdrawal::stopped_thread, milliseconds},
+    run::{TaskRunRef, control::withdrawal::stopped_thread, halt, milliseconds},
     version::{HANDED_BACK_TASKS, WITHDRAWN_ATTEMPTS},
 };
 
@@ -50,12 +50,17 @@ pub(super) fn task_attempt(
         // that was handed back failed. Before version 9, a reminder that was handed back was queued again at once.
         let is_returnable =
             version.is_at_least(WITHDRAWN_ATTEMPTS) || at.reminder.is_none() && version.is_at_least(HANDED_BACK_TASKS);
-        let is_stopped = || stopped_thread(at.node_run.thread, &|number| view.thread(number)).is_some();
+        let find = |number| view.thread(number);
+        let stopped = stopped_thread(at.node_run.thread, &find).filter(|_| is_returnable);
         let is_running = attempt.status() == TaskStatus::TaskRunning;
         let attempt_state = internal::TaskAttemptState {
             task_def_name: task_run.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default(),
             is_running,
-            is_stopped: view.is_cancelled || record.is_abandoned || is_returnable && is_stopped(),
+            is_stopped: view.is_cancelled
+                || record.is_abandoned
+                || stopped.is_some_and(|it| halt::has_lost_race(it, &find)),
+            is_halted: stopped.is_some(),
+            is_overdue: overruns::is_overdue(view.deadlines, at),
             remaining_ms: due_ms.map_or(0, |due_ms| due_ms.saturating_sub(now_ms)),
             is_masked: task::is_masked(task_state) || task_run.input_variables.iter().any(|input| input.masked),
             heartbeat_timeout_ms: heartbeat_timeout_ms(view.deadlines, at).filter(|_| is_running).unwrap_or(0),

@@ -189,6 +189,15 @@ pub fn is_stopped<'a>(thread: &pb::ThreadRun, find: &impl Fn(i32) -> Option<&'a 
     })
 }
 
+/// Returns whether a thread, or one above it, is no longer needed by its parent. `find` is as in [`is_stopped`].
+pub fn has_lost_race<'a>(thread: &pb::ThreadRun, find: &impl Fn(i32) -> Option<&'a pb::ThreadRun>) -> bool {
+    thread.halt_reasons.iter().any(|present| match &present.reason {
+        Some(Reason::HaltedByParent(_)) => true,
+        Some(Reason::ParentHalted(reason)) => find(reason.parent_thread_id).is_some_and(|it| has_lost_race(it, find)),
+        _ => false,
+    })
+}
+
 /// Returns whether a halt reason no longer applies (the table of 03/E-601).
 fn is_resolved(run: &Run, thread: &pb::ThreadRun, reason: &Reason) -> bool {
     let status = |number: i32| run.thread(number).map(pb::ThreadRun::status);

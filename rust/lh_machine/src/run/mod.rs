@@ -14,6 +14,7 @@
 
 pub mod activation;
 pub mod advance;
+pub(crate) mod call_keys;
 pub mod cause;
 pub mod control;
 pub mod edge;
@@ -107,6 +108,8 @@ pub struct Run {
     pub events: waits::events::RunEvents,
     /// NodeRuns that are registered as waiting at the shards of their correlation keys.
     pub registrations: waits::correlation::Registrations,
+    /// How often it has made each call, by digest.
+    pub call_counts: BTreeMap<u64, u32>,
     /// Kind of the record. Kinds other than runs only have events and deadlines.
     pub kind: TreeRecord,
     /// Earlier values of its variables, and the number of its NodeRuns.
@@ -193,7 +196,8 @@ impl Run {
         let threads = self.wf_run.thread_runs.len() * (size_of::<pb::ThreadRun>() + size_of::<internal::ThreadState>());
         let nodes = self.nodes.len() * (size_of::<internal::NodeRecord>() + EACH_BYTES);
         let variables = self.variables.len() * (size_of::<pb::Variable>() + EACH_BYTES);
-        let values = self.stored.grown_bytes + self.stored.large_values.footprint();
+        let calls = self.call_counts.len() * 2 * size_of::<(u64, u32)>();
+        let values = calls + self.stored.grown_bytes + self.stored.large_values.footprint();
         size_of::<Self>() + FIXED_BYTES + threads + nodes + variables + record + short + values
     }
 

@@ -94,11 +94,21 @@ pub fn new_run(tenant: &str, id: pb::WfRunId, spec: Arc<CompiledWfSpec>, now_ms:
         advanced_ms: 0,
         events: super::waits::events::RunEvents::default(),
         registrations: BTreeMap::new(),
+        call_counts: BTreeMap::new(),
         kind: TreeRecord::Run,
         reported_status: None,
         history: internal::RunHistory::default(),
         migration: None,
         stored: StoreState::default(),
+    }
+}
+
+/// Records what a new run has for its whole life, also after it has continued as new.
+pub fn begin_history(run: &mut Run, identity: Vec<u8>, context: &Context<'_>) {
+    run.history.incarnation = new_incarnation(context);
+    run.history.has_single_effects = context.machine_version.is_at_least(crate::version::EXCLUSIVE_KEYS);
+    if context.machine_version.is_at_least(crate::version::CALL_KEYS) {
+        run.history.identity = identity;
     }
 }
 

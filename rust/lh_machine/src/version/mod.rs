@@ -32,6 +32,7 @@ mod replays;
 mod retries;
 mod searches;
 mod signatures;
+mod single_effects;
 mod timers;
 mod up_to_18;
 mod up_to_9;
@@ -41,7 +42,7 @@ mod weights;
 pub use self::{
     applications::*, calls::*, child_keys::*, deadlines::*, dispatch::*, events::*, history::*, housekeeping::*,
     inbox::*, interfaces::*, joins::*, losses::*, order::*, outages::*, releases::*, replays::*, retries::*,
-    searches::*, signatures::*, timers::*, up_to_9::*, up_to_18::*, values::*, weights::*,
+    searches::*, signatures::*, single_effects::*, timers::*, up_to_9::*, up_to_18::*, values::*, weights::*,
 };
 use crate::{
     Stamp,

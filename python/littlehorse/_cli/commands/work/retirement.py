@@ -40,7 +40,7 @@ async def _until_dispensable(workers: Workers, status: OwnStatus, tasks_max: int
     """Waits for a reason to retire, and then for a successor. Otherwise a long task would stop all other work."""
     while not status.facts.wants_successor:
         await asyncio.sleep(_CHECK_SECONDS)
-        if (names := workers._clogged()) and not may_be_at_breakpoint():
+        if (names := workers._stuck_task_defs()) and not may_be_at_breakpoint():
             _ask_for_successor(status, f"calls of {', '.join(names)} hang after their timeouts")
         elif tasks_max is not None:
             tasks = sum(load.ended for name, load in workers.load().items() if not name.endswith(COMPUTING_TASK))

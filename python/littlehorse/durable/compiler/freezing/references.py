@@ -30,7 +30,7 @@ from littlehorse.durable.compiler.freezing.lookup import Binding, CannotFreeze, 
 from littlehorse.durable.compiler.freezing.methods import DeferredMethod
 from littlehorse.durable.compiler.freezing.task_methods import tasks_behind
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, keep_annotation, resolve
-from littlehorse.durable.compiler.syntax.substitutes import substitute_with_timeout
+from littlehorse.durable.compiler.syntax.substitutes import substitute_with_keywords
 from littlehorse.durable.compiler.syntax.templates import expression
 from littlehorse.durable.format.units import Entry
 from littlehorse.durable.library._task_methods import is_task
@@ -168,10 +168,11 @@ class References(DecoratorUses):
         return node
 
     def visit_Call(self, node: ast.Call) -> Replacement:
-        """Chooses the function of `library/` for a wait with a timeout. Later passes still see the original."""
-        callee = self._static(node.func) if any(keyword.arg == "timeout" for keyword in node.keywords) else None
+        """Chooses the function of `library/` for a wait with further options. Later passes see the original."""
+        keywords = {keyword.arg for keyword in node.keywords} & {"timeout", "broadcast"}
+        callee = self._static(node.func) if keywords else None
         self.generic_visit(node)
-        if (timed := substitute_with_timeout(callee)) is not None:
+        if (timed := substitute_with_keywords(callee, keywords)) is not None:
             node.func = self._library_name(timed, node.func)
             resolve(node.func, callee)
         return self._maybe_task(node)

@@ -141,7 +141,9 @@ class Graph:
     def _add_step(self, call_site: CallSite, kind: NodeKind, target: Target) -> Step:
         subject, node = self._node(call_site, kind, target)
         label = _LABELS.get(kind, "{}").format(subject)
-        name = self._add_numbered(label, node, names.GUARDED, *_MARKS.get(kind, [names.AWAITED]))
+        marks = [names.GUARDED, *_MARKS.get(kind, [names.AWAITED])]
+        marks += [names.BROADCAST] if self._interfaces.is_broadcast(call_site) else []
+        name = self._add_numbered(label, node, *marks)
         if kind != CHILD:
             return Step(call_site, kind, target, name, label, awaited=name)
         waiting = {"child_wf_run_id": {"node_output": {"node_name": name}}, "child_wf_run_source_node": name}

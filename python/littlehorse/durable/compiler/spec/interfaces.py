@@ -105,6 +105,18 @@ class Interfaces:
         self._add_event_request(request)
         return has_key
 
+    def is_broadcast(self, call_site: CallSite) -> bool:
+        """Returns whether a call site is a `receive` that asks for a broadcast."""
+        keywords = {keyword.arg: keyword.value for keyword in call_site.call.keywords} if call_site.call else {}
+        if call_site.kind != RECEIVE or "broadcast" not in keywords:
+            return False
+        asked = static_value(keywords["broadcast"])
+        if not isinstance(asked, bool):
+            self._refuse("broadcast must be the constant True or False", call_site)
+        elif asked and "key" not in keywords:
+            self._refuse("a broadcast needs a key, because any other event is sent to one run", call_site)
+        return asked is True
+
     def _add_event_request(self, request: PutExternalEventDefRequest) -> None:
         """Adds the definition of an event. If the code reads the event with different types, it declares no type."""
         events = [other for other in self.requests if isinstance(other, PutExternalEventDefRequest)]

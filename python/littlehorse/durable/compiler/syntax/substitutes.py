@@ -9,11 +9,13 @@ import decimal
 import inspect
 import itertools
 import time
+from collections.abc import Collection
 from typing import Any
 
 from littlehorse.durable import primitives as direct
 from littlehorse.durable.analysis.sources import LIBRARY
 from littlehorse.durable.library import (
+    _broadcasts,
     _timed_waits,
     contexts,
     iterators,
@@ -68,6 +70,8 @@ def substitute(value: Any) -> Any:
 _TIMED = [(getattr(direct, name), getattr(_timed_waits, name)) for name in ("receive", "ask", "ask_signed")]
 
 
-def substitute_with_timeout(value: Any) -> Any:
-    """Returns the replacement for a call of a function with the keyword `timeout`; None if it needs no other one."""
-    return next((timed for original, timed in _TIMED if original is value), None)
+def substitute_with_keywords(value: Any, keywords: Collection[str | None]) -> Any:
+    """Returns the replacement for a call of a function with these keywords; None if it needs no other one."""
+    if value is direct.receive and "broadcast" in keywords:
+        return _broadcasts.receive
+    return next((timed for original, timed in _TIMED if original is value and "timeout" in keywords), None)

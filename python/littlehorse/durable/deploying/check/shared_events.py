@@ -1,6 +1,6 @@
 """Keeps applications from receiving each other's events by accident (02/E-4260).
 
-An event with a key reaches every run of the tenant that waits for its name and that key. An event for a run reaches
+An event with a key reaches any run of the tenant that waits for its name and that key. An event for a run reaches
 only that run, so its name needs no protection.
 """
 
@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from littlehorse._connection.admin.owners import Owners
+from littlehorse._definitions.spec_extensions import BROADCAST, PYTHON_RULES
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse._values.schemas.comparison import Kind
@@ -29,15 +30,23 @@ class Receiver(NamedTuple):
     workflow: str
     application: str
     schema: Schema
+    uses_events_up: bool
 
     def __str__(self) -> str:
         return f"{self.workflow} of the application {self.application}" if self.application else self.workflow
 
 
 def _receivers(spec: WfSpec | PutWfSpecRequest, workflow: str, application: str) -> Iterator[Receiver]:
-    waits = (node.external_event for thread in spec.thread_specs.values() for node in thread.nodes.values())
-    for event in sorted({wait.external_event_def_id.name for wait in waits if wait.HasField("correlation_key")}):
-        yield Receiver(event, workflow, application, schemas_of(spec).get("events", {}).get(event, {}))
+    nodes = [node for thread in spec.thread_specs.values() for node in thread.nodes.values()]
+    keyed = [node for node in nodes if node.external_event.HasField("correlation_key")]
+    exclusive = {
+        node.external_event.external_event_def_id.name
+        for node in keyed
+        if PYTHON_RULES in spec.thread_specs and all(it.specific_failure != BROADCAST for it in node.failure_handlers)
+    }
+    for event in sorted({node.external_event.external_event_def_id.name for node in keyed}):
+        schema = schemas_of(spec).get("events", {}).get(event, {})
+        yield Receiver(event, workflow, application, schema, event in exclusive)
 
 
 def new_receivers(deployment: Deployment) -> Iterator[Receiver]:
@@ -64,6 +73,12 @@ def check_receivers(new: list[Receiver], specs: Iterable[WfSpec], owners: Owners
         if others and not shares_event(own.application, own.event):
             # A workflow that already receives the event only gets a note, because its application must stay deployable.
             (findings.notes if earlier else findings.conflicts).append(_collision_text(own, others[0]))
+        rivals = [it for it in new if it.event == own.event and it.uses_events_up and it.workflow > own.workflow]
+        if own.uses_events_up and rivals:
+            findings.notes.append(
+                f"The workflows {own.workflow} and {rivals[0].workflow} both receive the event {own.event} by a key, "
+                "and only one run gets each event. If a run needs them all, write receive(..., broadcast=True)."
+            )
         if own.schema not in earlier:
             problems = dict.fromkeys(problem for other in others for problem in _disagreements(own, other))
             findings.breaking_changes += [BreakingChange(own.workflow, "", 0, "", problem) for problem in problems]

@@ -238,7 +238,9 @@ async fn read_attempt_state(
     }
     let state = match attempt {
         TaskAttemptState { is_running: false, .. } => State::Ended,
+        TaskAttemptState { is_overdue: true, .. } => State::Overdue,
         TaskAttemptState { is_stopped: true, .. } => State::Stopped,
+        TaskAttemptState { is_halted: true, .. } => State::Halted,
         _ => State::Needed,
     };
     Ok(WatchTaskAttemptResponse {

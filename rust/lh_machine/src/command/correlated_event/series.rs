@@ -2,7 +2,8 @@
 //!
 //! In the contract, a key has a single event. A Python workflow may wait for the same key repeatedly, so its key keeps
 //! a *series*: all events in the order of their arrival (decision 054). A waiting NodeRun says which events its run has
-//! received, and gets the event after them.
+//! received, and gets the event after them. An *exclusive* NodeRun gets the oldest event that is not *used* instead. An
+//! event is used once it was sent to a NodeRun that has not asked for a broadcast (decision 173).
 //!
 //! The newest event is the key's CorrelatedEvent. Events leave a series at its old end only.
 
@@ -12,7 +13,11 @@ use prost::Message;
 
 use crate::{
     Rejection, RejectionCode,
-    internal::{Correlation, correlation::EarlierEvent},
+    internal::{
+        Correlation,
+        await_correlation::Mode,
+        correlation::{EarlierEvent, ReceivedEvents},
+    },
     pb,
     run::milliseconds,
     value::compare,
@@ -86,8 +91,9 @@ pub(super) fn check_new(
 /// Adds an event, which becomes the key's CorrelatedEvent.
 pub(super) fn push(correlation: &mut Correlation, event: pb::CorrelatedEvent, event_id: Option<String>) {
     let event_id = std::mem::replace(&mut correlation.event_id, event_id);
+    let broadcast_copies = std::mem::take(&mut correlation.broadcast_copies);
     if let Some(event) = correlation.event.replace(event) {
-        correlation.earlier.push(EarlierEvent { event: Some(event), event_id });
+        correlation.earlier.push(EarlierEvent { event: Some(event), event_id, broadcast_copies });
     }
     correlation.sent.clear();
 }
@@ -126,25 +132,62 @@ pub(super) fn next_indexes(correlation: &Correlation, first_new: usize) -> Vec<O
             }
         }
     }
-    let index_of = |waiter: usize| match correlation.received.get(waiter).filter(|it| !it.guids.is_empty()) {
-        None => Some(0),
-        Some(_) if waiter < first_new => None,
-        Some(received) => received.guids.iter().filter_map(|guid| next.get(guid.as_str()).copied()).max(),
+    let mut unused = unused_indexes(correlation);
+    let index_of = |waiter: usize| match correlation.received.get(waiter) {
+        Some(received) if received.mode() == Mode::Exclusive => unused.next(),
+        Some(received) if !received.guids.is_empty() => received
+            .guids
+            .iter()
+            .filter_map(|guid| next.get(guid.as_str()).copied())
+            .max()
+            .filter(|_| waiter >= first_new),
+        _ => Some(0),
     };
-    (0..correlation.waiting.len()).map(|waiter| index_of(waiter).filter(|index| *index < count)).collect()
+    (0..correlation.waiting.len()).map(index_of).map(|index| index.filter(|index| *index < count)).collect()
 }
 
-/// Registers a NodeRun with the guids of the latest events that its run has received.
-pub(super) fn add_waiter(correlation: &mut Correlation, node_run_id: pb::NodeRunId, guids: Vec<String>) {
-    if !guids.is_empty() {
+/// Returns the indexes of the events that no run has used, the oldest first.
+fn unused_indexes(correlation: &Correlation) -> impl Iterator<Item = usize> {
+    let copies = correlation.earlier.iter().map(|it| it.broadcast_copies).chain([correlation.broadcast_copies]);
+    let is_unused =
+        entries(correlation).zip(copies).map(|((it, _), copies)| it.external_events.len() <= copies as usize);
+    is_unused.enumerate().filter_map(|(index, is_unused)| is_unused.then_some(index))
+}
+
+/// Records that the latest copy of the event at this index does not use it up.
+pub(super) fn count_broadcast(correlation: &mut Correlation, index: usize) {
+    match correlation.earlier.get_mut(index) {
+        Some(earlier) => earlier.broadcast_copies += 1,
+        None => correlation.broadcast_copies += 1,
+    }
+}
+
+/// Forgets that an event was sent as the ExternalEvent with this guid.
+pub(super) fn remove_copy(correlation: &mut Correlation, guid: &str) {
+    for event in correlation.earlier.iter_mut().filter_map(|earlier| earlier.event.as_mut()) {
+        event.external_events.retain(|id| id.guid != guid);
+    }
+    let Some(newest) = &mut correlation.event else { return };
+    if let Some(index) = newest.external_events.iter().position(|id| id.guid == guid) {
+        newest.external_events.remove(index);
+        if index < correlation.sent.len() {
+            correlation.sent.remove(index);
+        }
+    }
+}
+
+/// Registers a NodeRun with its mode, and the guids of the latest events that its run has received.
+pub(super) fn add_waiter(correlation: &mut Correlation, node_run_id: pb::NodeRunId, received: ReceivedEvents) {
+    if received != ReceivedEvents::default() {
         correlation.received.resize_with(correlation.waiting.len(), Default::default);
-        correlation.received.push(crate::internal::correlation::ReceivedEvents { guids });
+        correlation.received.push(received);
     }
     correlation.waiting.push(node_run_id);
 }
 
 /// Unregisters all NodeRuns, and returns them with the arguments of [`add_waiter`].
-pub(super) fn take_waiters(correlation: &mut Correlation) -> Vec<(pb::NodeRunId, Vec<String>)> {
-    let guids = std::mem::take(&mut correlation.received).into_iter().map(|received| received.guids);
-    std::mem::take(&mut correlation.waiting).into_iter().zip(guids.chain(std::iter::repeat(Vec::new()))).collect()
+pub(super) fn take_waiters(correlation: &mut Correlation) -> Vec<(pb::NodeRunId, ReceivedEvents)> {
+    let received =
+        std::mem::take(&mut correlation.received).into_iter().chain(std::iter::repeat_with(Default::default));
+    std::mem::take(&mut correlation.waiting).into_iter().zip(received).collect()
 }

@@ -70,7 +70,9 @@ impl CommandBehavior for StartWfRun {
         let record_key = key::run(tenant, &first);
         let latest = key_runs::latest(state, &record_key).map(root);
         for id in [first].into_iter().chain(latest).flat_map(|id| with_reruns(state, tenant, id)) {
-            if request.if_open() == IfOpen::Replace || request.if_ended() != IfEnded::ReturnEnded {
+            if request.if_open() == IfOpen::Replace
+                || matches!(request.if_ended(), IfEnded::Start | IfEnded::StartIfFailed)
+            {
                 keys.extend(family_records(state, tenant, Some(&id)));
             } else {
                 keys.push(key::run(tenant, &id));
@@ -103,6 +105,9 @@ impl CommandBehavior for StartWfRun {
         let is_open = current.is_some_and(|run| !run.is_terminal());
         let is_redelivered = is_open && request.event.is_some() && earlier.is_some_and(|earlier| earlier.is_lost);
         if let Some(earlier) = earlier.filter(|_| !is_redelivered) {
+            if let Some(run) = state.run(&key::run(tenant, &root(&earlier.wf_run_id))) {
+                require_same_inputs(state, run, request, MachineVersion::from_stamp(stamp))?;
+            }
             let found = response(state, tenant, request, root(&earlier.wf_run_id), (earlier.is_start, true));
             return Ok(Reply::Start(Box::new(found)));
         }
@@ -110,6 +115,9 @@ impl CommandBehavior for StartWfRun {
             return Ok(Reply::Start(Box::new(response(state, tenant, request, run.id(), (false, true)))));
         }
         let is_new = !is_redelivered && current.map_or(Ok(true), |run| is_followed(run, request))?;
+        if let Some(run) = current.filter(|_| !is_new) {
+            require_same_inputs(state, run, request, MachineVersion::from_stamp(stamp))?;
+        }
         let earlier = current.filter(|run| is_new && request.event.is_some() && !is_over(run));
         let inherited = earlier.map(|run| (run.key.clone(), unclaimed_events(run)));
         let (id, reply) = match current.map(Run::id) {
@@ -159,7 +167,9 @@ fn check<'a>(
     if request.run.as_ref().is_none_or(|run| run.parent_wf_run_id.is_some()) {
         return Err(Rejection::invalid("A start with options needs a WfRun without a parent."));
     }
-    if IfOpen::try_from(request.if_open).is_err() || IfEnded::try_from(request.if_ended).is_err() {
+    let joins = request.if_open() == IfOpen::JoinOpen || request.if_ended() == IfEnded::JoinEnded;
+    let is_unknown = IfOpen::try_from(request.if_open).is_err() || IfEnded::try_from(request.if_ended).is_err();
+    if is_unknown || joins && version.is_before(crate::version::EXCLUSIVE_KEYS) {
         return Err(Rejection::invalid("The value of if_open or if_ended is unknown."));
     }
     if !(0..=DELAY_MS_MAX).contains(&request.delay_ms) {
@@ -201,6 +211,22 @@ fn earlier_arrival<'a>(state: &'a State, record_key: &[u8], request: &StartWfRun
 /// Returns the event of the request, if the run has it already.
 fn posted_event<'a>(run: &'a Run, request: &StartWfRunRequest) -> Option<&'a pb::ExternalEvent> {
     request.event.as_ref().and_then(|event| run.events.external(event_name(event), event.guid()))
+}
+
+/// Refuses a request that would be answered with a run that has other inputs. A request with an event is meant for
+/// whichever run has the key, so it joins that run.
+fn require_same_inputs(
+    state: &State,
+    run: &Run,
+    request: &StartWfRunRequest,
+    version: MachineVersion,
+) -> Result<(), Rejection> {
+    let joins = match run.is_terminal() {
+        true => request.if_ended() == IfEnded::JoinEnded,
+        false => request.if_open() == IfOpen::JoinOpen,
+    };
+    let start = request.run.as_ref().filter(|_| !joins && request.event.is_none());
+    start.map_or(Ok(()), |start| super::same_inputs::require(state, run, start, version))
 }
 
 /// Refuses an event that the run has with other content. An earlier version of the run may have stored another form.
@@ -306,14 +332,14 @@ fn require_same_workflow(run: &Run, request: &StartWfRunRequest) -> Result<(), R
 fn is_followed(run: &Run, request: &StartWfRunRequest) -> Result<bool, Rejection> {
     if run.is_terminal() {
         return Ok(match request.if_ended() {
-            IfEnded::ReturnEnded => false,
+            IfEnded::ReturnEnded | IfEnded::JoinEnded => false,
             IfEnded::Start => true,
             // A rerun that was deleted may have completed the work.
             IfEnded::StartIfFailed => has_failed(run) && run.history.reruns.is_empty(),
         });
     }
     match request.if_open() {
-        IfOpen::ReturnOpen => Ok(false),
+        IfOpen::ReturnOpen | IfOpen::JoinOpen => Ok(false),
         IfOpen::Replace if run.history.renewal.is_some() => Err(try_again(run)),
         IfOpen::Replace => Ok(true),
         IfOpen::Refuse => {

@@ -127,6 +127,7 @@ fn difference(known: &Schedule, new: &Schedule) -> Option<&'static str> {
         (cron_text(known) != cron_text(new) || one.every_ms != other.every_ms, "other times"),
         (!zone_name(known).eq_ignore_ascii_case(zone_name(new)), "another time zone"),
         (one.first_date != other.first_date || one.last_date != other.last_date, "other dates"),
+        (one.overlap != other.overlap, "another policy for overlaps, whose default was `allow` before 0.6.0"),
         (one != other, "other policies"),
         (request_of(known) != request_of(new), "another workflow or other inputs"),
     ];

@@ -285,10 +285,9 @@ impl<'a, 'b> Scheduler<'a, 'b> {
                 major_version: request.major_version,
                 revision: request.revision,
                 variables: request.variables.clone(),
-                given_key: String::new(),
-                result_schema: String::new(),
                 parent_wf_run_id: request.parent_wf_run_id.clone(),
                 id: Some(id.id.clone()),
+                ..Default::default()
             }),
             id_is_generated,
             schedule_id: request.id().to_owned(),
@@ -486,7 +485,7 @@ pub(crate) fn on_watch(state: &mut State, tenant: &str, watch: &ScheduledRun, ef
     effects.pending_messages.push(to_schedule(&state.slots, tenant, &watch.schedule_id, message));
 }
 
-/// Informs the schedule of a failed run that a rerun does its work (07/E-1709).
+/// Informs the schedule of a run that a rerun does its work (07/E-1709).
 pub(crate) fn report_rerun(state: &State, origin: &Run, rerun: &pb::WfRunId, effects: &mut Effects) {
     let Some(time) = &origin.history.scheduled else { return };
     let (schedule_id, rerun_of_ms) = (time.schedule_id.clone(), Some(time.time_ms));

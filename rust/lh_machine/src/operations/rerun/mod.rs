@@ -4,7 +4,8 @@
 //! `restore` finds the step and rebuilds the *moment*, the state of the old run before that step. `copy` gives that
 //! state the id of the new run. Up to there, the command only reads, so a dry run (`is_dry`) makes the same checks and
 //! then returns the old run. Otherwise the two runs are linked, the request's variables are written, and the new run is
-//! scheduled. The rerun of a failed run *takes over*: the old run and its relatives can no longer be rescued.
+//! scheduled. The rerun of a failed run *takes over*: the old run and its relatives can no longer be rescued. An
+//! open run is ended for that (`open_origin`).
 //!
 //! * `moment` undoes what has happened since the step, by the undo log that `run/history/` describes. `open_nodes`
 //!   restores the nodes at which other threads were, and `keyed_children` the keys of child runs.
@@ -15,6 +16,7 @@
 pub(crate) mod keyed_children;
 pub mod moment;
 pub(crate) mod open_nodes;
+mod open_origin;
 pub mod rename;
 pub(crate) mod repeats;
 pub(crate) mod rerun_start;
@@ -49,9 +51,9 @@ use crate::{
     },
     trace,
     version::{
-        CLEANUP_CHECK, COMPENSATION_CHECK, REPAIR_OPTIONS, REPLAYED_FIXES, RERUN_KEYS, RERUN_TAKEOVER,
-        RERUNS_KEEP_OTHER_WORK, RUN_DESCRIPTIONS, SIGNED_VALUES, SPLIT_DECISIONS, UNFINISHED_EVENTS, VARIABLE_HISTORY,
-        WITHDRAWN_ATTEMPTS,
+        CLEANUP_CHECK, COMPENSATION_CHECK, EXCLUSIVE_KEYS, OPEN_RUN_TAKEOVER, REPAIR_OPTIONS, REPLAYED_FIXES,
+        RERUN_KEYS, RERUN_TAKEOVER, RERUNS_KEEP_OTHER_WORK, RUN_DESCRIPTIONS, SIGNED_VALUES, SPLIT_DECISIONS,
+        UNFINISHED_EVENTS, VARIABLE_HISTORY, WITHDRAWN_ATTEMPTS,
     },
 };
 
@@ -94,7 +96,8 @@ impl CommandBehavior for internal::RerunWfRun {
         if is_dry(self, version) {
             return Ok(Reply::WfRun(Box::new(public_wf_run(old, version))));
         }
-        if has_failed(old) {
+        let replaces_origin = is_replaced(old, version);
+        if has_failed(old) || replaces_origin {
             scheduled_wf_run::report_rerun(state, old, &new_id, effects);
         }
         run.history.trace = trace::of_rerun(self.trace.as_deref(), old, &new_key, stamp);
@@ -110,6 +113,9 @@ impl CommandBehavior for internal::RerunWfRun {
             position: step.position,
             node_name: moment.node_name.clone(),
         });
+        if replaces_origin {
+            open_origin::replace(state, stamp, (tenant, id), &new_id, effects);
+        }
         link_to_origin(state, &mut run, id, version);
         if is_protected {
             signatures::record(state, tenant, id, &changes);
@@ -170,6 +176,9 @@ impl Operation for Rerun<'_> {
             require_unused(state, &new_key, &new_id)?;
         }
         let Restoration { step, moment, kept_keys } = restore(state, old, self.command, version)?;
+        if let Some(reason) = is_replaced(old, version).then(|| open_origin::obstacle(state, old)).flatten() {
+            return Err(refused(old, &reason));
+        }
         let values = accept_variables(self.command, state, old, step.thread, &moment, version)?;
         let mut rerun = copy(state, old, &moment, &new_id, self.incarnation)?;
         if let Some(start) = &mut rerun.history.start {
@@ -189,6 +198,11 @@ impl Operation for Rerun<'_> {
     fn change<'a>(&'a self, plan: &'a RerunPlan) -> Change<'a> {
         Change::Rerun(self.command, plan)
     }
+}
+
+/// Returns whether a run is open, so that its rerun ends it.
+fn is_replaced(run: &Run, version: MachineVersion) -> bool {
+    !run.is_terminal() && version.is_at_least(OPEN_RUN_TAKEOVER)
 }
 
 fn is_dry(command: &internal::RerunWfRun, version: MachineVersion) -> bool {
@@ -237,6 +251,8 @@ fn inherit_start(run: &mut Run, old: &Run, version: MachineVersion) {
     run.history.result_schema.clone_from(&old.history.result_schema);
     run.history.starter.clone_from(&old.history.starter);
     run.history.early_changes.clone_from(&old.history.early_changes);
+    run.history.has_single_effects = version.is_at_least(EXCLUSIVE_KEYS);
+    run.history.first_inputs.clone_from(&old.history.first_inputs);
     if version.is_at_least(UNFINISHED_EVENTS) {
         activation::unfinished_events::inherit(run, &old.history);
     }
@@ -362,7 +378,7 @@ fn restore(
         Some((node_ref, record.clone()))
     };
     let nodes: BTreeMap<NodeRunRef, NodeRecord> = all_node_refs(run).filter_map(node).collect();
-    let name = &command.node_name;
+    let (name, is_replaced) = (&command.node_name, is_replaced(run, version));
     let step = if name.is_empty() {
         NodeRunRef::new(command.thread_run_number, command.position)
     } else {
@@ -385,7 +401,7 @@ fn restore(
     }
     let rules = RerunRules {
         spares_work,
-        takes_events: spares_work && has_failed(run),
+        takes_events: spares_work && has_failed(run) || is_replaced,
         failed_thread: failed.map(|at| at.thread),
         retries_errors: failing.is_some(),
         marks_split_decision: version.is_at_least(SPLIT_DECISIONS),
@@ -410,7 +426,7 @@ fn restore(
     if moment.node_name == extensions::ACTIVATION_NODE {
         moment.node_name = chosen_name.unwrap_or_default();
     }
-    let keeping_step = failed.filter(|_| version.is_at_least(REPAIR_OPTIONS));
+    let keeping_step = failed.filter(|_| version.is_at_least(REPAIR_OPTIONS)).or(is_replaced.then_some(step));
     let kept_keys = keeping_step.map(|failed| task_rescue::keys_to_keep(&nodes, failed)).unwrap_or_default();
     Ok(Restoration { step: first, moment, kept_keys })
 }

@@ -1,11 +1,11 @@
 //! Prepares the new TaskRun that a rescue or a rerun creates in place of a failed TaskRun (04/E-1610).
 //!
 //! The new TaskRun keeps the idempotency key and the checkpoints of the TaskRuns that it *replaces*, so that a payment
-//! provider, for example, sees the same call again. "Key" in this file means that idempotency key, which derives from
-//! the id of the first TaskRun. The new TaskRun may also get the options of a later version.
+//! provider, for example, sees the same call again. "Key" in this file means that idempotency key, which is the one of
+//! the first TaskRun. The new TaskRun may also get the options of a later version.
 //!
 //! A replaced TaskRun is listed as the id that its next checkpoint would have had, which gives both its id and its
-//! number of checkpoints.
+//! number of checkpoints. That id also carries its key.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,10 @@ use crate::{
     key,
     node::task::TIMEOUT_SECONDS_DEFAULT,
     pb::{self, TaskStatus, node::Node, variable_assignment::Source},
-    run::{NodeRunRef, Run, TaskRunRef},
+    run::{
+        NodeRunRef, Run, TaskRunRef,
+        call_keys::{self, CallDigest},
+    },
     schema::entrances::task_of_jobs,
     spec::CompiledWfSpec,
     state::Context,
@@ -24,7 +27,7 @@ use crate::{
 
 /// A job is a run of a single task, and its workflow has a node for each set of options. This variable selects the
 /// node. Its default stands for the task's own options.
-const JOB_OPTIONS: &str = "job-options";
+pub(crate) const JOB_OPTIONS: &str = "job-options";
 
 /// Returns the TaskRuns that a retry of this node replaces: the first TaskRun, which gives the key, and the later
 /// TaskRuns that have checkpoints.
@@ -33,15 +36,19 @@ pub(crate) fn replaced_by_retry(record: &NodeRecord) -> Vec<pb::CheckpointId> {
     let mut replaced = state.replaced.clone();
     if replaced.is_empty() || task_run.total_checkpoints > 0 {
         let checkpoint_number = task_run.total_checkpoints;
-        replaced.push(pb::CheckpointId { task_run: task_run.id.clone(), checkpoint_number });
+        let call_key = state.call_key.clone();
+        replaced.push(pb::CheckpointId { task_run: task_run.id.clone(), checkpoint_number, call_key });
     }
     replaced
 }
 
 /// Records what the task at a node replaces. A rerun has renamed these tasks, and lacks their checkpoints.
 pub(crate) fn set_replaced(run: &mut Run, node_ref: NodeRunRef, replaced: Vec<pb::CheckpointId>) {
-    if let Some((_, state)) = run.task_mut(TaskRunRef::node(node_ref)) {
-        state.replaced = replaced;
+    let Some((task_run, state)) = run.task_mut(TaskRunRef::node(node_ref)) else { return };
+    state.replaced = replaced;
+    if !state.replaced.is_empty() && !state.call_key.is_empty() {
+        let (call, unused_key) = (CallDigest::of_task(task_run), std::mem::take(&mut state.call_key));
+        call_keys::return_key(run, call, &unused_key);
     }
 }
 
@@ -54,15 +61,26 @@ pub(crate) fn replace(run: &mut Run, thread: i32, failed: &NodeRecord) {
     }
 }
 
-/// Tells a worker which TaskRuns a task replaces, and the run of the first TaskRun if that is a different run.
+/// Stands in the place of the run in an idempotency key that was derived from its call.
+const CALL_KEY_PREFIX: &str = "call";
+
+/// Tells a worker the key of a task, and which TaskRuns it replaces.
+///
+/// Workers take the key from the first of those. So a derived key is listed as a TaskRun without checkpoints, and the
+/// workers of all releases agree on it. A task from before machine version 23 has the id of its first TaskRun as key.
 pub(crate) fn add_replaced(task: &mut pb::ScheduledTask, state: &TaskState) {
-    let Some(first) = state.replaced.first().and_then(|first| first.task_run.as_ref()) else { return };
-    let text = |it: &pb::CheckpointId| Some(format!("{}:{}", it.task_run.as_ref()?.task_guid, it.checkpoint_number));
-    task.replaced = state.replaced.iter().filter_map(text).collect::<Vec<_>>().join(" ");
+    let call_key = state.replaced.first().map_or(&state.call_key, |first| &first.call_key);
+    let call_key = <[u8; 16]>::try_from(&call_key[..]).ok().map(|key| format!("{:032x}:0", u128::from_be_bytes(key)));
     let own_run = task.task_run_id.as_ref().and_then(|id| id.wf_run_id.as_ref());
-    if let Some(origin) = first.wf_run_id.as_ref().filter(|origin| Some(*origin) != own_run) {
+    let origin = state.replaced.first().and_then(|first| first.task_run.as_ref()?.wf_run_id.as_ref());
+    if call_key.is_some() {
+        CALL_KEY_PREFIX.clone_into(&mut task.run_of_key);
+    } else if let Some(origin) = origin.filter(|origin| Some(*origin) != own_run) {
         task.run_of_key = key::path(origin).join("/");
     }
+    let text = |it: &pb::CheckpointId| Some(format!("{}:{}", it.task_run.as_ref()?.task_guid, it.checkpoint_number));
+    let listed = call_key.into_iter().chain(state.replaced.iter().filter_map(text));
+    task.replaced = listed.reduce(|list, next| format!("{list} {next}")).unwrap_or_default();
 }
 
 /// Returns a digest of a name and of the values of arguments.
@@ -90,8 +108,9 @@ pub(crate) fn keys_to_keep(nodes: &BTreeMap<NodeRunRef, NodeRecord>, failed: Nod
     let key_of = |(thread_run_number, record): (i32, &NodeRecord)| {
         let task_run = record.task_run.as_ref()?;
         let has_answer = matches!(task_run.status(), TaskStatus::TaskSuccess | TaskStatus::TaskException);
-        let task_run_id = replaced_by_retry(record).into_iter().next().filter(|_| !has_answer)?.task_run;
-        Some(KeptKey { thread_run_number, call_digest: call_digest(task_run), task_run_id })
+        let first = replaced_by_retry(record).into_iter().next().filter(|_| !has_answer)?;
+        let (task_run_id, call_key) = (first.task_run, first.call_key);
+        Some(KeptKey { thread_run_number, call_digest: call_digest(task_run), task_run_id, call_key })
     };
     last_tasks.into_iter().filter_map(key_of).collect()
 }
@@ -101,7 +120,11 @@ pub(crate) fn restore_keys(run: &mut Run, keys: Vec<KeptKey>) {
     for kept in keys {
         let Some(node_ref) = run.current_node_ref(kept.thread_run_number) else { continue };
         if run.task(TaskRunRef::node(node_ref)).is_some_and(|task_run| call_digest(task_run) == kept.call_digest) {
-            set_replaced(run, node_ref, vec![pb::CheckpointId { task_run: kept.task_run_id, checkpoint_number: 0 }]);
+            set_replaced(
+                run,
+                node_ref,
+                vec![pb::CheckpointId { task_run: kept.task_run_id, checkpoint_number: 0, call_key: kept.call_key }],
+            );
         }
     }
 }

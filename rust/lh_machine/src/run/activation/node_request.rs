@@ -9,7 +9,10 @@
 
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Stamp, State,
-    command::{CommandBehavior, run_wf::key_runs},
+    command::{
+        CommandBehavior,
+        run_wf::{key_runs, same_inputs},
+    },
     effects::PendingMessage,
     internal::{self, Delivery, NodeAnswer, NodeRequest, node_request::Target, receive_message::Message},
     invariants::invariant_broken,
@@ -72,7 +75,7 @@ fn execute(
 ) -> Result<(), Rejection> {
     let (external_event_def_id, content) = (request.event.clone(), request.content.clone());
     match &request.target {
-        Some(Target::Start(start)) => match start.request.as_ref().and_then(|it| existing(state, tenant, it)) {
+        Some(Target::Start(start)) => match start.request.as_ref().and_then(|it| existing(state, stamp, tenant, it)) {
             Some(outcome) => outcome,
             None => start.apply(state, stamp, tenant, effects).map(drop),
         },
@@ -97,14 +100,20 @@ fn execute(
 }
 
 /// Returns the answer to a start whose id already has a run, or `None` if it has none. The start counts as done if that
-/// run is of the same workflow, and is refused otherwise.
-fn existing(state: &State, tenant: &str, start: &pb::RunWfRequest) -> Option<Result<(), Rejection>> {
+/// run has the same workflow and inputs, and is refused otherwise.
+fn existing(state: &State, stamp: &Stamp, tenant: &str, start: &pb::RunWfRequest) -> Option<Result<(), Rejection>> {
     let id = pb::WfRunId { id: start.id.clone()?, parent_wf_run_id: None };
     let run = state
         .run(&key::run(tenant, &key_runs::latest_id(state, tenant, &id)))
         .filter(|run| !crate::limits::run_start::is_undecided(run))?;
     let refusal = || Rejection::invalid(format!("The key {} belongs to a run of {}.", id.id, run.spec.id.name));
-    Some(if run.spec.id.name == start.wf_spec_name { Ok(()) } else { Err(refusal()) })
+    Some(match run.spec.id.name == start.wf_spec_name {
+        true if start.requires_same_inputs => {
+            same_inputs::require(state, run, start, MachineVersion::from_stamp(stamp))
+        }
+        true => Ok(()),
+        false => Err(refusal()),
+    })
 }
 
 /// Rejects an event for a run that can never take it. A run in ERROR can take the event after a rescue, unless the

@@ -94,6 +94,11 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     (run.wf_run.start_time, run.wf_run.parent_trigger) = (old.wf_run.start_time, old.wf_run.parent_trigger.take());
     (run.history.generation, run.reported_status) = (old.history.generation + 1, old.reported_status);
     run.history.incarnation = old.history.incarnation;
+    run.history.identity = std::mem::take(&mut old.history.identity);
+    run.history.has_single_effects = old.history.has_single_effects;
+    if context.machine_version.is_at_least(crate::version::EXCLUSIVE_KEYS) {
+        run.history.first_inputs = crate::command::run_wf::same_inputs::of_run(&old);
+    }
     run.history.inherited_retention_seconds = old.history.inherited_retention_seconds;
     run.history.inherited_failed_retention_seconds = old.history.inherited_failed_retention_seconds;
     run.history.scheduled = old.history.scheduled.take();

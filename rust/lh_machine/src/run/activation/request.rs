@@ -89,6 +89,7 @@ pub(super) fn without_changes(
         starter: run.history.starter.as_ref().map(|starter| starter.name.clone()).unwrap_or_default(),
         first_version: run.history.first_version,
         is_rescued: activations.is_rescued,
+        awaits_threads: run.history.has_single_effects,
         cleans_up: activations.abandoned_failure.is_some(),
         waited_ms: if activations.is_rescued && activations.rescued_ms > 0 {
             now_ms - activations.rescued_ms

@@ -2,14 +2,17 @@
 //!
 //! A flush writes the whole record of a changed run. If the run has 100,000 ended threads, each flush would write all
 //! of them again. So archived ThreadRuns (completed threads that the public WfRun no longer lists) with their
-//! Variables, and claimed ExternalEvents, move to an *archived part*, which the glossary calls a spilled part, once
-//! more than [`ARCHIVED_INLINE_MAX`] have gathered. A part is a record that is written once. If some of its data does
-//! change, the record of the run has that data again, and takes precedence.
+//! Variables, claimed ExternalEvents and the counts of calls move to an *archived part*, which the glossary calls a
+//! spilled part, once more than [`ARCHIVED_INLINE_MAX`] have gathered. A part is a record that is written once. If some
+//! of its data does change, the record of the run has that data again, and takes precedence.
 //!
 //! In memory, the run has all of its data. [`read_records`] joins the parts with the record of their run, and
 //! [`PrecedingParts`] does so while a store is read in the order of keys.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use prost::Message;
 
@@ -20,13 +23,16 @@ use super::{
 };
 use crate::{
     index, internal, key, pb,
-    run::{Run, VariableRef, waits::events::names},
+    run::{Run, VariableRef, call_keys, waits::events::names},
     state::{CorruptRecord, Writes},
 };
 
 /// Maximum number of archived ThreadRuns and claimed ExternalEvents that stay in the record of a run. When there are
 /// more, all of them move to a new part.
 pub const ARCHIVED_INLINE_MAX: usize = 64;
+
+/// Number of the counts of calls that weigh as much as one ThreadRun or ExternalEvent, because they are much smaller.
+const CALLS_PER_ITEM: usize = 4;
 
 /// First byte of the record of a run with archived parts. Their number follows (u32), then the record as in the format
 /// [`key::FORMAT_SHORT`].
@@ -47,6 +53,8 @@ pub struct ArchivedParts {
     threads: NumberSet,
     /// Numbers of the ExternalEvents in the order of their arrival.
     events: NumberSet,
+    /// Digests of the calls.
+    calls: BTreeSet<u64>,
 }
 
 impl ArchivedParts {
@@ -58,6 +66,16 @@ impl ArchivedParts {
     /// Returns whether a part has the ExternalEvent with this sequence.
     pub fn has_event(&self, sequence: u64) -> bool {
         self.events.contains(sequence)
+    }
+
+    /// Returns whether a part has the present count of the call with this digest.
+    pub fn has_call(&self, digest: u64) -> bool {
+        self.calls.contains(&digest)
+    }
+
+    /// Moves the count of a call back to the record of the run, because it has changed.
+    pub fn restore_call(&mut self, digest: u64) {
+        self.calls.remove(&digest);
     }
 
     /// Returns the keys of the parts of the run with this key.
@@ -84,6 +102,7 @@ impl ArchivedParts {
         self.bytes += bytes;
         part.archived.iter().for_each(|thread| self.threads.insert(thread.number as u64));
         part.external_events.iter().for_each(|posted| self.events.insert(posted.sequence));
+        self.calls.extend(part.call_counts.iter().map(|call| call.digest));
     }
 }
 
@@ -120,10 +139,11 @@ pub fn is_split(run: &Run) -> bool {
     !run.stored.archived.is_empty() || waiting(run) > ARCHIVED_INLINE_MAX
 }
 
-/// Returns the number of archived ThreadRuns and claimed ExternalEvents that belong to no part.
+/// Returns the number of archived ThreadRuns, claimed ExternalEvents and groups of calls that belong to no part.
 fn waiting(run: &Run) -> usize {
     let threads = run.archived_threads.len() - run.stored.archived.threads.members;
-    threads + run.events.claimed_len().saturating_sub(run.stored.archived.events.members)
+    let calls = run.call_counts.len() - run.stored.archived.calls.len();
+    threads + calls / CALLS_PER_ITEM + run.events.claimed_len().saturating_sub(run.stored.archived.events.members)
 }
 
 /// Returns the length of the header of a run's record, which precedes the serialized message.
@@ -144,7 +164,8 @@ pub fn archive(run: &mut Run, sharing: SharingLevel, writes: &mut Writes) -> usi
         posted.event.as_ref().is_some_and(|event| event.claimed) && !archived.has_event(posted.sequence)
     };
     let external_events = run.events.external_events().filter(is_new).cloned().collect();
-    let part = internal::RunRecord { external_events, ..part_of_threads(run, &threads) };
+    let call_counts = call_keys::unarchived_counts(run).collect();
+    let part = internal::RunRecord { external_events, call_counts, ..part_of_threads(run, &threads) };
     let value = record::with_format(&part);
     let key = key::archived_part(&run.key, run.stored.archived.count);
     let entries = index::of_part(run, &part);
@@ -277,10 +298,13 @@ fn decode_parts(values: &[&[u8]]) -> Result<(internal::RunRecord, ArchivedParts)
         data.threads.extend(part.threads);
         data.variables.extend(part.variables);
         data.external_events.extend(part.external_events);
+        data.call_counts.extend(part.call_counts);
     }
     // If the record of the run and a part both have an item, the record has the newer copy.
     run.archived.iter().for_each(|thread| archived.threads.remove(thread.number as u64));
     run.external_events.iter().for_each(|posted| archived.events.remove(posted.sequence));
+    run.call_counts.iter().for_each(|call| archived.restore_call(call.digest));
+    run.call_counts = merge(data.call_counts, run.call_counts, |call| call.digest);
     run.archived = merge(data.archived, run.archived, |thread| thread.number);
     run.threads = merge(data.threads, run.threads, |thread| thread.number);
     run.variables = merge(data.variables, run.variables, |variable| {

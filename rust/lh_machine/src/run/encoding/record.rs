@@ -100,6 +100,9 @@ pub fn encode(run: &mut Run, is_short: bool) -> Vec<u8> {
     if run.history != internal::RunHistory::default() {
         writer.put_message(110, &run.history);
     }
+    for call in crate::run::call_keys::unarchived_counts(run) {
+        writer.put_message(700, &call);
+    }
     writer.finish()
 }
 
@@ -221,6 +224,7 @@ pub fn into_run(
         workflow_events,
         workflow_event_counts,
         registrations,
+        call_counts,
         correlation,
         schedule,
         migration: _,
@@ -234,6 +238,7 @@ pub fn into_run(
     let wf_run = wf_run.unwrap_or_default();
     let is_wf_run = spec.uid != 0; // only a WfRun has a WfSpec
     let children = crate::run::related_runs::by_id(children);
+    let queued_threads = queued.into_iter().filter_map(|it| Some((it.thread.as_ref()?.number, it))).collect();
     let mut run = Run {
         key,
         tenant: tenant.into(),
@@ -246,10 +251,7 @@ pub fn into_run(
         has_early_events: crate::run::related_runs::has_early_events(&children),
         children,
         archived_threads: archived.into_iter().map(|thread| (thread.number, thread)).collect(),
-        queued_threads: queued
-            .into_iter()
-            .filter_map(|queued| Some((queued.thread.as_ref()?.number, queued)))
-            .collect(),
+        queued_threads,
         may_have_halted_in_queue: true,
         thread_waits: ThreadWaits::default(),
         cursor: 0,
@@ -258,6 +260,7 @@ pub fn into_run(
         advanced_ms,
         events: RunEvents::of_record(external_events, workflow_events, workflow_event_counts),
         registrations: correlation::of_records(registrations),
+        call_counts: call_counts.into_iter().map(|call| (call.digest, call.count)).collect(),
         kind: of_signatures.unwrap_or_else(|| TreeRecord::of_stored(is_wf_run, correlation, schedule)),
         reported_status: None,
         history: history.unwrap_or_default(),

@@ -99,6 +99,7 @@ pub(crate) fn new_auxiliary(tenant: &str, id: &pb::WfRunId, children: Children) 
         id_digest: 0,
         events: RunEvents::default(),
         registrations: BTreeMap::new(),
+        call_counts: BTreeMap::new(),
         kind: TreeRecord::EarlyEvents,
         reported_status: None,
         history: internal::RunHistory::default(),

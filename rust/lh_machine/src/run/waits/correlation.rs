@@ -13,7 +13,8 @@ use crate::run::{NodeRunRef, Run, activation::order::keys, halt, is_terminal, wa
 use crate::{
     MachineVersion,
     effects::PendingMessage,
-    internal::{self, receive_message::Message},
+    extensions,
+    internal::{self, await_correlation::Mode, receive_message::Message},
     invariants::invariant_broken,
     pb::{self, LhStatus, node_run::NodeType},
     placement,
@@ -52,10 +53,29 @@ fn register(run: &mut Run, node_ref: NodeRunRef, id: &pb::CorrelatedEventId, con
         _ => Vec::new(),
     };
     let node_run_id = Some(run.node_run_id(node_ref));
-    let message = internal::AwaitCorrelation { id: Some(id.clone()), node_run_id, received };
+    let message =
+        internal::AwaitCorrelation { id: Some(id.clone()), node_run_id, received, mode: mode_of(run, node_ref).into() };
     send(run, id, Message::AwaitCorrelation(message), context);
     let place = Some(internal::NodeRunPosition { thread_run_number: node_ref.thread, position: node_ref.position });
     run.registrations.insert(node_ref, internal::Registration { place, id: Some(id.clone()), ..Default::default() });
+}
+
+/// Returns how a NodeRun shares the events of its key with other runs (05/E-7050).
+fn mode_of(run: &Run, node_ref: NodeRunRef) -> Mode {
+    if !run.spec_of(node_ref.thread).has_python_rules {
+        Mode::Shared
+    } else if run.node_of(node_ref).is_some_and(|node| extensions::has_mark(node, extensions::BROADCAST)) {
+        Mode::Broadcast
+    } else if run.history.has_single_effects {
+        Mode::Exclusive
+    } else {
+        Mode::Shared
+    }
+}
+
+/// Returns the NodeRun of a run that waits for a key, if any.
+pub fn waiter_for(run: &Run, id: &pb::CorrelatedEventId) -> Option<NodeRunRef> {
+    run.registrations.iter().find(|(_, known)| known.id.as_ref() == Some(id)).map(|(node_ref, _)| *node_ref)
 }
 
 fn unregister(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
@@ -104,7 +124,7 @@ pub fn receive_next(
     unregister(run, node_ref, context);
     let latest = run.events.latest_of_key(&name, &message.key).into_iter().next().unwrap_or_default();
     // `follows` is the guid of the event that the run had received last when the NodeRun asked.
-    if message.follows.as_ref().is_none_or(|follows| *follows == latest) {
+    if message.is_exclusive || message.follows.as_ref().is_none_or(|follows| *follows == latest) {
         let event = pb::ExternalEvent { thread_run_number: None, node_run_position: None, ..event.clone() };
         let posted = internal::PostedEvent {
             event: Some(event),

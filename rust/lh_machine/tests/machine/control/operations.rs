@@ -233,7 +233,7 @@ impl Scenario<'_> {
             variables: [("amount".to_owned(), literal(&format!("int:{amount}")))].into(),
             ..Default::default()
         };
-        let (inputs, results) = (Inputs { amount, ..old.inputs }, old.results.clone());
+        let (inputs, results, was_open) = (Inputs { amount, ..old.inputs }, old.results.clone(), old.is_open());
         if self.control("rerun", at, |wf_run_id| Kind::RerunWfRun(internal::RerunWfRun { wf_run_id, ..command }))? {
             let (is_promised, is_rerun) = (true, true);
             self.model.runs[at].rerun = Some(self.model.runs.len());
@@ -247,6 +247,12 @@ impl Scenario<'_> {
                 origin: Some(at),
                 ..Default::default()
             });
+            if was_open {
+                // 03/E-7040. The key passes once the model has seen the end of the origin.
+                self.model.runs[at].is_followed = true;
+                self.model.on_cancelled(at);
+                self.observe()?;
+            }
             self.pass_key(at);
         }
         self.observe()

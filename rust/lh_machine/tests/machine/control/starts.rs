@@ -112,8 +112,8 @@ impl Scenario<'_> {
         });
         let request = StartWfRunRequest {
             run: Some(self.start_request(&key, inputs)),
-            if_open: self.random.pick(&[IfOpen::ReturnOpen, IfOpen::Refuse, IfOpen::Replace]).into(),
-            if_ended: self.random.pick(&[IfEnded::ReturnEnded, IfEnded::Start, IfEnded::StartIfFailed]).into(),
+            if_open: self.random.pick(&[IfOpen::JoinOpen, IfOpen::Refuse, IfOpen::Replace]).into(),
+            if_ended: self.random.pick(&[IfEnded::JoinEnded, IfEnded::Start, IfEnded::StartIfFailed]).into(),
             delay_ms: self.random.pick(&[0, 0, 0, 7_000]),
             event,
             request_id: format!("request-{}", inputs.amount),
@@ -125,6 +125,22 @@ impl Scenario<'_> {
             (false, IfEnded::StartIfFailed) => has_failed(old) && old.rerun.is_none(),
             (false, if_ended) => if_ended == IfEnded::Start,
         });
+        // 03/E-7060: each request has other inputs, so it must ask to join.
+        let joins = if is_open { request.if_open() == IfOpen::JoinOpen } else { !is_new };
+        if holder.is_some() && joins && request.event.is_none() {
+            let (if_open, if_ended) = (IfOpen::ReturnOpen.into(), IfEnded::ReturnEnded.into());
+            let (_, reply) =
+                self.send_start("keyed start", &StartWfRunRequest { if_open, if_ended, ..request.clone() });
+            require(reply.as_ref().is_err_and(|it| *it == RejectionCode::InvalidArgument), RULE, || {
+                format!("{reply:?}")
+            })?;
+        }
+        if !is_open && request.if_ended() == IfEnded::StartIfFailed && !is_new && request.event.is_none() {
+            let (_, reply) = self.send_start("keyed start", &request);
+            return require(reply.as_ref().is_err_and(|it| *it == RejectionCode::InvalidArgument), RULE, || {
+                format!("{reply:?}")
+            });
+        }
         let (later, reply) = self.send_start("keyed start", &request);
         let is_refused = reply.as_ref().is_err_and(|code| *code == RejectionCode::AlreadyExists);
         require(is_refused == (is_open && request.if_open() == IfOpen::Refuse), RULE, || format!("{reply:?}"))?;

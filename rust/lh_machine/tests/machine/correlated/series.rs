@@ -2,13 +2,21 @@
 
 use std::collections::VecDeque;
 
-use lh_machine::{RejectionCode, extensions::PYTHON_RULES};
+use lh_machine::{
+    RejectionCode,
+    extensions::{BROADCAST, PYTHON_RULES},
+};
 
 use super::*;
 use crate::properties::random::Random;
 
-/// Returns shards with the WfSpec `collect`. Each event `more` starts a thread that waits one second for the key.
+/// Returns shards with the WfSpec `collect`. Each event `more` starts a thread that waits one second for a
+/// broadcast of the key.
 fn shards(delete_after_first: bool) -> Shards {
+    shards_with_marks(delete_after_first, &[BROADCAST])
+}
+
+fn shards_with_marks(delete_after_first: bool, marks: &[&str]) -> Shards {
     let mut shards = Shards::new(delete_after_first);
     let more = pb::ExternalEventDefId { name: "more".to_owned() };
     let definition = pb::ExternalEventDef { id: Some(more.clone()), ..Default::default() };
@@ -22,6 +30,11 @@ fn shards(delete_after_first: bool) -> Shards {
     if let Some(Node::ExternalEvent(node)) = &mut waiter.nodes.get_mut("1-node").unwrap().node {
         node.timeout_seconds = Some(literal(Value::Int(1)));
     }
+    let handlers = marks.iter().map(|mark| pb::FailureHandlerDef {
+        failure_to_catch: Some(pb::failure_handler_def::FailureToCatch::SpecificFailure((*mark).to_owned())),
+        ..Default::default()
+    });
+    waiter.nodes.get_mut("1-node").unwrap().failure_handlers.extend(handlers);
     let threads = [("entrypoint", entrypoint), ("waiter", waiter), (PYTHON_RULES, sequential([]))];
     let wf_spec = pb::WfSpec {
         id: Some(pb::WfSpecId { name: "collect".to_owned(), ..Default::default() }),
@@ -90,59 +103,86 @@ impl Shards {
     }
 }
 
+const RUNS: [&str; 3] = ["a", "b", "c"];
+
+/// Sends events, and lets waits begin and time out while messages are delayed at random. Returns the accepted events.
+fn play(shards: &mut Shards, seed: u64) -> Vec<i64> {
+    let (runs, mut random) = (RUNS, Random::new(seed));
+    let (mut accepted, mut timers) = (Vec::<i64>::new(), VecDeque::new());
+    let mut in_transit: [VecDeque<OutboxMessage>; 2] = Default::default();
+    runs.iter().for_each(|run| drop(shards.collect(run, 0)));
+    for _ in 0..120 {
+        let (run, source) = (random.pick(&runs), random.below(2));
+        let (shard, command) = match random.below(12) {
+            0 => {
+                accepted.push(random.below(3) as i64);
+                (Shards::key_shard(), payment(&accepted.len().to_string(), accepted[accepted.len() - 1]))
+            }
+            1 if !accepted.is_empty() => {
+                let repeated = random.below(accepted.len());
+                let put = payment(&(repeated + 1).to_string(), accepted[repeated]);
+                assert!(shards.apply_one(Shards::key_shard(), put).1.is_err(), "seed {seed}");
+                continue;
+            }
+            2..=4 => {
+                timers.push_back((run, shards.now_ms + 1001));
+                (shard_of(run), further_wait(run, shards.now_ms))
+            }
+            5 | 6 => {
+                let Some((run, due_ms)) = timers.pop_front() else { continue };
+                shards.now_ms = shards.now_ms.max(due_ms);
+                let timer = internal::FireTimer {
+                    wf_run_id: Some(run_id(run)),
+                    due_ms,
+                    was_missed: false,
+                    ..Default::default()
+                };
+                (shard_of(run), Kind::FireTimer(timer))
+            }
+            _ => {
+                let Some(message) = in_transit[source].pop_front() else { continue };
+                let done =
+                    internal::OutboxAcknowledged { target_shard: message.target_shard, sequence: message.sequence };
+                shards.apply_one(source, Kind::OutboxAcknowledged(done)).1.unwrap();
+                (message.target_shard as usize, message.command.kind.unwrap())
+            }
+        };
+        let (sent, reply) = shards.apply_one(shard, command);
+        reply.unwrap();
+        in_transit[shard].extend(sent);
+    }
+    let rest = in_transit.into_iter().enumerate().flat_map(|(shard, sent)| sent.into_iter().map(move |it| (shard, it)));
+    shards.deliver_all(rest.collect());
+    accepted
+}
+
+/// 05/E-7050, E-7051: no event is used twice or lost, even if it reaches a run whose wait has just timed out.
+#[test]
+fn each_event_is_used_by_one_run() {
+    let mut received = 0;
+    for seed in 0..60 {
+        let mut shards = shards_with_marks(false, &[]);
+        let mut accepted = play(&mut shards, seed);
+        let mut used: Vec<i64> = RUNS.iter().flat_map(|run| shards.collect(run, 0)).collect();
+        let is_any_waiting = RUNS.iter().any(|run| shards.waits(run, pb::LhStatus::Running) > 0);
+        assert!(used.len() == accepted.len() || !is_any_waiting, "seed {seed}");
+        received += used.len();
+        used.extend(shards.collect("latecomer", accepted.len() + 1));
+        used.sort_unstable();
+        accepted.sort_unstable();
+        assert_eq!(used, accepted, "seed {seed}");
+    }
+    assert!(received > 60, "{received} events");
+}
+
 /// 05/E-86, E-87, E-88. The model is the list of accepted events: each run has received a prefix of it, and waits only if
-/// it has all. Messages are delayed at random, so that waits begin and time out while events are in transit.
+/// it has all.
 #[test]
 fn runs_receive_each_event_once_and_in_order() {
-    let (runs, mut timeouts, mut received) = (["a", "b", "c"], 0, 0);
+    let (runs, mut timeouts, mut received) = (RUNS, 0, 0);
     for seed in 0..60 {
-        let (mut shards, mut random) = (shards(false), Random::new(seed));
-        let (mut accepted, mut timers) = (Vec::<i64>::new(), VecDeque::new());
-        let mut in_transit: [VecDeque<OutboxMessage>; 2] = Default::default();
-        runs.iter().for_each(|run| drop(shards.collect(run, 0)));
-        for _ in 0..120 {
-            let (run, source) = (random.pick(&runs), random.below(2));
-            let (shard, command) = match random.below(12) {
-                0 => {
-                    accepted.push(random.below(3) as i64);
-                    (Shards::key_shard(), payment(&accepted.len().to_string(), accepted[accepted.len() - 1]))
-                }
-                1 if !accepted.is_empty() => {
-                    let repeated = random.below(accepted.len());
-                    let put = payment(&(repeated + 1).to_string(), accepted[repeated]);
-                    assert!(shards.apply_one(Shards::key_shard(), put).1.is_err(), "seed {seed}");
-                    continue;
-                }
-                2..=4 => {
-                    timers.push_back((run, shards.now_ms + 1001));
-                    (shard_of(run), further_wait(run, shards.now_ms))
-                }
-                5 | 6 => {
-                    let Some((run, due_ms)) = timers.pop_front() else { continue };
-                    shards.now_ms = shards.now_ms.max(due_ms);
-                    let timer = internal::FireTimer {
-                        wf_run_id: Some(run_id(run)),
-                        due_ms,
-                        was_missed: false,
-                        ..Default::default()
-                    };
-                    (shard_of(run), Kind::FireTimer(timer))
-                }
-                _ => {
-                    let Some(message) = in_transit[source].pop_front() else { continue };
-                    let done =
-                        internal::OutboxAcknowledged { target_shard: message.target_shard, sequence: message.sequence };
-                    shards.apply_one(source, Kind::OutboxAcknowledged(done)).1.unwrap();
-                    (message.target_shard as usize, message.command.kind.unwrap())
-                }
-            };
-            let (sent, reply) = shards.apply_one(shard, command);
-            reply.unwrap();
-            in_transit[shard].extend(sent);
-        }
-        let rest =
-            in_transit.into_iter().enumerate().flat_map(|(shard, sent)| sent.into_iter().map(move |it| (shard, it)));
-        shards.deliver_all(rest.collect());
+        let mut shards = shards(false);
+        let accepted = play(&mut shards, seed);
         for run in runs {
             let so_far = shards.collect(run, 0);
             assert!(accepted.starts_with(&so_far), "seed {seed}: {so_far:?} of {accepted:?}");

@@ -120,10 +120,13 @@ pub fn difference_of_versions(one: &Replica, other: &Replica) -> Vec<String> {
         let mut store = normalize::split_records(&replica.store).unwrap();
         for (key, value) in &mut store {
             if key::is_run(key) {
-                let record = internal::RunRecord { history: None, ..record::decode(value).unwrap() };
+                let mut record =
+                    internal::RunRecord { history: None, call_counts: Vec::new(), ..record::decode(value).unwrap() };
+                record.nodes.iter_mut().flat_map(|it| &mut it.task_state).for_each(|it| it.call_key.clear());
                 *value = record::with_format(&record);
             } else if key::is_node(key) {
-                let record = record::decode_node(value).unwrap();
+                let mut record = record::decode_node(value).unwrap();
+                record.task_state.iter_mut().for_each(|it| it.call_key.clear());
                 *value = record::with_format(&internal::NodeRecord { arrival: 0, overwritten: Vec::new(), ..record });
             }
         }

@@ -410,6 +410,9 @@ fn a_rerun_does_not_wait_for_the_loser_of_a_race() {
     let claim = internal::ClaimTask { task_def_name: "grow".to_owned(), poll_id: 1, ..Default::default() };
     assert_eq!(world.apply(Kind::ClaimTask(claim)).tasks.len(), 1);
     assert!(world.execute_task());
+    let refusal = world.rerun_by_name("old", "4-exit", "new").unwrap_err();
+    assert!(refusal.message.contains("Its task grow is running"), "03/E-7040: {refusal:?}");
+    world.replica.machine_version = 22;
     assert_eq!(world.rerun_by_name("old", "4-exit", "new").unwrap().status(), LhStatus::Completed);
 }
 

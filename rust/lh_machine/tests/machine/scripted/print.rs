@@ -93,6 +93,7 @@ pub fn message(message: &OutboxMessage) -> String {
             format!("message written above {id}\n")
         }
         Message::AwaitCorrelation(message) => format!("message awaits {}\n", key_of(&message.id)),
+        Message::ReturnCorrelatedEvent(_) => "message return event".to_owned(),
         Message::StopAwaitingCorrelation(message) => format!("message leaves {}\n", key_of(&message.id)),
         Message::StartRefused(message) => format!("message refuses {} {}\n", message.schedule_id, message.scheduled_ms),
         Message::RunWf(message) => {
@@ -484,7 +485,7 @@ fn user_task_lines(world: &World, id: &pb::UserTaskRunId) -> String {
 
 /// Prints a checkpoint as a client reads it.
 pub fn checkpoint(world: &World, task_run: pb::TaskRunId, checkpoint_number: i32) -> String {
-    let id = pb::CheckpointId { task_run: Some(task_run), checkpoint_number };
+    let id = pb::CheckpointId { task_run: Some(task_run), checkpoint_number, ..Default::default() };
     match fetch(world, &Read::Checkpoint(id)) {
         Ok(bytes) => {
             let checkpoint = pb::Checkpoint::decode(&*bytes).unwrap();

@@ -37,6 +37,7 @@ fn schedule_wf(words: &[&str]) -> ScheduleWf {
         variables: variables.map(|(name, text)| (name.to_owned(), language::literal(text))).collect(),
         parent_wf_run_id: option("parent").map(wf_run_id),
         cron_expression: words[2].replace('_', " "),
+        ..Default::default()
     };
     ScheduleWf { request: Some(request), time_zone: option("zone").unwrap_or("UTC").to_owned(), zone_rules: Vec::new() }
 }

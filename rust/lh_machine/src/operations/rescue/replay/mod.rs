@@ -204,7 +204,7 @@ pub fn start_rerun(run: &mut Run, start: RerunStart, context: &mut Context<'_>) 
     installation::end_fan_outs(run, context);
     let keys = start.kept_keys.into_iter().map(|kept| TaskKey {
         call_digest: kept.call_digest,
-        replaced: vec![pb::CheckpointId { task_run: kept.task_run_id, checkpoint_number: 0 }],
+        replaced: vec![pb::CheckpointId { task_run: kept.task_run_id, checkpoint_number: 0, call_key: kept.call_key }],
     });
     activations_mut(run).task_keys = keys.collect();
 }

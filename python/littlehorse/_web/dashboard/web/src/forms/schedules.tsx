@@ -25,7 +25,7 @@ export function optionFields(before?: Schedule): FieldSpec[] {
     ({ name, title, help, type: "ID", isRequired: Boolean(before), value: text ? { type: "STR", text } : null });
   return [
     field("zone", "Time zone", `Such as Europe/Berlin.${before ? "" : " By default that of the server."}`, before?.zone),
-    { ...field("overlap", "If the previous run is still open", "", before?.overlap ?? "allow"), isRequired: true, choices: Object.keys(OVERLAPS) },
+    { ...field("overlap", "If the previous run is still open", "", before?.overlap ?? "wait"), isRequired: true, choices: Object.keys(OVERLAPS) },
     { ...field("catch-up", "Missed starts to make up for", "", before?.catchUp ?? "all"), isRequired: true, choices: Object.keys(CATCH_UPS) },
   ];
 }

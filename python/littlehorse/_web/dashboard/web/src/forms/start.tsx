@@ -45,7 +45,7 @@ export function Start({ workflow, isLatest, like, schedules }: { workflow: Workf
     // The RPC of the contract also works with rights for certain names only.
     const needsOptions = cron && (Object.keys(chosen).length > 0 || !keepsExisting || /^every /i.test(cron));
     // A replaced schedule keeps the options that the user has not changed.
-    const defaults = keepsExisting && { time_zone: "", overlap: "ALLOW", catch_up: "ALL" };
+    const defaults = keepsExisting && { time_zone: "", overlap: "WAIT", catch_up: "ALL" };
     const change = { id, target: request, cron, ...defaults, ...chosen, keeps_existing: keepsExisting };
     const [rpc, sent] = needsOptions ? ["ChangeSchedule", change] : [cron ? "ScheduleWf" : "RunWf", request];
     const run = await inputs.check(submit<{ id: { id: string } }>(rpc, sent, inputs.texts, like));

@@ -1,0 +1,147 @@
+"""Derives the keys of whatever a task starts from the key of that task (04/E-7002).
+
+A *scope* is an attempt, or a part of it that a retry may skip: a checkpoint, a step of an agent, or the plain call of
+another task. The key of a call is a digest of the key of its scope, its name, its arguments, and the number of equal
+calls before it in that scope. So a retry gives the same call the same key.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from contextvars import ContextVar
+from itertools import count
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from google.protobuf.unknown_fields import UnknownFieldSet
+
+from littlehorse._values.passing.sending import send_for_display
+from littlehorse.logs import HasTask, current_task
+from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.model.type_definition_pb2 import VariableValue
+
+CALL_KEY_PREFIX = "call"
+"""What precedes a key that was derived from its call (`task_rescue.rs` in the server)."""
+
+_REPLACED_FIELD = 1141
+"""Field that the server adds to `ScheduledTask`: its key, and the tasks that a rescue has replaced by it."""
+_RUN_OF_KEY_FIELD = 1240
+"""Field that the server adds to `ScheduledTask`, with what precedes its key in the unique form."""
+
+
+def replaced_tasks(task: ScheduledTask) -> list[tuple[str, int]]:
+    """Returns the guid and the number of checkpoints of each task that a rescue has replaced by this one (04/E-1610).
+
+    The first guid is the key of the task. If that was derived from its call, no task has this guid.
+    """
+    replaced = (entry.rpartition(":") for entry in _added_text(task, _REPLACED_FIELD).split())
+    return [(guid, int(checkpoints)) for guid, _, checkpoints in replaced]
+
+
+def key_of(task: ScheduledTask) -> str:
+    """Returns the idempotency key of a task."""
+    return next((guid for guid, _ in replaced_tasks(task)), task.task_run_id.task_guid)
+
+
+def key_prefix_of(task: ScheduledTask) -> str:
+    """Returns what makes the key of a task unique among all runs."""
+    return _added_text(task, _RUN_OF_KEY_FIELD) or run_path_of(task)
+
+
+def run_path_of(task: ScheduledTask) -> str:
+    """Returns the ids of the run of a task and of its ancestors, with slashes."""
+    ids = [id := task.task_run_id.wf_run_id]
+    while id.HasField("parent_wf_run_id"):
+        ids.append(id := id.parent_wf_run_id)
+    return "/".join(each.id for each in reversed(ids))
+
+
+def _added_text(task: ScheduledTask, number: int) -> str:
+    fields: Any = UnknownFieldSet(task)
+    return next((field.data.decode() for field in fields if field.field_number == number), "")
+
+
+class KeyScope:
+    """Gives keys to the calls in a scope. `key` returns the key of the scope itself."""
+
+    def __init__(self, key: Callable[[], str]) -> None:
+        self.key = key
+        self._counters = defaultdict[str, Iterator[int]](count)
+
+    def next_key(self, name: str, values: Iterable[VariableValue]) -> str:
+        """Counts a call, and returns its key."""
+        call = _digest(name.encode(errors="replace"), *map(_content, values))
+        return _digest(self.key().encode(errors="replace"), call.encode(), b"%d" % next(self._counters[call]))
+
+
+_inner_scope = ContextVar[tuple[HasTask | None, KeyScope] | None]("littlehorse_key_scope", default=None)
+"""The innermost scope that is not a whole attempt, with the attempt in which it was opened."""
+
+_attempt_scopes = WeakKeyDictionary[HasTask, KeyScope]()
+"""The scopes of whole attempts. They are created on demand, because most tasks start nothing."""
+
+
+def current_scope() -> KeyScope | None:
+    """Returns the scope of the running code; None outside of tasks."""
+    attempt = current_task.get()
+    if (inner := _inner_scope.get()) is not None and inner[0] is attempt:
+        return inner[1]
+    if attempt is None:
+        return None
+    task = attempt.task
+    return _attempt_scopes.setdefault(attempt, KeyScope(lambda: f"{key_prefix_of(task)}/{key_of(task)}"))
+
+
+def key_of_call(name: str, values: Iterable[VariableValue]) -> str | None:
+    """Counts a call that a task makes, such as a start or an event, and returns its key. None outside of tasks."""
+    return None if (scope := current_scope()) is None else scope.next_key(name, values)
+
+
+def key_of_plain_call(name: str, arguments: Iterable[object]) -> str | None:
+    """Does the same as `key_of_call` for Python values, which are converted only inside a task."""
+    return key_of_call(name, map(_value_of, arguments))
+
+
+def content_of(argument: object) -> bytes:
+    """Returns bytes that are the same for equal arguments."""
+    return _content(_value_of(argument))
+
+
+@contextlib.contextmanager
+def in_scope(key: Callable[[], str]) -> Iterator[None]:
+    """Makes a block a scope with this key."""
+    token = _inner_scope.set((current_task.get(), KeyScope(key)))
+    try:
+        yield
+    finally:
+        with contextlib.suppress(ValueError):  # the garbage collector closes a coroutine in another context
+            _inner_scope.reset(token)
+
+
+def scope_of_call(name: str, arguments: Iterable[object]) -> contextlib.AbstractContextManager[None]:
+    """Returns the scope for the plain call of a task or a workflow. Outside of tasks, it has none."""
+    key = key_of_plain_call(name, arguments)
+    return contextlib.nullcontext() if key is None else in_scope(lambda: key)
+
+
+def _value_of(argument: object) -> VariableValue:
+    """Returns what stands for an argument. A plain call may also take objects that no worker could get."""
+    with contextlib.suppress(Exception):  # the code of a class may raise anything
+        if not isinstance(argument, Iterator):  # it would be used up
+            return send_for_display(argument)
+    return VariableValue(str=type(argument).__qualname__)
+
+
+def _content(value: VariableValue) -> bytes:
+    """Returns a value without its type notes, which may differ between two workers."""
+    plain = VariableValue()
+    plain.CopyFrom(value)
+    plain.DiscardUnknownFields()
+    return plain.SerializeToString(deterministic=True)
+
+
+def _digest(*parts: bytes) -> str:
+    return hashlib.sha256(b"".join(len(part).to_bytes(8) + part for part in parts)).hexdigest()[:32]
