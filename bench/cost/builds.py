@@ -12,11 +12,14 @@ from bench.server import running_server
 
 SERVER_FLAGS = ("--threads=1", "--memory-limit=2GiB", "--scrub=off", "--dashboard=off", "--health=off")
 """These flags keep the size of the machine and the server's background work out of the counts."""
+RUN_FROM_CHECKOUT = (
+    "import runpy, sys; sys.path[0] = {checkout!r}; runpy.run_module({module!r}, None, '__main__', True)"
+)
 
 
 @dataclass(frozen=True)
 class Build:
-    """An installation of the engine."""
+    """The engine, as it is installed in the `.venv` of a checkout."""
 
     lh: Path
     folder: Path
@@ -25,8 +28,10 @@ class Build:
     """The load driver, which is the same for all builds."""
 
     def probe(self, name: str, *arguments: str | Path) -> list[str]:
-        """Returns the command that runs a module of `probes` on the Python of this build."""
-        return [str(self.lh.with_name("python")), "-m", f"bench.cost.probes.{name}", *map(str, arguments)]
+        """Returns the command that runs a module of `probes` from the checkout of this build, on its Python."""
+        checkout = self.lh.parents[2]
+        program = RUN_FROM_CHECKOUT.format(checkout=str(checkout), module=f"bench.cost.probes.{name}")
+        return [str(self.lh.with_name("python")), "-c", program, *map(str, arguments)]
 
     def recording(self, workload: str) -> Path:
         """Returns the file with the recording of a workload, which the first call creates."""

@@ -103,6 +103,6 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
 
 def _installed_lh(text: str) -> Path:
     lh = absolute_path(text)
-    if not (lh.is_file() and lh.with_name("python").is_file()):
-        raise argparse.ArgumentTypeError(f"{lh} is not the `lh` of a virtual environment, such as .venv/bin/lh")
+    if not (lh.is_file() and (lh.parents[2] / "bench").is_dir()):
+        raise argparse.ArgumentTypeError(f"{lh} is not the `lh` of a checkout, such as .venv/bin/lh")
     return lh

@@ -61,7 +61,7 @@ def test_a_count_above_the_limit_fails_the_command(
         ("--limit=2", "--limit needs --compare"),
         ("--limit=nan", "give a number above 0"),
         ("--only=worker", "choose from worker_task"),
-        ("--compare-lh=missing/lh", "is not the `lh` of a virtual environment"),
+        ("--compare-lh=missing/lh", "is not the `lh` of a checkout"),
     ],
 )
 def test_wrong_options_are_refused(option: str, error: str, capsys: pytest.CaptureFixture[str]) -> None:

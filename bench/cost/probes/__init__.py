@@ -7,6 +7,6 @@ client.py    starts runs, and gets a recorded response        process.py    cloc
 log.py       replays the server's log of a recording          store.py      fills a store with recorded orders
 ```
 
-The same probes run on both builds of a comparison. They replace a few private names of the SDK, so after you rename
-such a name, the probes must know both spellings until the next release.
+The probes use private names of the SDK, so each build of a comparison runs those of its own checkout. A change of a
+workload therefore makes its counts incomparable with those of earlier revisions.
 """
