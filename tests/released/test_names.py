@@ -14,13 +14,17 @@ from tests.support.driver import ROOT
 ALSO_TAKES = {None: ("?", "+", "*"), "?": ("*",), "+": ("*",)}
 
 # Changes of names that the manual never showed, each with its reason; cleared when a release renews `names.txt`.
-DECIDED: dict[str, str] = {}
+DECIDED = {
+    "import littlehorse.config.first_available": "an import that the module no longer needs",
+    "function littlehorse.worker.TaskWorkerHealthReason": "Python 3.12 has changed the signature of every Enum",
+    "function littlehorse.workflow.NodeCase": "Python 3.12 has changed the signature of every Enum",
+}
 
 
 def is_compatible(kind: str, now: Any, then: Any) -> bool:
     """Returns whether every valid use of the released name is still valid."""
     if kind in ("function", "coroutine"):
-        return accepts(now, then)
+        return then is None or accepts(now, then)  # later versions of Python know the signatures of more built-ins
     if kind == "class":
         return set(then["bases"]) <= set(now["bases"]) and set(then["attributes"]) <= set(now["attributes"])
     if kind in ("flag", "argument"):
