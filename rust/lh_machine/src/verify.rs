@@ -389,8 +389,7 @@ pub fn describe_key(key: &[u8]) -> String {
 /// Returns whether a run shard has this definition of the metadata group. True for kinds that run shards do not store.
 pub fn has_definition(state: &State, meta_key: &[u8], value: &[u8]) -> bool {
     let Some(MetaKey { kind, tenant, name, numbers }) = parse_meta(meta_key) else { return false };
-    let numbers: Vec<i32> =
-        numbers.chunks_exact(4).map(|four| i32::from_be_bytes([four[0], four[1], four[2], four[3]])).collect();
+    let numbers: Vec<i32> = numbers.as_chunks().0.iter().copied().map(i32::from_be_bytes).collect();
     let definitions = &state.definitions;
     match (kind, numbers.as_slice()) {
         (MetaKind::TaskDef, []) => definitions

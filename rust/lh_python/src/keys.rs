@@ -82,7 +82,7 @@ pub fn parse_meta_key<'py>(py: Python<'py>, key: &[u8], numbers: usize) -> PyRes
     if rest.len() != numbers * 4 {
         return Err(invalid());
     }
-    let numbers = rest.chunks_exact(4).map(|four| i32::from_be_bytes([four[0], four[1], four[2], four[3]]));
+    let numbers = rest.as_chunks().0.iter().copied().map(i32::from_be_bytes);
     named_tuple!(py, ENGINE_VALUES, MetaKey { kind, tenant, name, numbers: PyTuple::new(py, numbers)? })
 }
 

@@ -86,7 +86,7 @@ fn open_streams(load: &Arc<Load>, task_def: &str, background: &mut JoinSet<()>) 
 
 async fn start_at_rate(load: Arc<Load>, per_second: f64) {
     let start = tokio::time::Instant::now();
-    for number in 0_u32.. {
+    for number in 0..u32::MAX {
         tokio::time::sleep_until(start + Duration::from_secs_f64(f64::from(number) / per_second)).await;
         load.start_run();
     }

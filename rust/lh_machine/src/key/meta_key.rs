@@ -105,8 +105,7 @@ pub fn slot_table() -> Vec<u8> {
 pub fn meta_name(key: &[u8]) -> String {
     let rest = key.get(1..).and_then(take_text).and_then(|(_, rest)| take_text(rest));
     let Some((mut name, numbers)) = rest else { return String::new() };
-    for number in numbers.chunks_exact(size_of::<u32>()) {
-        let number = number.iter().fold(0, |sum: u32, byte| sum << 8 | u32::from(*byte));
+    for number in numbers.as_chunks().0.iter().copied().map(u32::from_be_bytes) {
         name += &format!("/{number:05}");
     }
     name

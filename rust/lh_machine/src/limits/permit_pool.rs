@@ -212,7 +212,7 @@ impl PermitPool {
             PermitRecord { holder, order, label, may_be_refused, requested_ms: now_ms, ..Default::default() };
         record.weight = request.weight;
         record.is_returned = is_run(&record) && request.is_returned;
-        self.newest = Some(sequence).filter(|_| is_run(&record) && !request.is_returned);
+        self.newest = (is_run(&record) && !request.is_returned).then_some(sequence);
         self.by_holder.insert(key, sequence);
         self.insert(sequence, record);
         self.changed.insert(sequence);

@@ -380,7 +380,7 @@ pub fn milliseconds(timestamp: &prost_types::Timestamp) -> i64 {
 pub fn id_digest(id: &pb::WfRunId) -> u64 {
     let mut digest: u64 = 0xcbf2_9ce4_8422_2325;
     for part in crate::key::path(id) {
-        for byte in part.bytes().chain([b'_']) {
+        for byte in part.bytes().chain(*b"_") {
             digest = (digest ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
         }
     }

@@ -331,7 +331,7 @@ pub fn result_of(rule: &Rule, value: &VariableValue) -> Option<VariableValue> {
 /// Returns an Array or a Map as JSON, unless it has a Struct.
 pub fn container_as_json(value: &VariableValue) -> Option<VariableValue> {
     let is_container = matches!(value.value, Some(Value::Array(_) | Value::Map(_))) && !has_struct(value);
-    value_of(&text_of(Some(value).filter(|_| is_container)?)?, None).ok()
+    value_of(&text_of(is_container.then_some(value)?)?, None).ok()
 }
 
 /// Returns an Array or a Map of Structs as the JSON that a worker writes for it (03/E-1761). `None` if `attributes`

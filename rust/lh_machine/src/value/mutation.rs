@@ -30,7 +30,7 @@ pub fn mutate(
 ) -> Result<VariableValue, VarSubError> {
     let operation = resolve::operation(mutation.operation)?;
     let whole = mutation.lhs_json_path.is_none() && mutation.lhs_lh_path.is_none();
-    let right = right_hand_side(mutation, source_output, Some(declared).filter(|_| whole), scope)?;
+    let right = right_hand_side(mutation, source_output, whole.then_some(declared), scope)?;
     let mutated = match (&mutation.lhs_json_path, &mutation.lhs_lh_path) {
         (Some(_), Some(_)) => return Err(VarSubError::new("a mutation has either a json path or a selector path")),
         (Some(path), None) => at_json_path(operation, path, current, &right, scope)?,

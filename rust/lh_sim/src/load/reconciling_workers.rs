@@ -84,7 +84,7 @@ pub async fn work(simulation: Arc<Simulation>, number: u64, mut random: Random) 
     let worker = Arc::new(ReconcilingWorker { simulation, number, state: Mutex::default() });
     let mut reconciling_random = random.fork();
     let polling = async {
-        for stream in 1.. {
+        for stream in 1..u64::MAX {
             worker.serve_stream(stream, &mut random).await;
             sleep(Duration::from_millis(random.within(1..200))).await;
         }

@@ -45,7 +45,7 @@ enum WorkerBehavior {
 
 /// Runs tasks until it is aborted. Each stream has a client id of its own.
 pub async fn work(simulation: Arc<Simulation>, name: String, mut random: Random) {
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         let server = simulation.wait_for_server().await;
         let worker = format!("{name}-{number}");
         let (stream, deliveries) = server.runner.dispatcher.open_stream(specs::TENANT);

@@ -168,7 +168,7 @@ async fn fetches_succeed_between_continuous_flushes() {
     server.flush(0).await;
     server.setup.stores[0].delay_reads(std::time::Duration::from_millis(100));
     let flushes = async {
-        for number in 0.. {
+        for number in 0..u64::MAX {
             server.define(&format!("other-{number}"), 1).await.unwrap();
             server.flush(0).await;
         }

@@ -51,7 +51,7 @@ pub fn wrapped_error(run: &Run) -> Option<u64> {
     })?;
     let child = retries::awaited_child(pending).and_then(|id| history::child_result(run, &id));
     let is_wrapped_below = child.and_then(|child| child.original.as_ref()).is_some_and(|failure| failure.wraps_error);
-    Some(pending.outcome.as_ref()?.operation).filter(|_| is_wrapped_below || retries::is_error(pending))
+    (is_wrapped_below || retries::is_error(pending)).then_some(pending.outcome.as_ref()?.operation)
 }
 
 /// Returns a copy of a failed run that has the savepoint of its failure again, so that an ordinary rescue can continue

@@ -98,7 +98,7 @@ fn whole_insertions(stored: &[u8]) -> Option<(Vec<Insertion>, &[u8])> {
     let length = (u32::from_be_bytes(*count) as usize).checked_mul(REFERENCE_BYTES)?;
     let (list, record) = rest.split_at_checked(length)?;
     let read_u32 = |bytes: &[u8]| bytes.iter().fold(0, |sum: u32, byte| sum << 8 | u32::from(*byte));
-    let insertions = list.chunks_exact(REFERENCE_BYTES).map(|reference| {
+    let insertions = list.as_chunks::<REFERENCE_BYTES>().0.iter().map(|reference| {
         let (position, number) = reference.split_at(size_of::<u32>());
         Insertion { position: read_u32(position) as usize, number: read_u32(number), range: None }
     });
