@@ -92,7 +92,6 @@ def _forget_tasks() -> None:
 
 
 _WARNINGS_LOGGED_ONCE = {
-    "littlehorse.client.text_files": "warn_of_text_files",
     "littlehorse.client.unknown_fields": "_log_once",
     "littlehorse._connection.client_settings": "_warn",
     "littlehorse.durable.activation.host": "_log_once",

@@ -7,7 +7,7 @@ import io
 import json
 from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Mapping
 from contextlib import asynccontextmanager, redirect_stdout
-from functools import wraps
+from functools import partial, wraps
 from types import SimpleNamespace
 from typing import Any
 
@@ -99,7 +99,7 @@ async def started(
 ) -> AsyncIterator[AsyncRun]:
     """Starts a run. Each attempt of its task has a new agent, like a new process.
 
-    If the agent `is_old`, 0.4.0 has deployed it before this release does.
+    If the agent `is_old`, the run is one of a version that 0.4.0 has deployed.
     """
     first = create()
     name = f"{first.name}-agent"
@@ -110,9 +110,7 @@ async def started(
             crashes.attach(arguments[-1])
         return await create().tasks[name](*arguments)
 
-    if is_old:
-        await asyncio.to_thread(deploy_as_before, first)
-    await asyncio.to_thread(first.register)
+    await asyncio.to_thread(partial(deploy_as_before, first) if is_old else first.register)
     async with Workers({**first.tasks, name: attempt}), AsyncClient() as client:
         yield await client.start(first.name, inputs={"prompt": PROMPT, **inputs})
 

@@ -138,8 +138,8 @@ async def test_a_deployment_keeps_the_dependencies_of_a_waiting_run() -> None:
     async with started(partial(DurableLoop, wait, deps_type=Quote), deps={"broker": "north"}) as run:
         await open_form(run)
         with pytest.raises(DeploymentError, match=r"deps\.broker"):
-            await asyncio.to_thread(deploy, DurableLoop(wait, deps_type=WITHOUT_ALIAS), check=True)
-        await asyncio.to_thread(deploy, DurableLoop(wait, deps_type=WITH_ALIAS), check=True)
+            await asyncio.to_thread(deploy, DurableLoop(wait, deps_type=WITHOUT_ALIAS))
+        await asyncio.to_thread(deploy, DurableLoop(wait, deps_type=WITH_ALIAS))
 
 
 @in_event_loop

@@ -23,7 +23,7 @@ from typing import Any
 import httpx
 import pytest
 
-from littlehorse._definitions.spec_schemas import is_present_agent
+from littlehorse._definitions.spec_schemas import AGENT_SETTINGS, REFUSES_LOSSES
 from littlehorse.agents import DurableLoop, Loop
 from littlehorse.agents.in_memory import ToolApproval
 from littlehorse.config import LHConfig
@@ -405,12 +405,16 @@ async def parent() -> str:
 
 @pytest.mark.usefixtures("lh_server")
 @with_both_rules
-def test_each_deployment_keeps_the_rule_of_an_agent(is_old: bool, tmp_path: Path) -> None:
+def test_each_deployment_gives_an_agent_the_present_rule(is_old: bool, tmp_path: Path) -> None:
     """11/E-6619: by itself, through its parent, or from Python."""
 
     def latest() -> Any:
         with LHConfig() as config:
             return config.stub().GetLatestWfSpec(GetLatestWfSpecRequest(name="work"))
+
+    def refuses_losses(spec: Any) -> bool:
+        variables = {each.var_def.name: each.var_def for each in spec.thread_specs["entrypoint"].variable_defs}
+        return REFUSES_LOSSES in variables[AGENT_SETTINGS].default_value.json_obj
 
     def deploy(*arguments: str) -> str:
         command = [str(Path(sys.executable).with_name("lh")), "deploy", *arguments]
@@ -424,12 +428,12 @@ def test_each_deployment_keeps_the_rule_of_an_agent(is_old: bool, tmp_path: Path
         deploy_as_before(DurableLoop(work))
     deploy("shop.py:parent")
     first = latest()
-    assert is_present_agent(first) != is_old
+    assert refuses_losses(first)
     deploy("shop.py")
     assert deploy("--check", "shop.py").strip() == "No open run or schedule would break."
     assert latest().id == first.id
     DurableLoop(work, approvers="others").register()
-    assert is_present_agent(latest()) != is_old
+    assert refuses_losses(latest())
 
 
 @dataclass

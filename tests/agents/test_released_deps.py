@@ -1,4 +1,4 @@
-"""An agent that 0.4.0 has deployed refuses a typo in its dependencies only once their type changes (03/E-6316)."""
+"""An agent that 0.4.0 has deployed refuses a typo in its dependencies once it is deployed again (03/E-6316)."""
 
 from dataclasses import dataclass
 
@@ -16,30 +16,18 @@ class Order:
     note: str = ""
 
 
-@dataclass
-class LargerOrder:
-    note: str = ""
-    count: int = 1
-
-
 async def answer(loop: Loop, prompt: str) -> str:
     return prompt
 
 
-def test_a_near_miss_is_only_reported_until_the_type_changes(
-    lh_server: Server, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_near_miss_is_accepted_until_the_next_deployment(lh_server: Server) -> None:
     """The version of 0.4.0 has no schema."""
     inputs = {"prompt": "Hello", "deps": {"notes": "for another reader"}}
-    deploy_as_before(DurableLoop(answer))
+    deploy_as_before(DurableLoop(answer, deps_type=Order))
     with Client() as client:
+        client.start("answer", inputs=inputs)
         for _ in range(2):
             deploy(DurableLoop(answer, deps_type=Order))
-            client.start("answer", inputs=inputs)
-        assert "The workflow answer has no field 'deps.notes'" in caplog.text
-
-        for _ in range(2):
-            deploy(DurableLoop(answer, deps_type=LargerOrder))
             with pytest.raises(InvalidRequest, match="looks like a typo"):
                 client.start("answer", inputs=inputs)
 

@@ -36,7 +36,7 @@ def test_the_office_decides_on_a_refund(approved: bool, result: str) -> None:
         assert run is not None
         (refund,) = run["approvals"]
         assert refund["call"] == 'refund(number="7", amount=9.9)'
-        await asyncio.to_thread(deploy, support, check=True)
+        await asyncio.to_thread(deploy, support)
         decision = {"user": "ada", "approved": approved, "reason": "not yet"}
         assert (await web.post(f"/approvals/{refund['id']}", json=decision)).status_code == 204
 

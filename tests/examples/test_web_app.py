@@ -64,7 +64,7 @@ def test_an_order_is_approved_paid_and_shipped(lh_server: Server, monkeypatch: p
 
         await lh_server.async_skip(hours=2)
         assert "event paid with key tea/7" in (await look_up(web))["now"]
-        await asyncio.to_thread(deploy, process.sell, check=True)
+        await asyncio.to_thread(deploy, process.sell)
         calls = [await web.post("/payments/tea/7", params={"amount": 9.9}) for _ in range(2)]
         assert [call.status_code for call in calls] == [204, 204]
         await lh_server.async_skip(hours=23)

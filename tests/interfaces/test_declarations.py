@@ -63,7 +63,7 @@ def test_swapped_parameters_are_refused(parameters: str, tmp_path: Path) -> None
     """02/E-5332."""
     program = module_of(HEAD + TRANSFER.format(parameters=parameters, result="dict"), tmp_path)
     with pytest.raises(DeploymentError, match=r"position of fromAccount(.|\n)*order \(fromAccount, toAccount\)"):
-        deploy(program.main, check=True)
+        deploy(program.main)
 
 
 def test_a_job_is_not_started_with_swapped_parameters(client: Client, tmp_path: Path) -> None:

@@ -161,7 +161,7 @@ def test_a_version_that_stores_such_a_default_is_replaced(
         earlier.setattr("littlehorse._values.schemas.builder.is_restored", lambda *arguments: True)
         deploy(old := release(shop, STANDALONE)["painted"])
         assert '"default": "red"' in json.dumps(schemas_of(old.compile().request))
-    deploy(release(shop, STANDALONE)["painted"], check=True)
+    deploy(release(shop, STANDALONE)["painted"])
     with Client() as client:
         run = client.start(old.name, inputs={"order": {"count": 1}})
         assert (run.result(timeout=DEADLINE_SECONDS), run.variable("order")) == (True, {"count": 1})

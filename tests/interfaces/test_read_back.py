@@ -119,26 +119,20 @@ def test_other_texts_and_own_encodings_are_not_decoded(api: httpx.Client) -> Non
 
 
 @pytest.mark.parametrize("text", ["NaN", "Infinity", "-Infinity"])
-def test_special_floats_pass_from_a_result_to_a_start(
+def test_a_result_shows_special_floats_as_texts_that_no_start_takes(
     client: Client, api: httpx.Client, text: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """03/E-6309."""
-    number = float(text)
-    expected = programs.Measure(number, [1.5, number], Decimal(text), {"last": number})
     measure = result_of(api, "measure", text=text)
     made = client.start(programs.measure, text)
     assert printed(capsys, "runs", "result", made.id) == measure
     assert json.loads(printed(capsys, "runs", "result", made.id, "--output", "json")["jsonObj"]) == measure
 
     inputs = {"measure": measure, "single": text, "several": measure["samples"], "reading": {"value": text}}
-    assert result_of(api, "take-measures", **inputs) == repr((expected, number, [1.5, number], number))
-    words = [f"--var={name}={value if name == 'single' else json.dumps(value)}" for name, value in inputs.items()]
-    started = printed(capsys, "runs", "start", "take-measures", *words, "-o", "json")
-    assert client.run_by_id(started["id"]["id"]).result() == repr((expected, number, [1.5, number], number))
+    assert "number" in problem(api.post("/workflows/take-measures/runs", json=inputs), 422)
 
     waiting = client.start(programs.await_measure)
     assert "number" in problem(api.post(f"/runs/{waiting.id}/events/measure", json={"content": measure}), 422)
-    assert "number" in problem(api.post("/workflows/take-measures/runs", json=inputs | {"single": "nan"}), 422)
 
 
 UNTYPED_JSON = {
@@ -160,6 +154,7 @@ def test_a_value_without_a_type_is_the_same_json_again(api: httpx.Client, kind: 
     assert gauge["value"] == "NaN"
     assert gauge["extra"] in (data["plain"], "2027-01-01T09:00:00Z")  # Pydantic's spelling of UTC
 
+    gauge["value"] = 0.5
     echoed = result_of(api, "echo-untyped", data=data, anything=data["plain"], gauge=gauge)
     assert echoed == [data, data["plain"], gauge]
 

@@ -1,4 +1,4 @@
-"""Code that 0.4.0 has deployed reads times, NaN and unknown fields as before, unlike changed code (03/E-6450)."""
+"""A version of 0.4.0 reads times and unknown fields as before, until the same code is deployed again (03/E-6450)."""
 
 import json
 import math
@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from types import ModuleType
 
+import grpc
 import httpx
 import pytest
 from google.protobuf.json_format import MessageToDict
@@ -17,12 +18,13 @@ from littlehorse._text.run_ids import run_id_of
 from littlehorse._web.dashboard import writes
 from littlehorse._web.dashboard.server_client import ServerClient, ServerTarget
 from littlehorse.client import Client, InvalidRequest, RunFailed
+from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
-from littlehorse.durable.compiler.freezing.settings import provenance
-from littlehorse.durable.deploying import task_schemas
+from littlehorse.model import RunWfRequest, VariableValue
 from littlehorse.testing import Server
 from tests.durable.values.modules import SECONDS, module_of
 from tests.support.driver import eventually
+from tests.support.earlier_rules import deploying_as_0_4_0
 from tests.web.api.conftest import ok, problem, serving
 from tests.web.api.test_webhooks import STANDARD_SECRET, standard
 from tests.web.dashboard.forms.conftest import open_task
@@ -58,15 +60,15 @@ async def pay(
     finite: Annotated[float, Field(allow_inf_nan=False)] = 0.0,
     exact: Annotated[Decimal, Field(allow_inf_nan=False)] = Decimal(0),
 ) -> str:
-    return f"{amount} {payment} RELEASE"
+    return f"{amount} {payment}"
 
 @workflow
 async def collect() -> str:
-    return f"{await receive('paid', Payment)} RELEASE"
+    return f"{await receive('paid', Payment)}"
 
 @workflow
 async def settle(number: str) -> str:
-    return f"{await receive('settled', Payment | int, key=number)} RELEASE"
+    return f"{await receive('settled', Payment | int, key=number)}"
 
 class Other:
     @dataclass
@@ -77,13 +79,13 @@ class Other:
 @workflow
 async def notify(run: str) -> str:
     await send_event("paid", Other.Payment(5.0, "thanks"), run_id=run)
-    return "RELEASE"
+    return "sent"
 
 @workflow
 async def meet(at: datetime) -> list[str]:
     sent = await receive("at", datetime)
     visit = await ask(Visit, group="office")
-    return [time.isoformat() for time in (at, sent, visit.at, visit.zoned)] + ["RELEASE"]
+    return [time.isoformat() for time in (at, sent, visit.at, visit.zoned)]
 """
 
 WEBHOOKS = """
@@ -100,8 +102,8 @@ NAIVE = "2027-03-04T09:30:00"
 IN_BERLIN = f"{NAIVE}+01:00"
 
 
-def program(folder: Path, release: str) -> ModuleType:
-    return module_of(PROGRAM.replace("RELEASE", release), folder)
+def program(folder: Path) -> ModuleType:
+    return module_of(PROGRAM, folder)
 
 
 def definitions(module: ModuleType) -> list[object]:
@@ -109,15 +111,14 @@ def definitions(module: ModuleType) -> list[object]:
 
 
 @contextmanager
-def upgraded(server: Server, folder: Path, release: str) -> Iterator[Client]:
-    """Deploys the release `first` as 0.4.0 did, and then deploys and serves `release`."""
-    with pytest.MonkeyPatch.context() as earlier_release:
-        earlier_release.setattr(provenance, "COMPILER", 1)
-        earlier_release.setattr(task_schemas, "_keeps_accepting_losses", lambda schemas, stored: True)
-        deploy(*definitions(program(folder, "first")))
-    served = definitions(program(folder, release))
-    deploy(*served)
-    with server.workers(*served), Client() as client:
+def upgraded(server: Server, folder: Path, *, is_redeployed: bool) -> Iterator[Client]:
+    """Deploys the program as 0.4.0 did, perhaps deploys it again, and serves it."""
+    served = definitions(program(folder))
+    with deploying_as_0_4_0():
+        workers = server.workers(*served)
+    if is_redeployed:
+        deploy(*served)
+    with workers, Client() as client:
         yield client
 
 
@@ -146,86 +147,79 @@ def times_from_dashboard(server: Server, client: Client, typed: str) -> object:
     return run.result(timeout=SECONDS)
 
 
-def test_unchanged_code_still_gets_a_zone(
+def test_an_earlier_version_still_gets_a_zone(
     lh_server: Server, api: httpx.Client, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """03/E-1358, E-5301."""
-    with upgraded(lh_server, tmp_path, "first") as client:
-        assert times_from_dashboard(lh_server, client, "2027-03-04 09:30") == [*[IN_BERLIN] * 4, "first"]
+    with upgraded(lh_server, tmp_path, is_redeployed=False) as client:
+        assert times_from_dashboard(lh_server, client, "2027-03-04 09:30") == [IN_BERLIN] * 4
         waiting = ok(api.post("/workflows/meet/runs", json={"at": NAIVE}), 201)["run"]
         assert "zone" in problem(api.post(f"/runs/{waiting}/events/at", json={"content": NAIVE}), 422)
     assert "without a zone" not in caplog.text
 
 
-def test_changed_code_gets_a_time_as_it_is_typed(
+def test_redeployed_code_gets_a_time_as_it_is_typed(
     lh_server: Server, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """03/E-5301."""
-    with upgraded(lh_server, tmp_path, "second") as client:
-        assert times_from_dashboard(lh_server, client, "2027-03-04 09:30") == [*[NAIVE] * 3, IN_BERLIN, "second"]
-        assert times_from_dashboard(lh_server, client, f"{NAIVE}+05:45") == [*[f"{NAIVE}+05:45"] * 4, "second"]
+    with upgraded(lh_server, tmp_path, is_redeployed=True) as client:
+        assert times_from_dashboard(lh_server, client, "2027-03-04 09:30") == [*[NAIVE] * 3, IN_BERLIN]
+        assert times_from_dashboard(lh_server, client, f"{NAIVE}+05:45") == [f"{NAIVE}+05:45"] * 4
     assert "In meet, a time without a zone in Visit.at, at now arrives without one" in caplog.text
 
 
-def test_unchanged_code_and_jobs_still_refuse_nan_as_text(
-    lh_server: Server, api: httpx.Client, tmp_path: Path, caplog: pytest.LogCaptureFixture
+NOT_FINITE = ("NaN", "nan", "Infinity", "-Infinity", "inf", "1e999")
+
+
+@pytest.mark.parametrize("is_redeployed", [False, True])
+def test_no_entrance_takes_a_text_for_a_number_that_is_not_finite(
+    lh_server: Server, api: httpx.Client, tmp_path: Path, is_redeployed: bool
 ) -> None:
-    """03/E-6309."""
-    with upgraded(lh_server, tmp_path, "first") as client:
-        for inputs in ({"amount": "NaN"}, {"payment": {"amount": "-Infinity"}}, {"payment": {"fee": "NaN"}}):
-            assert "number" in problem(api.post("/workflows/pay/runs", json=inputs), 422)
+    """03/E-6309: HTTP, a Python program, a published client, `lh` and a webhook."""
+    with (
+        upgraded(lh_server, tmp_path, is_redeployed=is_redeployed) as client,
+        serving(lh_server.address, webhooks_in(tmp_path)) as hooks,
+        LHConfig() as config,
+    ):
         waiting = client.start("collect")
-        refusal = api.post(f"/runs/{waiting.id}/events/paid", json={"content": {"amount": "NaN"}})
-        assert "number" in problem(refusal, 422)
         client.run_task("book", 1.0).result(timeout=SECONDS)
-        assert "number" in problem(api.post("/workflows/task-book/runs", json={"amount": "NaN"}), 422)
+        for text in NOT_FINITE:
+            for inputs in ({"amount": text}, {"payment": {"amount": text}}):
+                assert "number" in problem(api.post("/workflows/pay/runs", json=inputs), 422)
+                assert "number" in problem(hooks.post(**standard("refused", inputs)), 422)
+                with pytest.raises(InvalidRequest, match="must be a number"):
+                    client.start("pay", inputs=inputs)
+            event = {"content": {"amount": text}}
+            assert "number" in problem(api.post(f"/runs/{waiting.id}/events/paid", json=event), 422)
+            assert "number" in problem(api.post("/workflows/task-book/runs", json={"amount": text}), 422)
+            payment = VariableValue(json_obj=json.dumps({"amount": text}))
+            with pytest.raises(grpc.RpcError, match="must be a number"):
+                config.stub().RunWf(RunWfRequest(wf_spec_name="pay", variables={"payment": payment}))
+            for variable in (f"amount={text}", f"payment={payment.json_obj}"):
+                assert main(["runs", "start", "pay", "--var", variable]) != 0
+        for decimal in ({"payment": {"fee": text}} for text in NOT_FINITE[:-1]):
+            assert "number" in problem(api.post("/workflows/pay/runs", json=decimal), 422)
+            assert "number" in problem(hooks.post(**standard("refused", decimal)), 422)
+            assert main(["runs", "start", "pay", "--var", f"payment={json.dumps(decimal['payment'])}"]) != 0
+        assert ok(hooks.post(**standard("accepted", {"amount": 1.5})))["outcome"] == "started"
 
-        assert main(["runs", "start", "pay", "--id", "typed", "--var", "amount=NaN"]) == 0
-        assert client.run("typed").result(timeout=SECONDS) == "nan None first"
-    assert "NaN" not in caplog.text
 
-
-def test_changed_code_takes_nan_unless_its_annotation_excludes_it(
-    lh_server: Server, api: httpx.Client, tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_python_program_may_pass_nan_unless_the_annotation_excludes_it(lh_server: Server, tmp_path: Path) -> None:
     """03/E-6309."""
-    with upgraded(lh_server, tmp_path, "second") as client:
-        inputs = {"amount": "NaN", "payment": {"amount": "-Infinity", "fee": "NaN"}}
-        started = ok(api.post("/workflows/pay/runs?wait=50", json=inputs), 201)
-        assert started["result"] == "nan Payment(amount=-inf, fee=Decimal('NaN')) second"
-
-        for name in ("bounded", "finite", "exact"):
-            assert name in problem(api.post("/workflows/pay/runs", json={name: "NaN"}), 422)
+    with upgraded(lh_server, tmp_path, is_redeployed=True) as client:
+        assert client.start("pay", inputs={"amount": math.nan}).result(timeout=SECONDS) == "nan None"
         for name in ("bounded", "finite"):
             for number in (math.nan, math.inf):
                 with pytest.raises(InvalidRequest, match=f"{name}: it must be a finite number"):
                     client.start("pay", inputs={name: number})
-    assert 'In pay, a start over HTTP may now have "NaN" for Payment.amount, Payment.fee, amount, and no' in caplog.text
-    assert "In collect, a start" not in caplog.text
-
-
-@pytest.mark.parametrize("text", ["NaN", "Infinity"])
-def test_changed_code_refuses_nan_outside_a_start_in_json(
-    lh_server: Server, api: httpx.Client, tmp_path: Path, text: str
-) -> None:
-    """03/E-6309: from an event, a Python program and a webhook."""
-    with upgraded(lh_server, tmp_path, "second") as client:
-        waiting = client.start("collect")
-        refusal = api.post(f"/runs/{waiting.id}/events/paid", json={"content": {"amount": text}})
-        assert "number" in problem(refusal, 422)
-
-        for inputs in ({"amount": text}, {"payment": {"amount": text}}):
-            with pytest.raises(InvalidRequest, match="must be a number"):
-                client.start("pay", inputs=inputs)
-        with serving(lh_server.address, webhooks_in(tmp_path)) as hooks:
-            for payload in ({"amount": text}, {"payment": {"amount": text}}, {"payment": {"fee": text}}):
-                assert "number" in problem(hooks.post(**standard("refused", payload)), 422)
-            assert ok(hooks.post(**standard("accepted", {"amount": 1.5})))["outcome"] == "started"
 
 
 def test_a_webhook_may_add_any_field_to_an_event_without_a_shared_type(lh_server: Server, tmp_path: Path) -> None:
     """03/E-6304."""
-    with upgraded(lh_server, tmp_path, "first") as client, serving(lh_server.address, webhooks_in(tmp_path)) as hooks:
+    with (
+        upgraded(lh_server, tmp_path, is_redeployed=False) as client,
+        serving(lh_server.address, webhooks_in(tmp_path)) as hooks,
+    ):
         payload = {"type": "settled", "number": "7", "payment": {"amount": 5.0, "fees": 1}}
         assert ok(hooks.post(**standard("settled", payload)))["outcome"] == "sent"
         assert client.start("settle", inputs={"number": "7"}).result(timeout=SECONDS).startswith("Payment(amount=5.0")
@@ -239,11 +233,11 @@ def webhooks_in(folder: Path) -> Path:
     return file
 
 
-def test_unchanged_code_still_sends_a_field_that_its_receiver_lacks(
+def test_an_earlier_version_still_sends_a_field_that_its_receiver_lacks(
     lh_server: Server, api: httpx.Client, tmp_path: Path
 ) -> None:
     """03/E-6305, E-6315."""
-    with upgraded(lh_server, tmp_path, "first") as client:
+    with upgraded(lh_server, tmp_path, is_redeployed=False) as client:
         waiting = client.start("collect")
         client.start("notify", inputs={"run": waiting.id}).result(timeout=SECONDS)
         assert waiting.result(timeout=SECONDS).startswith("Payment(amount=5.0")
@@ -251,9 +245,9 @@ def test_unchanged_code_still_sends_a_field_that_its_receiver_lacks(
         assert "has the field 'content.remark'" in entry["text"]
 
 
-def test_changed_code_cannot_send_a_field_that_its_receiver_lacks(lh_server: Server, tmp_path: Path) -> None:
+def test_redeployed_code_cannot_send_a_field_that_its_receiver_lacks(lh_server: Server, tmp_path: Path) -> None:
     """03/E-6305."""
-    with upgraded(lh_server, tmp_path, "second") as client:
+    with upgraded(lh_server, tmp_path, is_redeployed=True) as client:
         sender = client.start("notify", inputs={"run": client.start("collect").id})
         with pytest.raises(RunFailed, match="has the field remark"):
             sender.result(timeout=SECONDS)
@@ -270,11 +264,11 @@ class Payment:
 NEAR_MISS = {"amount": 5.0, "fees": 1}
 
 
-def test_unchanged_code_reports_unknown_fields_instead_of_refusing_them(
+def test_an_earlier_version_reports_unknown_fields_instead_of_refusing_them(
     lh_server: Server, api: httpx.Client, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """03/E-6316."""
-    with upgraded(lh_server, tmp_path, "first") as client:
+    with upgraded(lh_server, tmp_path, is_redeployed=False) as client:
         for payment in (NEAR_MISS, Payment(5.0, "thanks")):
             assert "amount=5.0" in client.start("pay", inputs={"payment": payment}).result(timeout=SECONDS)
         assert client.run_task("charge", NEAR_MISS).result(timeout=SECONDS) == "0"
@@ -287,11 +281,11 @@ def test_unchanged_code_reports_unknown_fields_instead_of_refusing_them(
     assert "is now refused" not in caplog.text
 
 
-def test_changed_code_refuses_a_typo_and_a_lost_value(
+def test_redeployed_code_refuses_a_typo_and_a_lost_value(
     lh_server: Server, api: httpx.Client, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """03/E-6316."""
-    with upgraded(lh_server, tmp_path, "second") as client:
+    with upgraded(lh_server, tmp_path, is_redeployed=True) as client:
         with pytest.raises(InvalidRequest, match="looks like a typo"):
             client.start("pay", inputs={"payment": NEAR_MISS})
         with pytest.raises(InvalidRequest, match="has the field remark"):
@@ -302,11 +296,10 @@ def test_changed_code_refuses_a_typo_and_a_lost_value(
     assert "In meet, an unknown field" not in caplog.text
 
 
-def test_a_task_refuses_a_typo_once_its_types_have_changed(lh_server: Server, tmp_path: Path) -> None:
-    """03/E-6316: and goes on doing so when it is deployed again."""
-    with upgraded(lh_server, tmp_path, "first") as client:
-        extended = module_of(PROGRAM.replace("    fee: Decimal", "    tip: int = 0\n    fee: Decimal"), tmp_path)
-        for _ in range(2):
-            deploy(extended.charge)
-            with pytest.raises(InvalidRequest, match="looks like a typo"):
-                client.run_task("charge", NEAR_MISS)
+def test_a_task_refuses_a_typo_once_it_is_deployed_again(lh_server: Server, tmp_path: Path) -> None:
+    """03/E-6316."""
+    with (
+        upgraded(lh_server, tmp_path, is_redeployed=True) as client,
+        pytest.raises(InvalidRequest, match="looks like a typo"),
+    ):
+        client.run_task("charge", NEAR_MISS)

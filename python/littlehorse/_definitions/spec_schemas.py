@@ -17,7 +17,7 @@
 | `events` | the contents of the events that it receives, by name |
 | `event_types` | the contract's types of these events, in place of the shared ones (`event_types.py`) |
 | `forms` | the answers of its user tasks, by the names of their UserTaskDefs |
-| `compiler` | the number of the compiler with which its code was first deployed (03/E-6450) |
+| `compiler` | the number of the compiler with which it was deployed (03/E-6450) |
 
 Many schemas define the same classes. The stored text therefore has each definition once, in the list `definitions`, and
 `$defs` has its index.
@@ -32,7 +32,6 @@ from typing import Any
 from littlehorse._definitions.spec_extensions import EXPECTED_RESULT, INPUT_SCHEMAS, PYTHON_RULES
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import PutWfSpecRequest
-from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.model.wf_spec_pb2 import WfSpec
 
 COMPILER_KEY = "compiler"
@@ -79,35 +78,6 @@ def inputs_schema_of(spec: WfSpec | PutWfSpecRequest) -> dict[str, Any]:
     return inputs
 
 
-def is_present_agent(spec: WfSpec | PutWfSpecRequest) -> bool:
-    """Returns whether this is an agent with the present rules. Each is compiled with them."""
-    settings = _agent_settings(spec)
-    return REFUSES_LOSSES in json.loads(settings.json_obj or "{}")
-
-
-def choose_rules_of_agent(request: PutWfSpecRequest, latest: WfSpec | None) -> None:
-    """Gives an agent the present rules, unless 0.4.0 has deployed it.
-
-    Such an agent continues after a lost change (11/E-6619), and accepts typos until its inputs change (03/E-6316).
-    """
-    schemas = _schemas_in(request, INPUT_SCHEMAS)
-    refuses_typos = True
-    if latest is not None and not (is_present_agent(latest) or has_present_rules(schemas_of(latest))):
-        refuses_typos = _schemas_in(latest, INPUT_SCHEMAS) not in ({}, schemas)
-        settings = _agent_settings(request)
-        kept = {key: value for key, value in json.loads(settings.json_obj).items() if key != REFUSES_LOSSES}
-        settings.json_obj = json.dumps(kept)
-    if schemas and refuses_typos:
-        set_schemas(request, schemas | {REFUSES_LOSSES: True}, INPUT_SCHEMAS)
-
-
-def _agent_settings(spec: WfSpec | PutWfSpecRequest) -> VariableValue:
-    """Returns the default of AGENT_SETTINGS itself, or an empty value."""
-    thread = spec.thread_specs.get(spec.entrypoint_thread_name)
-    variables = () if thread is None else (each.var_def for each in thread.variable_defs)
-    return next((each.default_value for each in variables if each.name == AGENT_SETTINGS), VariableValue())
-
-
 def takes_expected_result(spec: WfSpec) -> bool:
     """Returns whether the runs of a version learn what their parents expect of their results."""
     variables = (variable for thread in spec.thread_specs.values() for variable in thread.variable_defs)
@@ -134,7 +104,7 @@ def shown_schema(schemas: Mapping[str, Any], variable: str) -> dict[str, Any]:
 
 
 def has_present_rules(schemas: Mapping[str, object]) -> bool:
-    """Returns whether these are the schemas of code that a release after 0.4.0 has first deployed (03/E-6450)."""
+    """Returns whether these are the schemas of a version that a release after 0.4.0 has deployed (03/E-6450)."""
     return COMPILER_KEY in schemas
 
 

@@ -209,5 +209,5 @@ class _WorkflowWithInputs(Workflow):
         request = super().compile()
         if inputs := self._describe_inputs():
             add_empty_thread(request, INPUT_SCHEMAS)
-            set_schemas(request, {"inputs": inputs}, INPUT_SCHEMAS)
+            set_schemas(request, {"inputs": inputs, REFUSES_LOSSES: True}, INPUT_SCHEMAS)
         return request

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 
 from pydantic import PydanticUserError, TypeAdapter
 
-from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.agents.agent_tasks import AgentTasks, LoopSettings, StoredConversation
 from littlehorse.agents.agent_workflow import AgentWorkflow, _WorkflowWithInputs, approval_form, question_form
 from littlehorse.agents.files import has_files, input_task, return_output
@@ -81,18 +80,13 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
         }
 
     def register(self, config: LHConfig | None = None) -> None:
-        """Registers tasks, forms, and the workflow. Unchanged definitions get no new version.
+        """Deploys the agent, as `deploy` does. Unchanged definitions get no new version.
 
-        Raises grpc.RpcError if the server is not available or rejects a definition.
+        Raises DeploymentError for an edit that would break open runs, and grpc.RpcError if the server refuses.
         """
-        if config is None:
-            with LHConfig() as own:
-                return self.register(own)
-        for name, function in self.tasks.items():
-            create_task_def(function, name, config)
-        for form in self._forms:
-            config.stub().PutUserTaskDef(form)
-        return create_workflow_spec(self.workflow, config)
+        from littlehorse.durable.deploying.deployment import deploy  # takes long to import
+
+        deploy(self, config=config)
 
 
 def require_name(name: str) -> str:

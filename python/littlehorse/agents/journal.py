@@ -99,7 +99,7 @@ class Journal:
     def __init__(self, context: WorkerContext, *, refuses_losses: bool = True) -> None:
         self._context = context
         self.refuses_losses = refuses_losses
-        """Whether a release after 0.4.0 has first deployed the agent (11/E-6619)."""
+        """Whether a release after 0.4.0 has deployed the run's version (11/E-6619)."""
         self._masked = MaskedTexts(context._scheduled_task.variables)
         prompt = next(iter(context._scheduled_task.variables), VarNameAndVal())
         self._prompt, self.is_prompt_masked = json.dumps(prompt.value.str, ensure_ascii=False), prompt.masked

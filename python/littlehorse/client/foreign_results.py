@@ -16,7 +16,6 @@ from littlehorse._values.passing.contents import read_data
 from littlehorse._values.readers.form_files import with_files
 from littlehorse._values.readers.schema_values import with_decimal_texts
 from littlehorse._values.schemas import schema_of
-from littlehorse.client.text_files import may_have_files, warn_of_text_files
 from littlehorse.client.values import by_annotation
 from littlehorse.model import VariableValue
 
@@ -34,13 +33,11 @@ def may_be_foreign(output: VariableValue, annotation: Any) -> bool:
     return is_json and annotation is not Any and not notes_of(output) and bool(_schema_with_conversions(annotation))
 
 
-def read_foreign(output: VariableValue, annotation: Any, task: str, *, encodes_files: bool) -> Any:
+def read_foreign(output: VariableValue, annotation: Any, *, encodes_files: bool) -> Any:
     """Converts a result that `may_be_foreign`. Without `encodes_files`, its files are text. Raises SerdeException."""
     schema = _schema_with_conversions(annotation) or {}
     exact = with_decimal_texts(read_stored_json(output.json_obj or output.json_arr), [schema], schema)
     data = json.loads(write_json(exact))
     if encodes_files:
         data = with_files(data, annotation)
-    elif may_have_files(annotation):
-        warn_of_text_files(task)
     return read_data(data, annotation, "The result", CLIENT_RULES)

@@ -59,7 +59,8 @@ def _project_workers(server: Server, replacements: Collection[TaskDefinition[...
     definitions = [value for value in program.values.values() if _is_deployed(value, replaced)]
     database = _DatabaseOfTest()
     hooks: list[Any] = [database.for_function, database.for_coroutine, *project_hooks()]
-    helpers = PatchedHelpers(functools.partial(server._deploy, [*definitions, *replacements]))
+    # A patch is no edit of the program, so it applies whatever runs the test has started.
+    helpers = PatchedHelpers(functools.partial(server._deploy, [*definitions, *replacements], is_forced=True))
     with contextlib.ExitStack() as stack:
         stack.enter_context(database.shared())
         stack.enter_context(server.calling_before_skips(helpers.follow))

@@ -43,7 +43,9 @@ class FreezingChoices:
     """What one application of the passes leaves to the worker, and what it stores."""
 
     has_worker: bool = True
-    """Whether workers supply services, and the settings in closures. If not, the compiler tries to do without them."""
+    """If not, the compiler stores everything, and tries to make the workflow standalone."""
+    stores_services: bool = False
+    """Whether services and the settings in closures are stored although there is a worker, which could supply them."""
     stores_defaults: bool = False
     """Whether the settings in defaults and classes are stored, so that the server can pass all arguments by name.
 
@@ -91,7 +93,7 @@ class CompiledWorkflow:
     forgotten_awaits: tuple[CompileError, ...] = ()
     """Forgotten awaits, and other code that is certain to fail.
 
-    These errors refuse a new version, but workers still serve a version that is already deployed.
+    These errors refuse a deployment, but workers still serve a version that is already deployed.
     """
     warnings: tuple[str, ...] = ()
     has_exact_masks: bool = True

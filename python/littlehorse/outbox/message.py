@@ -53,8 +53,6 @@ class Message:
     expiry_seconds: int | None = None
     backoff: str = ""
     """An ExponentialBackoffRetryPolicy in Base64."""
-    text_values: dict[str, VariableValue] = field(default_factory=dict)
-    """The inputs of a job that differ if its files stay text, which only the server knows (03/E-6317)."""
 
     @property
     def stream(self) -> str:
@@ -70,9 +68,6 @@ class Message:
         """Returns the stored form, which is JSON in ASCII."""
         stored = {attribute.name: getattr(self, attribute.name) for attribute in fields(self)}
         stored["values"] = _encoded(self.values)
-        stored["text_values"] = _encoded(self.text_values)
-        if not self.text_values:  # senders of 0.4.0 refuse the key
-            del stored["text_values"]
         return json.dumps(stored, separators=(",", ":"))
 
     @classmethod
@@ -81,7 +76,7 @@ class Message:
         try:
             stored = json.loads(text)
             stored["values"] = _decoded(stored["values"])
-            stored["text_values"] = _decoded(stored.get("text_values", {}))
+            stored.pop("text_values", None)  # 0.5.0 has added a second form of the inputs with files
             message = cls(**stored)
         except Exception as error:
             raise ValueError(f"The row is damaged, or needs a later release ({type(error).__name__})") from error

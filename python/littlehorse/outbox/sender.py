@@ -11,7 +11,7 @@ import json
 import math
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, cast
 
 from littlehorse._connection.start_fields import with_key
@@ -227,9 +227,6 @@ class _StoredJobCall(JobCall):
     def _inputs_for(self, task_def: TaskDef) -> dict[str, VariableValue]:
         """Matches the values with the inputs by name, and by position where a parameter was renamed, as workers do."""
         message = self._message
-        self.has_files |= bool(message.text_values)
-        if self.keeps_text:
-            message = replace(message, values=message.values | message.text_values)
         if message.is_untyped and self.call_rules.needs_binding:
             self.named = {name: read(value) for name, value in message.values.items()}
             return self._inputs_with_binding(task_def, self.call_rules)[0]

@@ -11,10 +11,7 @@ from datetime import timedelta
 from functools import partial
 from typing import Any, Literal, ParamSpec, TypedDict, Unpack, overload
 
-from google.protobuf.json_format import MessageToDict
-
 from littlehorse._text.definition_names import event_name
-from littlehorse._values.notes.files import contains_bytes
 from littlehorse._values.notes.rows import written_rows
 from littlehorse._values.registry.hooks import orm
 from littlehorse.client.errors import InvalidRequest
@@ -28,7 +25,7 @@ from littlehorse.client.values import to_request_values
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.deploying.job_workflow import Job
 from littlehorse.durable.options import Duration, seconds_of
-from littlehorse.model import TaskDef, TaskDefId, VariableDef, VariableValue
+from littlehorse.model import TaskDef, TaskDefId, VariableDef
 from littlehorse.outbox.message import Kind, Message
 from littlehorse.worker.call_keys import key_of_call
 from littlehorse.worker.task_definition import task_inputs
@@ -69,7 +66,6 @@ class Draft:
         """Converts the values again after a flush."""
         built = self.build()
         self.message.values = built.values
-        self.message.text_values = built.text_values
         self.unsaved_rows = [row for row in self.unsaved_rows if orm().identity_of(row) is None]
         _require_sizes(self.message)
 
@@ -282,17 +278,8 @@ def _job_message(
         task_def = _task_def_of(function, call.name)
         written_tasks[call.name] = call.task
     _set_job(message, call.to_job(task_def))
-    call.encodes_files = False
-    if call.keeps_text and contains_bytes([*inputs, *named.values()]):
-        as_text = call.to_job(task_def).inputs
-        message.text_values = {name: it for name, it in as_text.items() if not _has_same_data(it, message.values[name])}
     message.schema = call.records_schema()
     return message
-
-
-def _has_same_data(first: VariableValue, second: VariableValue) -> bool:
-    """Compares two values without their type notes."""
-    return bool(MessageToDict(first) == MessageToDict(second))
 
 
 def _event_message(kind: Kind, name: str, key: str, content: Any, event_id: Key | None, keeps: bool = False) -> Message:

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -151,18 +151,24 @@ class Server:
         return self._log.read_text("utf-8", "replace")
 
     def workers(
-        self, *definitions: AnyDefinition | object, lifespan: Lifespan | None = None, hooks: Iterable[Hook] = ()
+        self,
+        *definitions: AnyDefinition | object,
+        lifespan: Lifespan | None = None,
+        hooks: Iterable[Hook] = (),
+        force: bool = False,
     ) -> ReadyWorkers:
         """Deploys decorated workflows and tasks, and returns their workers for a `with` or `async with` block.
 
         A listed task replaces the one with its name that a workflow uses, and so does `mock.patch` of the task. A
         mapping such as `TASKS` adds plain functions. `lifespan` and `hooks` are those of `Workers`. Like clients, it
         connects to the server of the environment, which the fixture `lh_server` sets; see `redirect_clients`.
+
+        As in `deploy`, an edit that would break open runs raises DeploymentError, unless you `force` it.
         """
         from littlehorse.testing.patches import following_patches  # gRPC is slow to import
         from littlehorse.testing.workers import ReadyWorkers
 
-        deployment = self._deploy(definitions)
+        deployment = self._deploy(definitions, force)
         functions = deployment.task_functions()
         functions |= following_patches(deployment.tasks)
         for value in definitions:
@@ -173,7 +179,7 @@ class Server:
             functions, self._estimated_now, lifespan=lifespan, hooks=hooks, heartbeat_timeout=heartbeat_timeout
         )
 
-    def _deploy(self, definitions: Iterable[object]) -> Deployment:
+    def _deploy(self, definitions: Collection[object], is_forced: bool) -> Deployment:
         from littlehorse.config import LHConfig
         from littlehorse.durable.debugging import is_measured, without_shortcuts_if
         from littlehorse.durable.deploying.deployment import Deployment
@@ -190,7 +196,10 @@ class Server:
         with LHConfig() as config:
             if config.bootstrap_server != self.address:
                 raise RuntimeError(f"The environment names another server than {self.address}: set {self.settings}")
-            deployment.register(config, stores_schedules=False)  # each skip would start scheduled runs
+            served = [name for value in definitions if isinstance(value, Mapping) for name in value]
+            findings = deployment.approve(config, "pass `force=True`", served, is_forced=is_forced)
+            # Each skip would start scheduled runs.
+            deployment.register(config, findings.replaced_tasks, stores_schedules=False)
         return deployment
 
     @contextmanager

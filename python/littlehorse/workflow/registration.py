@@ -17,11 +17,9 @@ from google.protobuf.message import Message
 
 from littlehorse import lh_struct
 from littlehorse._connection.rpc import Rpc
-from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.retention import require_failed_retention
 from littlehorse._definitions.retry_policy import UNSUPPORTED_POLICY, has_extended_policy
 from littlehorse._definitions.spec_extensions import PYTHON_RULES
-from littlehorse._definitions.spec_schemas import choose_rules_of_agent, is_present_agent
 from littlehorse._definitions.workflow_release import RELEASE_SETTING, is_outdated, release_of, set_release
 from littlehorse._definitions.workflow_source import put_source
 from littlehorse.config import LHConfig
@@ -29,7 +27,6 @@ from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.external_event_pb2 import CorrelatedEventConfig
 from littlehorse.model.object_id_pb2 import WfSpecId
 from littlehorse.model.service_pb2 import (
-    GetLatestWfSpecRequest,
     PutExternalEventDefRequest,
     PutWfSpecRequest,
     PutWorkflowEventDefRequest,
@@ -73,9 +70,6 @@ def register_workflow(
     """Does the same with `put` in place of PutWfSpec."""
     request = workflow.compile_repeatably()
     stub = config.stub()
-    if is_present_agent(request):
-        get = _definitions(stub, timeout, _raise_unless_hidden)
-        choose_rules_of_agent(request, get(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=request.name)))
     for external_event in workflow.external_events_to_register:
         external_event_request = external_event.to_put_external_event_def_request()
         stub.PutExternalEventDef(external_event_request, timeout=timeout)

@@ -140,7 +140,8 @@ def test_a_result_that_is_only_computed_from_a_masked_source_stays_readable(clie
 def test_deployed_parameters_can_become_masked(client: Client) -> None:
     """02/TD-5, V-6: a workflow can also lose a mask, and a task keeps it for the programs that rely on it."""
     for masked in ([], ["text", "return"], []):
-        deploy(task(name="late", masked=masked)(programs.shout), workflow(masked=masked)(programs.repeat))
+        late, repeat = task(name="late", masked=masked)(programs.shout), workflow(masked=masked)(programs.repeat)
+        deploy(late, repeat, rollback=True)
         declared = LHConfig().stub().GetLatestWfSpec(GetLatestWfSpecRequest(name="repeat"))
         assert declared.thread_specs["entrypoint"].variable_defs[0].var_def.type_def.masked == bool(masked)
     task_def = LHConfig().stub().GetTaskDef(TaskDefId(name="late"))

@@ -276,7 +276,7 @@ def test_the_keywords_of_a_schedule_allow_the_next_deployment(lh_server: Server)
     with Client() as client:
         client.schedule(collect, "0 0 29 2 *", inputs={"item": "a", "tenant": "acme"})
         client.schedule(delete, "0 0 29 2 *", inputs={"user": "a", "tenant": "acme"})
-        deploy(collect, delete, check=True)
+        deploy(collect, delete)
         assert len(list(client.schedules(collect))) == 1
 
 

@@ -1,4 +1,4 @@
-"""Code that 0.4.0 has deployed keeps the rules of that release, and changed code gets the present ones (03/E-6450)."""
+"""The runs of a version of 0.4.0 keep the rules of that release, and any deployment ends them (03/E-6450)."""
 
 import contextlib
 import itertools
@@ -11,13 +11,11 @@ import pytest
 from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
-from littlehorse.durable.activation import run_state
-from littlehorse.durable.compiler.freezing.settings import provenance
-from littlehorse.durable.serving.cache import RunCache
 from littlehorse.model import GetLatestWfSpecRequest
 from littlehorse.testing import Server
 from littlehorse.worker.calling.activations import ActivationCall, CallFailed
 from tests.durable.values.modules import SECONDS, main_with, module_of
+from tests.support.earlier_rules import deploying_as_0_4_0
 
 HELPERS = """
 import atexit, logging, selectors, sqlite3
@@ -64,17 +62,18 @@ def program(body: str, folder: Path, result: str = "'done'") -> ModuleType:
 
 
 def deployed_earlier(module: ModuleType) -> ModuleType:
-    with pytest.MonkeyPatch.context() as earlier_release:
-        earlier_release.setattr(provenance, "COMPILER", 1)
+    with deploying_as_0_4_0():
         deploy(module.main)
+    module.IS_EARLIER = True
     return module
 
 
 @contextlib.contextmanager
 def serving(server: Server, module: ModuleType) -> Iterator[Client]:
-    """Deploys the program once more, as an upgrade does, and serves it."""
-    deploy(module.main)
-    with server.workers(module.main), Client() as client:
+    """Serves the version of 0.4.0 if the module is that of `deployed_earlier`, and otherwise deploys a new one."""
+    with deploying_as_0_4_0() if hasattr(module, "IS_EARLIER") else contextlib.nullcontext():
+        workers = server.workers(module.main)
+    with workers, Client() as client:
         yield client
 
 
@@ -84,7 +83,7 @@ def result_of(server: Server, module: ModuleType) -> object:
 
 
 @pytest.mark.parametrize("name", RIGHT_BEFORE)
-def test_unchanged_code_gets_a_warning_and_changed_code_fails(
+def test_an_earlier_version_gets_a_warning_and_the_same_code_then_fails(
     name: str, lh_server: Server, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     body, warning, error = RIGHT_BEFORE[name]
@@ -93,7 +92,7 @@ def test_unchanged_code_gets_a_warning_and_changed_code_fails(
     with LHConfig() as config:
         assert config.stub().GetLatestWfSpec(GetLatestWfSpecRequest(name="main")).id.revision == 0
     with pytest.raises(RunFailed, match=error):
-        result_of(lh_server, program(body, tmp_path, "'changed'"))
+        result_of(lh_server, program(body, tmp_path))
 
 
 def test_an_open_run_keeps_its_rules_on_the_workers_of_changed_code(lh_server: Server, tmp_path: Path) -> None:
@@ -121,16 +120,6 @@ except TimeoutError:
 
     assert outcome(deployed_earlier(program(body, tmp_path, "'expired'"))) == "expired"
     assert outcome(program(body, tmp_path, "'changed'")) == "accepted"
-
-
-def test_workers_of_the_earlier_release_can_read_the_long_texts_of_unchanged_code(
-    lh_server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """03/E-6103: each activation loads the run, and knows only the rows of 0.4.0."""
-    body = "report = ''\nfor _ in range(3):\n    report += str(await step()).ljust(20_000)\nawait step()"
-    monkeypatch.setattr(RunCache, "take", lambda cache, run_id: None)
-    monkeypatch.setattr(run_state, "STATE_VERSION", 3)
-    assert result_of(lh_server, deployed_earlier(program(body, tmp_path, "len(report.title())"))) == 60_000
 
 
 @pytest.mark.parametrize("growth", ["report += piece", "pieces.append(piece)"])
@@ -166,7 +155,7 @@ def test_a_call_that_was_checked_before_still_fails(lh_server: Server, tmp_path:
 
 
 @pytest.mark.parametrize("was_noted", [True, False])
-def test_a_lost_transaction_fails_unchanged_code_too(
+def test_a_lost_transaction_fails_an_earlier_version_too(
     was_noted: bool, lh_server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if not was_noted:  # a worker of 0.4.0 has entered it
@@ -219,7 +208,7 @@ async def main() -> str:
 """
 
 
-def test_unchanged_code_gives_an_external_task_only_the_instant(lh_server: Server, tmp_path: Path) -> None:
+def test_an_earlier_version_gives_an_external_task_only_the_instant(lh_server: Server, tmp_path: Path) -> None:
     """03/E-6310, E-6450."""
     module = module_of(BOOKING, tmp_path)
     with lh_server.workers(module.owned):

@@ -120,7 +120,7 @@ async def main_N() -> str:
     await receive("go-N", bool)
     risk, report, grade = await screen_N(), await report_N(), await grade_N()
     await receive("again-N", bool)
-    return f"{risk is Risk.LOW} {risk.value} {await file_N(report.risks[-1])} {len(Risk)}"
+    return f"{await file_N(risk)} {await file_N(report.risks[-1])} {len(Risk)}"
 """
 NEW_MEMBER = {"# more": 'HIGH = "high"'}
 
@@ -140,7 +140,7 @@ async def test_open_runs_take_a_new_member_of_an_enum(company: Company, caplog: 
         await run.send_event(company.name("again"), True)
         await until_it_says(run, "needs a newer worker")
     async with company.workers(NEW_MEMBER):
-        assert await result_of(run) == "False high HIGH 1"
+        assert await result_of(run) == "HIGH HIGH 1"
 
 
 async def test_an_old_worker_leaves_a_new_member_to_a_new_one(company: Company) -> None:
@@ -149,7 +149,7 @@ async def test_an_old_worker_leaves_a_new_member_to_a_new_one(company: Company) 
     company.program = SCREENING
     await company.deploy(edits)
     old = await company.start()
-    await company.deploy(edits | NEW_MEMBER)
+    await company.deploy(edits | NEW_MEMBER, "--force")
     new = await company.start()
     tasks = [
         definition for definition in company.definitions(edits | NEW_MEMBER) if definition.name != company.workflow
@@ -163,7 +163,7 @@ async def test_an_old_worker_leaves_a_new_member_to_a_new_one(company: Company) 
         await until_it_says(old, "lacks a member of an enum")
         await until_it_says(new, "lacks a member of an enum")
     async with company.workers(edits | NEW_MEMBER):
-        assert [await result_of(run) for run in (old, new)] == ["False high HIGH 2"] * 2
+        assert [await result_of(run) for run in (old, new)] == ["HIGH HIGH 2"] * 2
 
 
 MAIL = """
@@ -185,7 +185,7 @@ async def test_an_optional_parameter_is_rolled_back(company: Company) -> None:
     await company.deploy()
     await company.deploy(LANGUAGE)
     run = await company.start()
-    await company.deploy()
+    await company.lh("rollback", company.file())
     async with company.workers():
         await run.send_event(company.name("go"), True)
         assert await result_of(run) == "sent"

@@ -68,7 +68,7 @@ async def test_an_unneeded_signature_changes_and_ended_runs_stay_readable(compan
     assert await sale(company, CURRENCY) == "paid 5 EUR"
     assert await result_of(ended) == "paid 5"
     assert company.name("charge") in await company.lh("runs", "describe", ended.id)
-    await company.deploy()
+    await company.lh("rollback", company.file())
     assert await sale(company, None) == "paid 5"
 
 

@@ -66,7 +66,7 @@ def test_an_unchanged_workflow_takes_two_calls(lh_server: Server, tmp_path: Path
 
 
 def test_whatever_differs_on_the_server_is_written(call: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("littlehorse.durable.deploying.task_schemas.function_path", lambda task: task.name)
+    monkeypatch.setattr("littlehorse.durable.deploying.task_origins.function_path", lambda task: task.name)
     orders = orders_in(tmp_path, 3)
     deploy(*orders)
     for name in ("charge-1", "order-1-python-step"):

@@ -100,15 +100,15 @@ def test_a_call_may_be_dropped_on_purpose(body: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("lh_server")
-def test_only_a_new_version_is_refused(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_deployment_is_refused_but_a_deployed_version_is_served(tmp_path: Path) -> None:
     module = program("receipt = charge()  # here\nawait charge()", tmp_path)
     with pytest.raises(CompileError, match=f"flows.py:{marked_line(module)}: charge"):
         deploy(module.main)
     with pytest.MonkeyPatch.context() as earlier_release:
         earlier_release.setattr("littlehorse.durable.compiler.pipeline.forgotten_awaits", lambda units: [])
         deploy(module.main)
-    deploy(module.main)
-    assert "charge() is never awaited" in caplog.text
+    with pytest.raises(CompileError, match="never awaited"):
+        deploy(module.main)
     assert "charge" in Deployment([module.main]).task_functions()
 
 

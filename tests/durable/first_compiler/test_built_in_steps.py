@@ -248,9 +248,7 @@ def test_the_command_refuses_to_start_a_step(capsys: pytest.CaptureFixture[str])
     assert "only its own Python workflow can schedule" in capsys.readouterr().err
 
 
-async def test_rights_for_the_names_of_the_task_defs_are_enough(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_rights_for_the_names_of_the_task_defs_are_enough(monkeypatch: pytest.MonkeyPatch) -> None:
     """04/TW-79: for a version that stays in force, and for open runs of an earlier one."""
     everything = ServerACL(resources=["ACL_ALL_RESOURCES"], allowed_actions=["ALL_ACTIONS"])
     rights = [ServerACL(resources=["ACL_WORKFLOW"], allowed_actions=["ALL_ACTIONS"])]
@@ -266,8 +264,8 @@ async def test_rights_for_the_names_of_the_task_defs_are_enough(
             for name, acls in (("admin", [everything]), ("anonymous", rights)):
                 request = PutPrincipalRequest(id=name, global_acls=ServerACLs(acls=acls), overwrite=True)
                 LHConfig().stub().PutPrincipal(request)
-            deploy(title)
-            assert "0.0 stays in force, because this principal and the workers need rights for" in caplog.text
+            with pytest.raises(grpc.RpcError, match="title-python-step"):
+                deploy(title)
             async with Workers([title]) as workers, Workers([shout_by_task]):
                 await workers.ready()
                 assert workers.health().healthy

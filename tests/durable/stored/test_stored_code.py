@@ -188,7 +188,7 @@ async def test_a_worker_loads_each_of_50_open_versions_once(load: Load, monkeypa
         runs = []
         for divisor in range(1, 51):
             program = load({"// 100": f"// {divisor}"})
-            deploy(program.bill, check=False)
+            deploy(program.bill, force=True)
             runs.append(await client.start(program.bill))
         async with Workers([program.bill]):
             for activations in (1, 2):  # each round visits all versions

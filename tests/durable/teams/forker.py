@@ -19,9 +19,9 @@ from littlehorse._cli.main import main
 from littlehorse._values.notes.program_source import program_modules
 
 PRELOADED = (
-    "cli.commands.tasks.work",
-    "cli.execution",
-    "cli.program",
+    "_cli.commands.work.work",
+    "_cli.execution",
+    "_cli.program",
     "durable.deploying.check.comparison",
     "durable.deploying.deployment",
     "durable.serving.worker",

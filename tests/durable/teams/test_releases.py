@@ -57,13 +57,13 @@ def test_a_repeated_job_does_not_undo_a_hotfix(company: Company, call: Call, sou
     """02/E-5404: unchanged code is no hotfix, and new code under the same number is no repetition."""
     company.reuses_processes = True
     for number, release in ((1, 7), (1, ""), (1, 7), (2, "")):
-        assert "stays in force" not in deploy(company, source, number, release)
+        assert "Nothing was deployed" not in deploy(company, source, number, release)
     hotfix = stored(call)
     for flags in ("--check", "--force"):
-        assert "a later deployment without a number stays in force" in deploy(company, source, 1, 7, flags)
+        assert "This code has been superseded" in deploy(company, source, 1, 7, flags)
     assert stored(call) == hotfix
-    for number, release, flags in ((3, 7, ""), (1, 7, "--reset-release"), (1, 7, ""), (2, "", ""), (1, 8, "")):
-        assert "stays in force" not in deploy(company, source, number, release, flags)
+    for number, release, flags in ((3, 7, ""), (1, 7, "--reset-release"), (1, 7, ""), (4, "", ""), (1, 8, "")):
+        assert "Nothing was deployed" not in deploy(company, source, number, release, flags)
         assert f'"retries": {number}' in call("GetTaskDefSchema", TaskDefId(name="mail")).json
 
 
@@ -88,7 +88,7 @@ def test_a_hotfix_is_forgotten_with_its_definitions(company: Company, lh_server:
     deploy(company, source, 2, release="")
     lh_server.forget_everything()
     for number in (3, 1):
-        assert "stays in force" not in deploy(company, source, number, release=7)
+        assert "Nothing was deployed" not in deploy(company, source, number, release=7)
 
 
 def test_a_late_job_restores_nothing_that_was_pruned(company: Company, call: Call) -> None:

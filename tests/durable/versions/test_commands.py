@@ -64,9 +64,9 @@ async def test_a_breaking_change_needs_force(shop: Shop, lh: Lh, caplog: pytest.
         f"task screen-{shop.number}",
     )
     with pytest.raises(DeploymentError, match=r"result\.flagged"):
-        deploy(*shop.load(RENAMED), check=True)
+        deploy(*shop.load(RENAMED))
     assert " 0.1 " not in await lh("workflows", "versions", shop.workflow)
-    deploy(*shop.load(RENAMED))
+    deploy(*shop.load(RENAMED), force=True)
     assert "result.flagged" in caplog.text
     await lh("deploy", path, "--force")
     old, new = json.loads(await lh("workflows", "versions", shop.workflow, "-o", "json"))["versions"]

@@ -73,7 +73,7 @@ async def test_a_task_waits_for_a_worker_that_fits_it(
     async with AsyncClient() as client:
         earlier = await client.start("checkout")
         await earlier.stop()
-        deploy(*(new := shop.load(IN_YEN, PAYMENTS)), check=True)
+        deploy(*(new := shop.load(IN_YEN, PAYMENTS)))
         async with Workers([new[1], old[0]], concurrency=1):
             runs = [await client.start("checkout") for _ in range(4)]
             await until_all_wait(
@@ -147,13 +147,13 @@ async def test_a_job_is_declined_only_for_its_values(tmp_path: Path, monkeypatch
         client = await stack.enter_async_context(AsyncClient())
         queued = await client.run_task("pay", {"amount": 5}, 1, [0])
         with pytest.raises(DeploymentError, match=r"task-pay, used by 1 open run: task pay: payment\.amount"):
-            deploy(*shop.load({"amount": "cents"}, text), check=True)
-        deploy(*shop.load(edits, text), check=True)
+            deploy(*shop.load({"amount": "cents"}, text))
+        deploy(*shop.load(edits, text))
         client = await stack.enter_async_context(AsyncClient())  # it has not seen the old TaskDef
         five, yen = {"amount": 5}, {"amount": 5, "currency": "JPY"}
         given = ((five, 2.5, []), (five, 2, [0.5]), (five, 2, [0]))
         fraction, with_fee, plain = [await client.run_task("pay", *each) for each in given]
-        deploy(*(new := shop.load(edits | dict(list(IN_YEN.items())[:2]), text)), check=True)
+        deploy(*(new := shop.load(edits | dict(list(IN_YEN.items())[:2]), text)))
         # From now on, an omitted currency gets its default at the start (03/E-1880).
         waiting = [fraction, with_fee, *[await client.run_task("pay", each, 2, []) for each in (yen, five)]]
         async with Workers([old]):
@@ -198,11 +198,11 @@ async def alarm() -> None:
     await by_phone()
 
 
-def test_two_workflows_cannot_use_different_functions_of_one_name(caplog: pytest.LogCaptureFixture) -> None:
+def test_two_workflows_cannot_use_different_functions_of_one_name() -> None:
     """A listed task replaces both."""
     deploy(billing)
-    deploy(alarm)
-    assert "by_mail, which billing uses, are both named notify" in caplog.text
+    with pytest.raises(DeploymentError, match=r"another program has deployed \S+by_mail under the name notify"):
+        deploy(alarm)
     with pytest.raises(ValueError, match=r"by_mail and .*by_phone are both named notify"):
         Workers([billing, alarm])
     Workers([billing, alarm, by_mail])

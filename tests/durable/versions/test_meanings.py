@@ -131,7 +131,7 @@ async def test_a_refused_task_changes_no_other_and_an_old_release_restarts(
     deploy(new := bank.release(CURRENCY | {"draw_N": "take_N"}, DEBTS)["sale"])
     await client.start(new)
     monkeypatch.setenv("LHC_WORKFLOW_RELEASE", "13")
-    deploy(bank.release({}, DEBTS)["sale"], check=True)
+    deploy(bank.release({}, DEBTS)["sale"])
 
 
 async def test_the_client_of_a_job_follows_aliases(bank: Bank, client: AsyncClient) -> None:
@@ -160,7 +160,7 @@ async def test_a_schedule_outlasts_new_fields_and_parameters(
         "} {vat": "} {note} {days} {vat",
     }
     edits |= ALIAS | {"\n\n@dataclass\nclass Paid": "\n    score: int = 1\n\n@dataclass\nclass Paid"}
-    deploy(new := bank.release(edits, DEBTS)["report"], check=True)
+    deploy(new := bank.release(edits, DEBTS)["report"])
     hourly = await schedule(new)
     for other in ({"is_flagged": False}, {"cron": "1 * * * *"}):
         with pytest.raises(Conflict):

@@ -160,9 +160,9 @@ async def test_the_check_sees_events_worker_supplied_functions_and_other_program
         new = bank.release(edits)
         assert re.search(expected, refusal(config, new["sale"], new["teller"]))
     new = bank.release(IN_YEN)
-    deploy(new["quote"], check=True)
+    deploy(new["quote"])
     assert "result.currency is sent" in refusal(config, new["charge"])
-    deploy(new["charge"])
+    deploy(new["charge"], force=True)
     assert "result.currency is sent" in refusal(config, new["quote"])
 
 
@@ -176,7 +176,7 @@ async def test_failed_runs_count_as_open(
     async with Workers([old["sale"]]):
         await (run := await client.start(old["sale"], 1)).wait(timeout=DEADLINE_SECONDS)
     with pytest.raises(DeploymentError, match=r"(?s)1 failed run that can be rescued: .* result\.currency.*Cancel"):
-        deploy(bank.release(IN_YEN)["sale"], check=True)
+        deploy(bank.release(IN_YEN)["sale"])
     assert await asyncio.to_thread(main, ["workflows", "versions"]) == 0
     assert re.search(rf"{bank.workflow} +0\.0 +0 +1 ", capsys.readouterr().out)
     command = ["deploy", f"{bank.write(IN_YEN, BANK)}:sale_{bank.number}", "--force", "--migrate"]
@@ -196,7 +196,7 @@ async def test_an_event_loses_no_field_and_an_omitted_input_gets_the_new_default
     await client.schedule(old, "0 0 1 1 *", key="till", inputs={"turn": 1})
     added = 'note: str | None = "hi", day: date | None = date(2030, 1, 2), size: int | str | None = 3'
     edits = {"turn: int": f"turn: int, {added}, least: Price | None = None", "{turn}": "{note} {day.day} {size!r}"}
-    deploy(new := bank.release(CURRENCY | edits, TILL)["till"], check=True)
+    deploy(new := bank.release(CURRENCY | edits, TILL)["till"])
     price = new.function.__globals__["Price"]
     async with Workers([new]):
         with pytest.raises(InvalidRequest, match=r"version 0\.0 of till.* has no field currency"):

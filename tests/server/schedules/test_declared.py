@@ -121,7 +121,7 @@ def test_a_parameter_can_be_added_together_with_its_input(client: Client, decora
     async def after(team: str) -> None: ...
 
     deploy(decorator(name="report", schedules=Schedule("daily", every=DAY))(before))
-    deploy(decorator(name="report", schedules=Schedule("daily", every=DAY, inputs={"team": "a"}))(after), check=True)
+    deploy(decorator(name="report", schedules=Schedule("daily", every=DAY, inputs={"team": "a"}))(after))
     assert client.get_schedule("daily").run_now().outcome == "started"
 
 

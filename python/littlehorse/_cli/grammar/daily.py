@@ -219,6 +219,8 @@ GROUPS: dict[str, tuple[Noun | Verb, ...]] = {
              code=Code("work.dev", "dev", declare="add_arguments", flags="none")),
         Verb("deploy", "register the workflows and tasks of a file", "shop.py",
              code=Code("deployed.deploy", "deploy", declare="add_arguments")),
+        Verb("rollback", "go back to code that a later deployment has superseded", "shop.py",
+             code=Code("deployed.deploy", "deploy", declare="add_rollback_arguments")),
         Verb("work", "run the workers of a Python file", "shop.py --concurrency 20",
              code=Code("work.work", "work", declare="add_arguments")),
         Verb("workers", "list the workers with their tasks, and when each last called the server",

@@ -16,7 +16,7 @@ from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.values import noting_naive_times, parse_annotated, refusing
 from littlehorse._definitions.calls import BINDING_INPUT, ArgumentBinding, rules_by_name
-from littlehorse._definitions.spec_schemas import has_present_rules, schemas_of
+from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._runs.declared.schemas import fetch_task_schemas
 from littlehorse._runs.fallback.names import is_python
 from littlehorse._runs.story.run_data import fetch_source
@@ -33,7 +33,6 @@ class Parameters:
         self._connection, self._wf_spec = connection, wf_spec
         self._signature, self._task_schemas = signature, task_schemas
         schemas = schemas_of(wf_spec)
-        self._has_present_rules = has_present_rules(schemas)
         self.schema: dict[str, Any] = schemas.get("inputs") or self._workflow().schema
 
     def _workflow(self) -> Workflow:
@@ -83,11 +82,7 @@ class Parameters:
         return self._checked(name, noting_naive_times(name, value, expected.schema))
 
     def _schema_of(self, name: str) -> dict[str, Any]:
-        from littlehorse._values.converter.json_schema import NOT_FINITE_DECIMALS  # slow to import
-
         own = self.schema["properties"][name] if self.is_described(name) else {}
-        if own and self._has_present_rules:
-            own = own | {NOT_FINITE_DECIMALS: True}
         return own | {"$defs": self.schema.get("$defs", {})}
 
     def _checked(self, name: str, value: VariableValue) -> VariableValue:

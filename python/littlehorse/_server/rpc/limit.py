@@ -37,6 +37,7 @@ from littlehorse._server.errors import Code, RpcError, invalid, not_found
 from littlehorse._server.jobs.limit_counter import CountState, LimitCount
 from littlehorse._server.permissions import may_deploy_application
 from littlehorse._server.rpc.definitions.deployment import deploy
+from littlehorse._server.rpc.definitions.deployment_history import forget_deployments
 from littlehorse._server.rpc.definitions.ownership import owner_of, require_owner
 from littlehorse._server.rpc.principal import expect_grant
 from littlehorse._server.services import Services
@@ -193,6 +194,7 @@ def delete(services: Services, call: Call, request: DeleteLimitRequest) -> Empty
         stored = services.definitions.get(Kind.LIMIT, call.tenant, request.name)
         _expect_right(services, call, Limit() if stored is None else Limit.FromString(stored.value), change)
         change.delete(_stored(services, call, request.name))
+        forget_deployments(services, call, "limit", request.name, change)
         return change
 
     return deploy(services, evaluate)

@@ -16,7 +16,6 @@ _NUMBER = re.compile(r"(?P<sign>[+-]?) ?(?P<digits>\d[\d ,.'_]*|[.,]\d+)(?P<expo
 # Groups of three digits with one kind of separator, then a fraction after another separator.
 _GROUPS = re.compile(r"(\d{1,3})(?:([ ,.'_])\d{3})(?:\2\d{3})*(?:(?!\2)[.,](\d*))?")
 _FRACTION = re.compile(r"(\d*)([.,])(\d*)")
-_NON_FINITE = re.compile(r"[+-]?(?:nan|inf|infinity)", re.IGNORECASE)
 
 
 def read_int(text: str) -> int:
@@ -39,9 +38,7 @@ def read_decimal(text: str, mark: str = ".") -> Decimal:
 
 
 def read_double(text: str, mark: str = ".") -> float:
-    """Parses a number as `read_decimal` does, and returns a float. It also accepts `nan` and `inf`."""
-    if _NON_FINITE.fullmatch(plain(text)):
-        return float(plain(text))
+    """Parses a number as `read_decimal` does, and returns a float."""
     exact = read_decimal(text, mark)
     number = float(exact)
     if number == 0 and exact != 0:

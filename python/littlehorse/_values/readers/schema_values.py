@@ -19,7 +19,7 @@ from typing import Any
 from littlehorse._text.definition_names import folded_name
 from littlehorse._text.json_numbers import WrittenFloat, write_json
 from littlehorse._values.converter import ValueMismatch
-from littlehorse._values.converter.json_schema import ALIASES, NOT_FINITE_DECIMALS, UNCHECKED, WRAPPED, Schema
+from littlehorse._values.converter.json_schema import ALIASES, UNCHECKED, WRAPPED, Schema
 from littlehorse._values.converter.json_values import require_supported
 from littlehorse._values.converter.unions import WRAPPER
 from littlehorse._values.readers.json_text import read_json
@@ -27,8 +27,6 @@ from littlehorse.model import VariableType, VariableValue
 
 _JSON_TYPES = {type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string"}
 _WRAPPER_START = re.compile(rf'\s*\{{\s*"{WRAPPER}"')
-NOT_FINITE = ("NaN", "Infinity", "-Infinity")
-"""How results show the floats and decimals that JSON lacks. An input accepts only these spellings (03/E-6309)."""
 _NOT_FINITE_WORD = re.compile("nan|inf", re.IGNORECASE)
 _PYTHON_CONSTANTS = {"True": True, "False": False, "None": None}
 # The JSON types that each type of a form's field can hold. As in Python, an int includes bool, and a float both.
@@ -211,8 +209,7 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
 
     The server tolerates some values for the sake of Python programs, but from a person they are probably mistakes. A
     field that no record at its position has may be a typo, so it is refused, or dropped with `drops_unknown`. A decimal
-    must be finite, unless `root` says otherwise and the JSON is no webhook's, as it is with `drops_unknown`. A whole
-    number becomes a float where a float is declared, because JavaScript cannot write 2.0.
+    must be finite. A whole number becomes a float where a float is declared, because JavaScript cannot write 2.0.
     """
     members = list({id(it): it for each in schemas for it in members_of(each, root)}.values())
     members = [each for each in members if each.get("type") != "null"]
@@ -222,8 +219,7 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
     if type(content) is int and abs(content) < 1e308 and {each["type"] for each in members} == {"number"}:
         return float(content)
     is_decimal = {each.get("format") for each in members} == {"decimal"}
-    allowed = NOT_FINITE if root.get(NOT_FINITE_DECIMALS) and not drops_unknown else ()
-    if is_decimal and type(content) is str and content not in allowed and _NOT_FINITE_WORD.search(content):
+    if is_decimal and type(content) is str and _NOT_FINITE_WORD.search(content):
         raise ValueMismatch("must be a finite decimal number")
     if is_decimal and type(content) is float and float(f"{content:.15g}") != content:  # its parser may have rounded it
         raise ValueMismatch("must be text if it has more than 15 digits")
@@ -244,15 +240,6 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
         except ValueMismatch as mismatch:
             raise mismatch.inside(name) from None
     return kept if kind == "object" else list(kept.values())
-
-
-def with_special_float(content: Any, schema: Schema) -> Any:
-    """Returns a whole input that is a text such as `NaN` as its float, if a result may be passed to it (03/E-6309).
-
-    Only a container names its sender, so the server cannot tell who has written such a text.
-    """
-    is_special = type(content) is str and content in NOT_FINITE and schema.get(NOT_FINITE_DECIMALS)
-    return float(content) if is_special and json_types(schema, schema) - {"null"} == {"number"} else content
 
 
 def with_decimal_texts(content: Any, schemas: Sequence[Schema], root: Schema) -> Any:

@@ -115,7 +115,7 @@ async def read_result(connection: AsyncConnection, run: WfRun, output: VariableV
         with suppress(NotAllowed, NotFound):  # the result is then read as it is
             writer = await _writer_of_result(connection, run)
             if task_by_name and not writer.schemas and may_be_foreign(output, annotation):
-                return read_foreign(output, annotation, task_by_name, encodes_files=writer.encodes_files)
+                return read_foreign(output, annotation, encodes_files=writer.encodes_files)
             if has_other_names:
                 rename_result(output, annotation, writer.schemas, is_declared=given is Any)
     return read(output, annotation)

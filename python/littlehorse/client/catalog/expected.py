@@ -10,7 +10,7 @@ import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from littlehorse._values.converter.json_schema import NOT_FINITE_DECIMALS, UNCHECKED, Schema
+from littlehorse._values.converter.json_schema import UNCHECKED, Schema
 from littlehorse._values.notes.senders import SenderKind, with_sender
 from littlehorse._values.readers.composites import StructDefs
 from littlehorse._values.readers.schema_values import (
@@ -18,7 +18,6 @@ from littlehorse._values.readers.schema_values import (
     screened,
     sent_value,
     with_decimal_texts,
-    with_special_float,
 )
 from littlehorse._values.readers.timestamps import WrittenTime, local_zone, parse_time
 from littlehorse.client.catalog.readers import reader_of
@@ -45,8 +44,6 @@ class ExpectedValue:
 
     def _read(self, content: object, drops_unknown: bool) -> VariableValue:
         content = screened(content, [self.schema], self.schema, drops_unknown)
-        if not drops_unknown:
-            content = with_special_float(content, self.schema)
         if may_have_times(self.declared):
             times = TimeDescriber(_iso_time, self.schema, self.struct_defs)
             with_zones, note = times.describe(content, self.declared, self.schema)
@@ -75,7 +72,7 @@ class ExpectedValue:
             return with_sender(self._converted(content), SenderKind.JSON)
         except ValueError:
             # If the schema constrains nothing, the server would not find the mistake either.
-            if self.schema.get(UNCHECKED) or not self.schema.keys() - {"$defs", "default", NOT_FINITE_DECIMALS}:
+            if self.schema.get(UNCHECKED) or not self.schema.keys() - {"$defs", "default"}:
                 raise
             return self.read(content)  # the server names the wrong part in the terms of the schema
 

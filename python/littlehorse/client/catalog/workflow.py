@@ -24,7 +24,7 @@ from littlehorse._definitions.calls import BINDING_INPUT
 from littlehorse._definitions.spec_extensions import EXPIRES, INPUT_SCHEMAS, PYTHON_RULES
 from littlehorse._definitions.spec_schemas import has_present_rules, inputs_schema_of, schemas_of
 from littlehorse._values.converter import ValueMismatch
-from littlehorse._values.converter.json_schema import NOT_FINITE_DECIMALS, WRAPPED, Schema, record_schema
+from littlehorse._values.converter.json_schema import WRAPPED, Schema, record_schema
 from littlehorse._values.converter.unions import WRAPPER
 from littlehorse._values.notes.senders import SenderKind, with_sender
 from littlehorse._values.readers.schema_values import json_types, screened, unwrapped, without_wrapper
@@ -152,7 +152,7 @@ class Workflow:
 
     @property
     def has_present_rules(self) -> bool:
-        """Whether it is Python code that a release after 0.4.0 has first deployed (03/E-6450)."""
+        """Whether it is Python code that a release after 0.4.0 has deployed (03/E-6450)."""
         return has_present_rules(self._described)
 
     @property
@@ -238,8 +238,6 @@ class Workflow:
     def expected(self, name: str) -> ExpectedValue:
         """Describes an input of a version that `is_checked`."""
         schema = self.schema["properties"][name] | {"$defs": self.schema["$defs"]}
-        if self.has_present_rules:
-            schema[NOT_FINITE_DECIMALS] = True
         return ExpectedValue(schema, declared_type(self.inputs[name].var_def), partial(struct_def_in, self.struct_defs))
 
     def read_input(self, name: str, content: Any) -> VariableValue:

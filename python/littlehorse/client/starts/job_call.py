@@ -33,12 +33,10 @@ from littlehorse._values.passing.passage import is_checked
 from littlehorse._values.passing.sending import send_to_other_program
 from littlehorse._values.readers.schema_values import unambiguous_input
 from littlehorse._values.schemas import function_schemas
-from littlehorse._values.schemas.files import without_files
 from littlehorse._values.schemas.own_classes import annotation_of_records, sent_by_python
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.other_versions import records_schema, records_schema_of_values
 from littlehorse.client.starts.workflow_call import checked_input, inputs_with_binding, require_valid
-from littlehorse.client.text_files import may_have_files
 from littlehorse.client.values import by_annotation, to_request_value
 from littlehorse.durable.analysis.objects import is_mock
 from littlehorse.durable.definitions import TaskDefinition
@@ -115,12 +113,6 @@ def _result_schema_of(signature: Signature) -> str:
     return json.dumps(schema, separators=(",", ":")) if schema else ""
 
 
-@by_annotation
-def _result_schema_with_texts(signature: Signature) -> str:
-    schema = function_schemas(signature)["result"]
-    return json.dumps(without_files(schema), separators=(",", ":")) if schema else ""
-
-
 def _declared_task(task: Task) -> Task:
     """Returns the task that a mock or a wrapper stands for.
 
@@ -154,10 +146,6 @@ class JobCall:
     """The stored schema of the inputs, for the arguments whose annotations this program does not know."""
     input_names: tuple[str, ...] = ()
     """The names of the inputs of the TaskDef."""
-    encodes_files: bool = True
-    """Whether the workflow of the jobs has files as base64 (03/E-6317)."""
-    has_files: bool = False
-    """Whether `to_job` or `result_schema` has met files for another program, in a model that chooses no encoding."""
 
     def __post_init__(self) -> None:
         self.task = _declared_task(self.task)
@@ -201,14 +189,7 @@ class JobCall:
         definition = self._definition()
         if definition is None or not definition.is_external:
             return ""
-        self.has_files |= may_have_files(definition.result_type)
-        describe = _result_schema_with_texts if self.keeps_text else _result_schema_of
-        return describe(definition.signature)
-
-    @property
-    def keeps_text(self) -> bool:
-        """Whether files stay text. That matters only to a task that may be written in another language."""
-        return not self.encodes_files and not self.is_deployed and self.needs_stored_rules
+        return _result_schema_of(definition.signature)
 
     def exceeds(self, task_def: TaskDef) -> bool:
         """Returns whether the call has a value for a parameter that the function has, but the TaskDef does not."""
@@ -341,13 +322,11 @@ class JobCall:
         is_external = definition is not None and definition.is_external
         if annotation is Any and not isinstance(value, VariableValue):
             if not self.is_deployed and (records := _records_for_other_language(value)):
-                if not self.keeps_text or has_aliases(records):
-                    return self._for_other_language(value, records, declared)
-                self.has_files |= may_have_files(records)
+                return _to_value(value, records, declared, is_external=True)
             written = unambiguous_input(_to_value(value, annotation, declared), declared.name, self.input_schema)
             return sent_by_python(written, value, has_schema=False) if self.is_deployed else written
         if is_external:
-            return self._for_other_language(value, annotation, declared)
+            return _to_value(value, annotation, declared, is_external=True)
         if parameter is None or isinstance(value, VariableValue) or accepts_anything(annotation):
             return _to_value(value, annotation, declared)
         if definition is None:
@@ -360,10 +339,6 @@ class JobCall:
         if has_type(written, declared.type_def):
             return written
         return with_notes(_to_value(value, annotation, declared), notes_of(written))  # the TaskDef is an earlier one
-
-    def _for_other_language(self, value: Any, annotation: Any, declared: VariableDef) -> VariableValue:
-        self.has_files |= may_have_files(annotation)
-        return _to_value(value, annotation, declared, is_external=True, encodes_files=not self.keeps_text)
 
     def _definition(self) -> TaskDefinition[..., Any] | None:
         """Returns the decorated task, also if it is given by its name and this program executes it."""
@@ -443,9 +418,7 @@ def _in_utc(value: Any) -> Any:
     return value.astimezone(UTC) if isinstance(value, datetime) and value.tzinfo else value
 
 
-def _to_value(
-    value: Any, annotation: Any, input: VariableDef, is_external: bool = False, encodes_files: bool = True
-) -> VariableValue:
+def _to_value(value: Any, annotation: Any, input: VariableDef, is_external: bool = False) -> VariableValue:
     """Converts an argument as a workflow converts a constant. The annotation is Any without a function."""
     declared = input.type_def
     # Otherwise the run would keep an INT, whereas the function declares a float.
@@ -456,7 +429,7 @@ def _to_value(
     write = value_writer(annotation, declared)
     if is_passable(annotation) and (is_external or has_aliases(annotation) or not is_checked(annotation)):
         send = send_with_zones if is_external else send_to_other_program
-        write = partial(send, annotation=annotation, declared=declared, encodes_files=encodes_files)
+        write = partial(send, annotation=annotation, declared=declared)
     try:
         return written_with_numbers(write, value, annotation)
     except (SerdeException, ValueError, TypeError) as error:

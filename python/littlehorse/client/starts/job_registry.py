@@ -20,7 +20,6 @@ from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.start_fields import with_result_schema
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse.client.starts.job_call import JobCall
-from littlehorse.client.text_files import warn_of_new_files, warn_of_text_files
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.deploying.job_workflow import OPTIONS, Job, JobWorkflow, job_call_rules, register_job_workflow
 from littlehorse.model import RunWfRequest, TaskDef, TaskDefId
@@ -62,7 +61,6 @@ class JobRegistry:
         job_call.input_schema = cached.input_schema
         job_call.input_names = cached.input_names
         job_call.rules_by_name = workflow.call_rules
-        job_call.encodes_files = workflow.encodes_files
         try:
             job = job_call.to_job(workflow.task_def)
         # The call does not fit the cached TaskDef. `prepare` reads it again, and raises if the call still does not fit.
@@ -71,7 +69,7 @@ class JobRegistry:
         request = workflow.request(job)
         if request is None or not (_follow_latest(request, job) or time.monotonic() - cached.read_at < PINNED_SECONDS):
             return None
-        return _completed(request, job_call)
+        return with_result_schema(request, job_call.result_schema())
 
     def prepare(self, job_call: JobCall, call: Call) -> RunWfRequest:
         """Returns the request, after registering what it needs. Raises grpc.RpcError, and as `JobCall.to_job`."""
@@ -85,30 +83,15 @@ class JobRegistry:
             job_call.is_deployed = bool(schemas and schemas.json)
             job_call.input_schema = json.loads(schemas.json).get("inputs", {}) if schemas and schemas.json else {}
             job_call.input_names = tuple(variable.name for variable in task_def.input_vars)
-            job_call.encodes_files = True
             workflow, request = register_job_workflow(call, task_def, job_call.to_job(task_def))
-            job_call.encodes_files = workflow.encodes_files
-            if job_call.keeps_text:
-                workflow, request = register_job_workflow(call, task_def, job_call.to_job(task_def))
             self._workflows[job_call.name] = _Cached(
                 workflow, job_call.is_deployed, job_call.input_schema, job_call.input_names, time.monotonic()
             )
-            completed = _completed(request, job_call)
-            if workflow.is_first and job_call.has_files and not job_call.is_deployed:
-                warn_of_new_files(job_call.name)
-            return completed
+            return with_result_schema(request, job_call.result_schema())
 
     def forget(self, task: str) -> None:
         """Removes the definitions of a task from the cache."""
         self._workflows.pop(task, None)
-
-
-def _completed(request: RunWfRequest, job_call: JobCall) -> RunWfRequest:
-    """Returns the request with the schema of the result, and warns if files stay text."""
-    result_schema = job_call.result_schema()
-    if job_call.has_files and job_call.keeps_text:
-        warn_of_text_files(job_call.name)
-    return with_result_schema(request, result_schema)
 
 
 def _follow_latest(request: RunWfRequest, job: Job) -> bool:

@@ -345,8 +345,7 @@ class RunState:
 
     def _encode(self, header: dict[str, object], accepts_long_texts: bool) -> tuple[bytes, int]:
         """Returns the stored form of the latest write, and its size without compression."""
-        # Workers of 0.4.0 cannot read such texts, and share the runs of the code that their release has deployed.
-        if accepts_long_texts and self.heap.long_texts and not scope.has_earlier_rules():
+        if accepts_long_texts and self.heap.long_texts:
             places, behind = self._needed_long_texts().take_from(self.heap)
             if places:
                 text = self.heap.encode(header | {"machine": 4, "texts": places})

@@ -41,7 +41,6 @@ from littlehorse.durable.activation.plan import VariablePlan
 from littlehorse.durable.activation.rendering import rendered
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.operations import TASK
-from littlehorse.durable.machine.scope import scope
 from littlehorse.model import VariableValue
 
 SMALL_PARTS_MAX = 1_000
@@ -205,8 +204,7 @@ class Variables:
         elif not self._add_new_end(result, variable, value):
             shown = self.serialized(variable, value)
             keeps_changing = len(shown) > SMALL_BYTES_MAX and (not is_assigned or self._has_grown(variable, shown))
-            # Workers of 0.4.0 may continue a version with their rules, and could not continue its pieces.
-            self._add(result, variable, value, shown, as_piece=keeps_changing and not scope.has_earlier_rules())
+            self._add(result, variable, value, shown, as_piece=keeps_changing)
 
     def _add_new_end(self, result: ActivationResult, variable: VariablePlan, value: Any) -> bool:
         """Adds a piece if a variable has only grown at its end, and returns whether it did.

@@ -77,7 +77,7 @@ def _freeze_packages(
             shared_packages=set(shared),
             settings=choices.worker_supplied_settings,
             choices=choices.worker_supplied_choices,
-            has_worker=choices.has_worker,
+            supplies_services=choices.has_worker and not choices.stores_services,
             task_methods=task_methods,
         )
         workflow = _freeze_project(definition, Project(package, shared), revisions)

@@ -29,10 +29,19 @@ from littlehorse.durable.refusal import CompileError
 def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
     """Compiles a workflow. Raises CompileError for all code that a run could not execute as Python does."""
     with refusing_on_failure(location_of(definition)):
-        compiled = with_worker_supplied_settings(definition, apply_passes(definition, FreezingChoices()))
+        compiled = _for_workers(definition)
         if all(task.is_external for task in compiled.tasks):
             compiled = _standalone_if_possible(definition, compiled)
     return replace(compiled, stored_settings=tuple(it for it in compiled.stored_settings if not it.is_constant))
+
+
+def _for_workers(definition: AnyWorkflow) -> CompiledWorkflow:
+    """Compiles a workflow so that its workers supply as much as possible."""
+    try:
+        storing = apply_passes(definition, FreezingChoices())
+    except CompileError:  # the WfSpec may need a field of a service, as in `receive(bank.event)`
+        storing = apply_passes(definition, FreezingChoices(stores_services=True))
+    return with_worker_supplied_settings(definition, storing)
 
 
 def _standalone_if_possible(definition: AnyWorkflow, served: CompiledWorkflow) -> CompiledWorkflow:

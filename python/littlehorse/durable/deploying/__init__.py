@@ -9,6 +9,7 @@
 | `stored_definitions.py` | reads what the server has of all functions in a few calls |
 | `events.py` | registers the events and forms of a workflow |
 | `task_schemas.py` | registers one task with its schemas |
+| `task_origins.py` | tells the tasks of two programs apart that have no application |
 | `job_workflow.py`, `job_options.py` | the workflow that executes a task as a job |
 | `schedules.py`, `limits.py`, `declarers.py` | store the declared schedules and limits, and end the removed ones |
 | `ownership.py` | claims the definitions for their applications, and prunes those that have left the code |

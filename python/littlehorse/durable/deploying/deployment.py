@@ -117,6 +117,10 @@ class Deployment:
         self.source = SourceModule()
         self.resets_release = False
         """Whether this deployment replaces a higher release, as `--reset-release` asks (02/E-5402)."""
+        self.goes_back = False
+        """Whether a person has chosen this code, so that it is deployed even if it was superseded (02/E-5404)."""
+        self.prunes = False
+        """Whether the applications lose the definitions that this deployment lacks."""
         self._steps: dict[str, Callable[..., object]] = {}
         self._workflows: dict[str, Registration] = {}  # children before their parents
         listed = list(filter(self.includes, listed))
@@ -233,9 +237,7 @@ class Deployment:
         releases = [workflow.release for workflow in self._workflows.values()] or [release_of_environment()]
         return max((release for release in releases if release is not None), default=None)
 
-    def check(
-        self, config: LHConfig, served: Collection[str] = (), *, is_required: bool = False, prunes: bool = False
-    ) -> Findings:
+    def check(self, config: LHConfig, served: Collection[str] = (), *, is_required: bool = False) -> Findings:
         """Returns what this deployment would do to open runs and to other programs. It writes nothing.
 
         `served` names further tasks that the program's workers execute. If a request fails, the findings usually get a
@@ -249,18 +251,45 @@ class Deployment:
         findings = Findings()
         findings.notes += misplaced_calls(self.tasks.values())
         try:
-            plan = Plan(self, config, prunes)
+            plan = Plan(self, config)
             findings.changes += plan.releases.describe()
             if plan.releases.is_superseded:
                 return findings
             plan.check(findings)
             if self.is_local or not findings.conflicts:
-                DeploymentCheck(self, config, plan, findings, served).run(is_strict=is_required)
+                DeploymentCheck(self, config, plan, findings, served).run()
         except grpc.RpcError as error:  # counting needs rights of its own, and all shards
             is_refused = bool(self.applications) and error.code() is not grpc.StatusCode.UNAVAILABLE
-            if is_required or prunes or is_refused or is_connection_failure(error.details() or ""):
+            if is_required or self.prunes or is_refused or is_connection_failure(error.details() or ""):
                 raise
             findings.notes.append(f"The open runs were not checked: {error.details()}")
+        return findings
+
+    def approve(
+        self,
+        config: LHConfig,
+        override: str,
+        served: Collection[str] = (),
+        *,
+        is_forced: bool = False,
+        is_dev: bool = False,
+    ) -> Findings:
+        """Gives the verdict of `check`, which every entrance needs before it calls `register` (03/E-7650).
+
+        Raises DeploymentError for a conflict, and for an edit that would break open runs unless it `is_forced`. The
+        error has `override` as the way to force it. The deployment of `lh dev` only logs both.
+        """
+        findings = self.check(config, served)
+        if findings.conflicts and not is_dev:
+            raise DeploymentError("\n".join(findings.conflicts))
+        if findings.breaking_changes and not (is_forced or is_dev):
+            raise DeploymentError(findings.refusal(override))
+        if is_dev and (findings.conflicts or findings.breaking_changes):
+            _log.warning(
+                "`lh deploy` would refuse this edit. `lh dev` deploys it, although it may break your open runs"
+            )
+        for text in (*findings.conflicts, *findings.breaking_changes):
+            _log.warning("%s", text)
         return findings
 
     def _descendants(self, workflow: Registration) -> list[Registration]:
@@ -366,7 +395,7 @@ class Deployment:
                 workflow.form_versions = register_events_and_forms(stored, workflow.compiled)
                 workflow.event_types = choose_event_types(stored, workflow.compiled, workflow.warn)
                 plan.bind(workflow)
-                workflow.register(config, stored)
+                workflow.register(config, stored, plan.releases.recorded.get(("workflow", workflow.name), b""))
         registered = StoredDefinitions(call)
         registered.read_ahead(RPC.ListWfSpecCode, self._workflows)
         lacks_shared_key = not had_key and is_far_from_workers(config)
@@ -391,31 +420,36 @@ class Deployment:
             task = self.tasks[name]
             is_changed = not is_unchanged(task, release, stored)
             if is_changed:
-                put_with_schemas(task, config, CALL_SECONDS, release, name in replaced)
+                digest = plan.releases.recorded.get(("task", name), b"")
+                put_with_schemas(task, config, CALL_SECONDS, release, name in replaced, digest)
             if is_changed or not stored.is_missing(RPC.GetLatestWfSpec, f"task-{name}"):
                 update_jobs(task, config)
 
 
-def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: bool = False) -> None:
+def deploy(
+    *definitions: AnyDefinition, config: LHConfig | None = None, force: bool = False, rollback: bool = False
+) -> None:
     """Registers workflows and tasks, with everything they use, as `lh deploy` does. Open runs keep their version.
 
-    Raises CompileError or DeploymentError before anything is registered, and grpc.RpcError if the server refuses.
+    If a later deployment has superseded this code, it only logs that, so an old process can still start.
+
+    Raises CompileError or DeploymentError before anything is registered, also for an edit that would break open runs,
+    and grpc.RpcError if the server refuses.
 
     Args:
         definitions: Functions with `@workflow` or `@task`.
         config: How to connect to the server; by default the settings of the environment.
-        check: Whether an edit that would break open runs raises DeploymentError. By default it is logged as a warning.
+        force: Whether to deploy even if that breaks open runs.
+        rollback: Whether to go back to this code if it was superseded, as `lh rollback` does. Never set it in a process
+            that deploys whenever it starts.
     """
     deployment = Deployment(definitions)
+    deployment.goes_back = deployment.resets_release = rollback
     effective = config or LHConfig()
     try:
-        findings = deployment.check(effective, is_required=check)
-        if findings.conflicts:
-            raise DeploymentError("\n".join(findings.conflicts))
-        if check and findings.breaking_changes:
-            raise DeploymentError(findings.refusal("deploy without `check=True`"))
-        for warning in findings.warnings:
-            _log.warning("%s", warning)
+        findings = deployment.approve(effective, "deploy with `force=True`", is_forced=force)
+        for note in findings.notes:
+            _log.warning("%s", note)
         for change in deployment.register(effective, findings.replaced_tasks).changes:
             _log.warning("%s", change)
     finally:

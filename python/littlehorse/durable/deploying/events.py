@@ -15,7 +15,6 @@ from littlehorse._definitions.event_types import EventTypes, event_types, own_ev
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._definitions.workflow_source import shown_path
 from littlehorse._runs.versions import Version
-from littlehorse.durable.deploying.stored_code import has_code
 from littlehorse.model import (
     ExternalEventDef,
     ExternalEventDefId,
@@ -47,10 +46,9 @@ def register_events_and_forms(call: Call, workflow: CompiledWorkflow) -> dict[st
 
 
 def choose_event_types(call: Call, workflow: CompiledWorkflow, warn: Callable[[str], None]) -> EventTypes | None:
-    """Returns the types that the version gives to its events; None if it uses the shared types (05/E-6402).
+    """Returns the types that the version gives to its events; None if it has none (05/E-6402).
 
-    Code that is already deployed with the shared types keeps them, so that it gets no new version. `warn` gets a text
-    for each line that a shared type affects.
+    `warn` gets a text for each line that a shared type affects.
     """
     requests = [request for request in workflow.definitions if isinstance(request, PutExternalEventDefRequest)]
     if not requests or workflow.code is None:
@@ -58,21 +56,17 @@ def choose_event_types(call: Call, workflow: CompiledWorkflow, warn: Callable[[s
     name = workflow.request.name
     latest: WfSpec | None = find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name), PERMISSION_DENIED)
     has_shared_types = latest is not None and own_event_types(latest) is None
-    is_unchanged = latest is not None and workflow.code is not None and has_code(latest, workflow.code.bundle)
-    keeps_shared_types = has_shared_types and is_unchanged
     keyed = {request.name for request in requests if request.HasField("correlated_event_config")}
     for event, place in workflow.untyped_events.items():
         shared: ExternalEventDef | None = find(call, RPC.GetExternalEventDef, ExternalEventDefId(name=event))
         if shared is None or not shared.type_information.HasField("return_type"):
             continue
         subject = f"Workflow {name}: {shown_path(place.file)}:{place.line}: the event {event}"
-        if keeps_shared_types:
-            warn(f"{subject} has the type that another workflow has registered, until this code changes")
-        elif event in keyed:
+        if event in keyed:
             warn(f"{subject} needs a type, because the HTTP API converts it to that of another workflow")
         elif has_shared_types:
             warn(f"{subject} now arrives as it was sent, and no longer in the type of its shared definition")
-    return None if keeps_shared_types else event_types(requests, workflow.untyped_events)
+    return event_types(requests, workflow.untyped_events)
 
 
 def _unchanged_form(call: Call, workflow: str, request: PutUserTaskDefRequest) -> UserTaskDef | None:

@@ -23,6 +23,7 @@ from littlehorse.config import LHConfig
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.job_workflow import register_if_missing, set_task_options
+from littlehorse.durable.deploying.task_origins import is_of_other_program, shared_name_text
 from littlehorse.durable.deploying.task_schemas import stored_schemas
 from littlehorse.durable.limit import Limit
 from littlehorse.exceptions import TaskSchemaMismatchException
@@ -43,7 +44,7 @@ def store_unless_deployed(task: AnyTask, config: LHConfig) -> None:
     Once a task has been deployed, only deployments change its options and limits. Otherwise a worker of an old release
     would undo a deployment by restarting.
 
-    Raises TaskSchemaMismatchException if another application has deployed the task (09/E-4231).
+    Raises TaskSchemaMismatchException if another program has deployed the task (09/E-4231, 02/E-7651).
     """
     try:
         if stored := stored_schemas(task.name, config, CALL_SECONDS):
@@ -51,6 +52,9 @@ def store_unless_deployed(task: AnyTask, config: LHConfig) -> None:
             # A worker without an application may be an earlier release of the owner.
             if task.application not in ("", owner):
                 raise TaskSchemaMismatchException(taken_text("task", task.name, owner).removesuffix("."))
+            if is_of_other_program(task, stored):
+                advice = "Give yours another name with name=..., or deploy it first if it is the same task"
+                raise TaskSchemaMismatchException(f"Task {task.name}: {shared_name_text(task, stored)}. {advice}")
             call = calls_on(config.channel(), CALL_SECONDS)
             register_if_missing(call, f"task-{task.name}", creates=False)  # the TaskDef may have changed
             return

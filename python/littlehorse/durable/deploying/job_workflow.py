@@ -57,7 +57,6 @@ from littlehorse.model import (
     VariableDef,
     VariableValue,
     WfSpec,
-    WfSpecId,
 )
 from littlehorse.worker.task_registration import TaskDefDiffers
 from littlehorse.workflow.thread import WorkflowThread
@@ -232,9 +231,6 @@ class JobWorkflow:
         """The task's own backoff. It is kept separately, because a branch without retries stores none."""
         self.call_rules = rules_by_name(wf_spec)
         self.has_expiry = EXPIRES in self._variables
-        self.encodes_files = encodes_files(wf_spec)
-        self.is_first = False
-        """Whether this process has just registered it, and there was no version before."""
         self._required = {variable.var_def.name for variable in thread.variable_defs if variable.required}
 
     def request(self, job: Job) -> RunWfRequest | None:
@@ -334,8 +330,7 @@ def _register(
         branches.append(branch)
     has_expiry = bool(job.expiry_seconds) or (latest is not None and latest.has_expiry)
     wanted = _compile(name, task_def, branches, own, has_expiry)
-    if latest is None or _has_encoded_files(call, latest):
-        _mark_files(wanted)
+    _mark_files(wanted)
     known_rules = [options.call_rules, PLAIN_CALLS if latest is None else latest.call_rules]
     if BINDING_INPUT in job.inputs or any(rules.needs_binding for rules in known_rules):
         _add_binding(wanted, is_masked=job.masks_binding or any(rules.is_masked for rules in known_rules))
@@ -354,7 +349,6 @@ def _register(
             registered = JobWorkflow(task_def, call(RPC.PutWfSpec, wanted))
             require_failed_retention(wanted, registered.wf_spec)
             registered.backoff = options.backoff
-            registered.is_first = latest is None
             candidates = [registered]
         except grpc.RpcError as error:
             if refusal_reason(error).code == "FROZEN_VARIABLE":  # 02/V-6
@@ -376,16 +370,6 @@ def _register(
             return workflow, request
     # The stored version lacks the branch that was sent, because an older server has dropped a part of its backoff.
     raise ValueError(f"The jobs of {task_def.id.name} cannot have their backoff, because {UNSUPPORTED_POLICY}")
-
-
-def _has_encoded_files(call: Call, latest: JobWorkflow) -> bool:
-    """Returns whether the latest or the first version `encodes_files`. A client of 0.4.0 may have added the latest."""
-    first = WfSpecId(name=latest.wf_spec.id.name)
-    if latest.encodes_files or latest.wf_spec.id == first:
-        return latest.encodes_files
-    with ignoring(NOT_FOUND, PERMISSION_DENIED):
-        return encodes_files(call(RPC.GetWfSpec, first))
-    return False
 
 
 def _mark_files(request: PutWfSpecRequest) -> None:

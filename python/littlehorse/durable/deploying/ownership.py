@@ -9,12 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-import grpc
-
 from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest
 from littlehorse._connection.admin.definition_owners_pb2 import ClaimDefinitionsRequest, Ownership
 from littlehorse._connection.admin.owners import Owners, companions, taken_text
-from littlehorse._connection.reads import Call, all_results, find, ignoring
+from littlehorse._connection.reads import Call, all_results, find
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import subjects_of
 from littlehorse.durable.deploying.limits import exists, remove_subjects, stored_limits
@@ -72,15 +70,8 @@ class Claims:
             request = ClaimDefinitionsRequest(
                 application=application, definitions=own, is_dry=is_dry, key_proofs=self._key_proofs
             )
-            adopted += self._claim(request)
+            adopted += self._call(RPC.ClaimDefinitions, request).adopted
         return adopted
-
-    def _claim(self, request: ClaimDefinitionsRequest) -> list[Ownership]:
-        if request.key_proofs:
-            with ignoring(grpc.StatusCode.INVALID_ARGUMENT):  # a server before 0.4 refuses the field
-                return list(self._call(RPC.ClaimDefinitions, request).adopted)
-            request.ClearField("key_proofs")
-        return list(self._call(RPC.ClaimDefinitions, request).adopted)
 
     def left_over(self) -> list[Ownership]:
         """Returns the definitions that the applications own but no longer deploy, in the order of their deletion.

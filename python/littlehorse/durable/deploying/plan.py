@@ -49,14 +49,14 @@ class Plan:
     completes an interrupted one.
     """
 
-    def __init__(self, deployment: Deployment, config: LHConfig, prunes: bool = False) -> None:
+    def __init__(self, deployment: Deployment, config: LHConfig) -> None:
         self._deployment = deployment
         self._schedules = deployment.schedules
         self._limits = deployment.limits
         self._call = calls_on(config.channel(), CALL_SECONDS)
         self.owners = Owners(self._call)
         self._claims = Claims(self._call, self.owners, list(self._ownerships()), key_proofs(config.code_keys))
-        self.pruned = self._claims.left_over() if prunes else []
+        self.pruned = self._claims.left_over() if deployment.prunes else []
         self.releases = Releases(deployment, config)
         self.changes: list[str] = []
         """A sentence for each definition that was adopted, ended or deleted."""
@@ -64,7 +64,7 @@ class Plan:
     @property
     def is_current(self) -> bool:
         """False once a newer release is known to be in force, whose schedules and limits must then be kept."""
-        return not self.releases.higher
+        return not (self.releases.higher or self.releases.is_superseded)
 
     def _ownerships(self) -> Iterator[Ownership]:
         for definition in self._deployment.definitions:

@@ -20,16 +20,13 @@ from littlehorse._definitions.spec_extensions import (
     activation_header,
     is_resumable,
     needs_worker,
-    task_of_workflow,
 )
 from littlehorse._definitions.spec_schemas import COMPILER_KEY, schemas_of, set_schemas
 from littlehorse._definitions.workflow_release import set_release
 from littlehorse._definitions.workflow_source import shown_path
 from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse._text.class_names import class_name
-from littlehorse._values.converter.json_schema import FORMAT_BOUNDS, Schema
 from littlehorse._values.raised.writer import attributes_of
-from littlehorse._values.schemas.files import without_files
 from littlehorse.config import LHConfig
 from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
@@ -48,15 +45,13 @@ from littlehorse.durable.deploying.stored_code import (
 )
 from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS, has_task_def
+from littlehorse.durable.format.bundle import COMPILER
 from littlehorse.durable.refusal import CompileError, Location
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_registration import ExplainedRefusal
 from littlehorse.workflow import Workflow, create_task_def
 from littlehorse.workflow.registration import register_workflow
-
-_UNRECORDED_COMPILER = 1
-"""The last compiler whose number is not in the WfSpecs of its versions."""
 
 
 class DeploymentError(ValueError):
@@ -87,8 +82,6 @@ class Registration(Workflow):
         """The version of each UserTaskDef that the workflow uses, by name."""
         self.event_types: EventTypes | None = None
         """The types of its events, unless it uses those of the shared definitions."""
-        self._compiler: int | None = None
-        """The compiler with which its code was first deployed. `register` finds that out."""
         self.binding = Binding()
         """The schemas and major versions that the workflow expects of other programs (`callees.py`)."""
         self.keeps_callers = False
@@ -130,10 +123,7 @@ class Registration(Workflow):
             tasks[name] |= {"raised": needed, "id": tasks[name]["id"] + FOR_ALL_WORKERS}
         if self.event_types is not None:
             schemas[EVENT_TYPES] = self.event_types
-        if self._compiler == _UNRECORDED_COMPILER:
-            keep_earlier_rules(schemas)
-        elif self._compiler is not None:
-            schemas[COMPILER_KEY] = self._compiler
+        schemas[COMPILER_KEY] = COMPILER
         if self.exceptions:
             schemas["exceptions"] = self.exceptions
         if self.caught:
@@ -187,7 +177,9 @@ class Registration(Workflow):
         code = self.compiled.code
         if code is None:
             return
-        self._check_awaits(call)
+        if self.compiled.forgotten_awaits:
+            first, *others = self.compiled.forgotten_awaits
+            raise CompileError(first.reason, Location(first.file, first.line), others=others)
         stored = None
         with ignoring(PERMISSION_DENIED):
             stored = self._stored(call)
@@ -201,43 +193,19 @@ class Registration(Workflow):
                 f"{shown_path(place.file)}:{place.line} by itself. Its new runs wait until `lh work` serves it"
             )
 
-    def _check_awaits(self, call: Call) -> None:
-        """Raises CompileError for a forgotten `await`.
-
-        If the same code is already deployed, it only warns, so that the workers of that code can still start.
-        """
-        if not self.compiled.forgotten_awaits:
-            return
-        first, *others = self.compiled.forgotten_awaits
-        stored = self._stored(call)
-        if stored is None or self.compiled.code is None or not has_code(stored, self.compiled.code.bundle):
-            raise CompileError(first.reason, Location(first.file, first.line), others=others)
-        for error in self.compiled.forgotten_awaits:
-            self.warn(f"Workflow {self.name}: {error}")
-
-    def register(self, config: LHConfig, stored_before: StoredDefinitions) -> None:
-        """Registers the version with its code.
-
-        If a server is too old for the version, or the principal lacks the rights for its TaskDef, a stored version of
-        an earlier release stays in force with a warning. Without such a version, the error is raised.
-        """
+    def register(self, config: LHConfig, stored_before: StoredDefinitions, digest: bytes) -> None:
+        """Registers the version with its code, unless a later deployment has replaced the code with this `digest`."""
         code = self.compiled.code
         latest = stored_before.known(RPC.GetLatestWfSpec, self.name)
         has_same_code = code is not None and latest is not None and has_code(latest, code.bundle)
-        try:
-            for name, function in self.compiled.steps.items():
-                if not (has_same_code and has_task_def(function, name, stored_before)):
-                    create_task_def(function, name, config, CALL_SECONDS)
-        except grpc.RpcError as error:
-            advice = f"this principal and the workers need rights for the TaskDef {task_of_workflow(self.name)}"
-            if error.code() is grpc.StatusCode.PERMISSION_DENIED and self._keeps_earlier_release(stored_before, advice):
-                return None
-            raise
+        for name, function in self.compiled.steps.items():
+            if not (has_same_code and has_task_def(function, name, stored_before)):
+                create_task_def(function, name, config, CALL_SECONDS)
         if code is None:
             put = partial(
                 put_without_code, config=config, timeout=CALL_SECONDS, application=self.definition.application
             )
-            return register_workflow(self, config, CALL_SECONDS, put)
+            return register_workflow(self, config, CALL_SECONDS, partial(put, digest=digest))
         stored = {setting.name for setting in self.compiled.stored_settings}
         stored |= {choice.name for choice in self.compiled.stored_choices}
         if names := sorted(stored.union(self.compiled.stored_defaults)):
@@ -245,11 +213,9 @@ class Registration(Workflow):
             self.warn(f"Workflow {self.name} stores this machine's values of {', '.join(names)}, because {why}")
         for text in (*shown_values(code.bundle, self.compiled.tasks, self.compiled.children), *self.compiled.warnings):
             self.warn(f"Workflow {self.name}: {text}")
-        assert code.provenance is not None
-        self._compiler = self._deployed_compiler(stored_before) or code.provenance["compiler"]
-        bundle = code.bundle.with_provenance({**code.provenance, "compiler": self._compiler})
+        bundle = code.bundle.with_provenance(code.provenance)
         try:
-            put = partial(put_with_code, bundle=bundle, config=config, timeout=CALL_SECONDS)
+            put = partial(put_with_code, bundle=bundle, config=config, timeout=CALL_SECONDS, digest=digest)
             put = partial(put, application=self.definition.application, keeps_callers=self.keeps_callers)
             register_workflow(self, config, CALL_SECONDS, put)
         except grpc.RpcError as error:
@@ -257,18 +223,6 @@ class Registration(Workflow):
                 advice = "Give the parameter a new name"
                 raise ExplainedRefusal(error, f"Workflow {self.name}: {error.details()}. {advice}") from error
             raise
-
-    def _deployed_compiler(self, call: Call) -> int | None:
-        """Returns the compiler of the latest version if that has the same code, which keeps its rules (03/E-6450).
-
-        The number is taken from the WfSpec, because a deployment replaces the stored bundle and may not read it.
-        """
-        stored = None
-        with ignoring(PERMISSION_DENIED):
-            stored = self._stored(call)
-        if stored is None or self.compiled.code is None or not has_code(stored, self.compiled.code.bundle):
-            return None
-        return int(schemas_of(stored).get(COMPILER_KEY, _UNRECORDED_COMPILER))
 
     def warn_if_untrusted(self, config: LHConfig, call: Call, lacks_shared_key: bool) -> bool:
         """Warns if workers with changed code would not continue the runs of the latest version (03/E-2454).
@@ -301,29 +255,3 @@ class Registration(Workflow):
     def _stored(self, call: Call) -> WfSpec | None:
         stored: WfSpec | None = find(call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=self.name))
         return stored
-
-    def _keeps_earlier_release(self, call: Call, reason: str) -> bool:
-        """Returns whether the latest stored version is that of an earlier release, and warns that it stays in force."""
-        stored = self._stored(call)
-        if stored is None or is_resumable(stored):
-            return False
-        number = f"{stored.id.major_version}.{stored.id.revision}"
-        self.warn(f"Workflow {self.name}: version {number} stays in force, because {reason}")
-        return True
-
-
-def keep_earlier_rules(schemas: dict[str, Schema]) -> None:
-    """Changes the compiler's schemas to those of code that a release up to 0.4.0 has deployed (03/E-6450)."""
-    for name, schema in schemas.get("events", {}).items():
-        schemas["events"][name] = _with_zone(schema)
-    # The files of forms have always been base64.
-    schemas |= {part: without_files(content) for part, content in schemas.items() if part != "forms"}
-
-
-def _with_zone(event: Schema) -> Schema:
-    """Returns the schema of an event as 0.4.0 has stored it: a time that is the whole content needs a zone."""
-    if "anyOf" in event:
-        return event | {"anyOf": [_with_zone(member) for member in event["anyOf"]]}
-    if event.get("format") != "date-time":
-        return event
-    return event | {FORMAT_BOUNDS: {"hasZone": True} | event.get(FORMAT_BOUNDS, {})}

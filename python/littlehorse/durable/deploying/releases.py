@@ -1,11 +1,11 @@
-"""Compares the release of a deployment with the highest releases that the server remembers (02/E-5400 to E-5402).
+"""Keeps an older deployment from replacing a newer one (02/E-5400 to E-5404).
 
-Deployments can reach the server out of order, as when the CI job of release 41 is repeated after that of release 42.
-The server therefore remembers the highest release of each application, workflow and task, and a deployment leaves alone
-whatever has a higher release than its own.
+Deployments can reach the server out of order, as when an old worker restarts, or the CI job of release 41 is repeated
+after that of release 42. The server recognises that in two ways:
 
-A deployment without a number is a *hotfix*. Repeating the last numbered deployment must not undo the hotfix, so the
-server also remembers a digest of what that deployment has declared (`digest.py`).
+* It remembers the digests of the code that each definition has had (`digest.py`). A deployment that only repeats
+  earlier code, and would undo a later deployment, is *superseded* and writes nothing.
+* It remembers the highest number of each application, workflow and task. That also covers code which it has never seen.
 """
 
 from __future__ import annotations
@@ -17,10 +17,9 @@ from typing import TYPE_CHECKING
 from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.admin.definition_owners_pb2 import ClaimReleasesRequest, Release
 from littlehorse._connection.admin.key_proofs import key_proofs
-from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse._connection.reads import PERMISSION_DENIED, find, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.workflow_release import (
-    RELEASE_SETTING,
     is_transferred,
     release_of,
     release_of_environment,
@@ -28,8 +27,7 @@ from littlehorse._definitions.workflow_release import (
 )
 from littlehorse.config import LHConfig
 from littlehorse.durable.deploying import CALL_SECONDS
-from littlehorse.durable.deploying.digest import digest_of
-from littlehorse.durable.deploying.registration import DeploymentError
+from littlehorse.durable.deploying.digest import digests_of
 from littlehorse.durable.deploying.task_schemas import stored_schemas
 from littlehorse.model import GetLatestWfSpecRequest
 
@@ -38,7 +36,7 @@ if TYPE_CHECKING:
 
 
 class Releases:
-    """The release numbers of one deployment, compared with the server's. All methods raise grpc.RpcError."""
+    """The code and the numbers of one deployment, compared with the server's. All methods raise grpc.RpcError."""
 
     def __init__(self, deployment: Deployment, config: LHConfig) -> None:
         self._config = config
@@ -49,21 +47,43 @@ class Releases:
         self.higher: dict[tuple[str, str], int] = {}
         """The numbers of the higher releases that are in force, by kind and name.
 
-        If a hotfix is in force, the entry has this deployment's own number.
+        If a deployment without a number has followed this release, the entry has this deployment's own number.
         """
-        if self._resets and not self._own:
-            raise DeploymentError(f"--reset-release needs the new number in {RELEASE_SETTING}")
+        self._replaced: list[Release] = []
+        self.recorded: dict[tuple[str, str], bytes] = {}
+        """The digests that `record` has stored, with which the server ignores the writes of an overtaken deployment."""
         self.compare()
 
     @cached_property
-    def _digest(self) -> bytes:
-        return digest_of(self._deployment)
+    def _with_digests(self) -> list[Release]:
+        """The whole deployment. The server of a developer or a test keeps no history, because each edit is meant."""
+        if self._deployment.is_local:
+            return []
+        digests = digests_of(self._deployment)
+        source = self._deployment.source
+        limits = self._deployment.limits.by_name
+        releases = {(release.kind, release.name): release for release in _releases_of(self._deployment)}
+        for kind, name in digests.keys() - releases.keys():
+            application = limits[name].application if kind == "limit" else source.application
+            releases[kind, name] = Release(
+                kind=kind, name=name, application=application, number=_text(self._deployment.release)
+            )
+        for subject, release in releases.items():
+            release.digest = digests[subject]
+        return list(releases.values())
 
     def compare(self) -> None:
-        """Updates `higher`, because another deployment may overtake this one at any moment."""
-        if self._resets or not self._own:
+        """Asks the server what is in force, because another deployment may overtake this one at any moment."""
+        if self._resets:
             return
-        with ignoring(UNIMPLEMENTED, PERMISSION_DENIED):
+        if self._own:
+            self._compare_numbers()
+        if self._with_digests and not self._deployment.goes_back:
+            with ignoring(PERMISSION_DENIED):
+                self._claim(self._with_digests, is_dry=True, records_digest=True)
+
+    def _compare_numbers(self) -> None:
+        with ignoring(PERMISSION_DENIED):
             self._claim(self._own.values(), is_dry=True)
             return
         for subject, release in self._own.items():
@@ -71,7 +91,7 @@ class Releases:
                 self.higher[subject] = in_force
 
     def _in_definition(self, release: Release) -> int:
-        """Returns the release that a definition itself names, which is all that a server before 0.4 knows."""
+        """Returns the release that a definition itself names, for a principal that may only read."""
         if release.kind == "task":
             return release_of_task(stored_schemas(release.name, self._config, CALL_SECONDS), release.application) or 0
         if release.kind == "workflow":
@@ -81,55 +101,56 @@ class Releases:
         return 0
 
     def record(self) -> None:
-        """Records the release of the applications. A task or a workflow gets its release when it is registered."""
-        if not self._deployment.is_local:
-            self._record_digest()  # first, so that the server still sees whether the number is new
-        if self._resets:
+        """Records the code, and the release of the applications. A function gets its number when it is registered."""
+        if self._resets and self._own:
             self._claim(self._own.values(), is_dry=False)
         elif applications := [release for release in self._own.values() if release.kind == "application"]:
-            with ignoring(UNIMPLEMENTED):
-                self._claim(applications, is_dry=False)
-
-    def _record_digest(self) -> None:
-        """Lets the server recognise a hotfix, and a later repetition of this deployment (02/E-5404)."""
-        releases = _releases_of(self._deployment)
-        in_force = [release for release in releases if (release.kind, release.name) not in self.higher]
-        with ignoring(UNIMPLEMENTED, PERMISSION_DENIED):
-            self._claim(in_force, is_dry=False, records_digest=True)
+            self._claim(applications, is_dry=False)
+        in_force = [release for release in self._with_digests if (release.kind, release.name) not in self.higher]
+        if in_force and not self.is_superseded:
+            with ignoring(PERMISSION_DENIED):
+                self._claim(in_force, is_dry=False, records_digest=True)
+                self.recorded = {(release.kind, release.name): release.digest for release in in_force}
 
     def _claim(self, releases: Iterable[Release], is_dry: bool, records_digest: bool = False) -> None:
         request = ClaimReleasesRequest(
             releases=releases,
             is_dry=is_dry,
-            resets=self._resets,
+            resets=self._resets or (records_digest and self._deployment.goes_back),
             key_proofs=key_proofs(self._config.code_keys),
-            digest=self._digest,
             records_digest=records_digest,
+            prunes=self._deployment.prunes,
         )
-        for release in self._call(RPC.ClaimReleases, request).higher:
-            self.higher[release.kind, release.name] = int(release.number)
+        response = self._call(RPC.ClaimReleases, request)
+        self.higher |= {(release.kind, release.name): int(release.number) for release in response.higher}
+        self._replaced = list(response.superseded) or self._replaced
 
     @property
     def is_superseded(self) -> bool:
-        """Whether an application has a higher release, so that the deployment must write nothing."""
-        return any(kind == "application" for kind, _ in self.higher)
+        """Whether the deployment must write nothing: it repeats old code, or an application has a higher release."""
+        return bool(self._replaced) or any(kind == "application" for kind, _ in self.higher)
 
     def describe(self) -> Iterator[str]:
-        """Yields a sentence for each higher release that stays in force."""
-        for (kind, name), number in self.higher.items():
-            if self.is_superseded and kind != "application":
-                continue
+        """Yields a sentence for each later deployment that stays in force."""
+        of_applications = {subject: number for subject, number in self.higher.items() if subject[0] == "application"}
+        if self._replaced and not self.higher:
+            first = min(self._replaced, key=lambda release: release.kind == "application")
+            yield (
+                f"This code has been superseded, so nothing is deployed: a later deployment has changed the "
+                f"{first.kind} {first.name}. To go back to it, as after a revert, use `lh rollback`"
+            )
+        for (kind, name), number in (of_applications or self.higher).items():
             own = int(self._own[kind, name].number)
             older = f"release {number} stays in force, because release {own} is older"
             if number == own:
                 yield (
                     f"{kind.capitalize()} {name}: a later deployment without a number stays in force, because release "
-                    f"{own} was already deployed. To replace it, use a higher release or --reset-release"
+                    f"{own} was already deployed. To replace it, use a higher release or `lh rollback`"
                 )
             elif kind == "application":
                 yield (
-                    f"Application {name}: {older}, so nothing is deployed. To roll back, deploy the old code with a "
-                    "higher release. If your numbering has started again, add --reset-release"
+                    f"Application {name}: {older}, so nothing is deployed. To go back to it, use `lh rollback`. "
+                    "If your numbering has started again, add --reset-release"
                 )
             else:
                 yield f"{kind.capitalize()} {name}: the definition of {older}"
@@ -151,4 +172,8 @@ def _releases_of(deployment: Deployment) -> Iterator[Release]:
     for request in source.requests if deployment.resets_release else ():  # the builder compares its own releases
         subjects.append(("workflow", request.name, source.application, release_of(request)))
     for kind, name, application, number in subjects:
-        yield Release(kind=kind, name=name, application=application, number="" if number is None else str(number))
+        yield Release(kind=kind, name=name, application=application, number=_text(number))
+
+
+def _text(number: int | None) -> str:
+    return "" if number is None else str(number)

@@ -45,6 +45,7 @@ def put_with_code(
     timeout: float | None,
     application: str = "",
     keeps_callers: bool = False,
+    digest: bytes = b"",
 ) -> WfSpec:
     """Registers a resumable WfSpec with its signed code. Raises grpc.RpcError."""
     put = PutWfSpecWithCodeRequest(
@@ -54,6 +55,7 @@ def put_with_code(
         application=application,
         key_proofs=key_proofs(config.code_keys),
         keeps_callers=keeps_callers,
+        digest=digest,
     )
     if (signature := Trust.of(config, request.name).sign_code(bundle.header)) is not None:
         put.code.signatures.append(signature)
@@ -61,12 +63,18 @@ def put_with_code(
     return stored
 
 
-def put_without_code(request: PutWfSpecRequest, config: LHConfig, timeout: float | None, application: str) -> WfSpec:
+def put_without_code(
+    request: PutWfSpecRequest, config: LHConfig, timeout: float | None, application: str, digest: bytes = b""
+) -> WfSpec:
     """Registers the WfSpec of an agent or of the builder. Raises grpc.RpcError."""
-    if not application:
+    if not (application or digest):
         return config.stub().PutWfSpec(request, timeout=timeout)
     put = PutWfSpecWithCodeRequest(
-        name=request.name, wf_spec=request, application=application, key_proofs=key_proofs(config.code_keys)
+        name=request.name,
+        wf_spec=request,
+        application=application,
+        key_proofs=key_proofs(config.code_keys),
+        digest=digest,
     )
     stored: WfSpec = rpc_on(config.channel(), RPC.PutWfSpecWithCode)(put, timeout=timeout)
     return stored

@@ -11,7 +11,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from littlehorse._connection.admin.client import SERVICE, is_admin_rpc, request_class
 from littlehorse._connection.admin.definition_owners_pb2 import ReadDefinitionsRequest, ReadDefinitionsResponse
-from littlehorse._connection.reads import NOT_FOUND, PERMISSION_DENIED, UNIMPLEMENTED, Call, find
+from littlehorse._connection.reads import NOT_FOUND, PERMISSION_DENIED, Call, find
 from littlehorse._connection.rpc import Rpc
 from littlehorse._connection.rpc_table import RPC
 from littlehorse.model import service_pb2
@@ -45,7 +45,7 @@ class StoredDefinitions:
         unread = list(names)
         while unread and not self._is_refused:
             request = ReadDefinitionsRequest(rpc=rpc, names=unread)
-            response = find(self._call, RPC.ReadDefinitions, request, PERMISSION_DENIED, UNIMPLEMENTED)
+            response = find(self._call, RPC.ReadDefinitions, request, PERMISSION_DENIED)
             self._is_refused = response is None
             if response is None or not response.answers:
                 return

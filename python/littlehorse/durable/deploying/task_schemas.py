@@ -9,19 +9,18 @@ from typing import Any
 from littlehorse._connection.admin.client import calls_on, rpc_on
 from littlehorse._connection.admin.key_proofs import key_proofs
 from littlehorse._connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
-from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, ignoring
+from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
 from littlehorse._connection.rpc import AnyRpc
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_schemas import REFUSES_LOSSES
-from littlehorse._text.class_names import stable_module_name
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse._values.schemas.comparison import Kind, differences
-from littlehorse._values.schemas.files import has_files, without_files
 from littlehorse.config import LHConfig
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.deploying.check.exceptions import current_names, raised_by
 from littlehorse.durable.deploying.job_workflow import stored_options
 from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
+from littlehorse.durable.deploying.task_origins import origin_of
 from littlehorse.model import TaskDef, TaskDefId
 from littlehorse.worker.task_definition import put_task_def_request, request_with_defaults
 from littlehorse.worker.task_registration import TaskDefDiffers, put_task_def
@@ -33,27 +32,22 @@ The server passes the schemas to each worker with another id, so it then passes 
 """
 
 
-def function_path(task: AnyTask) -> str:
-    """Returns the name of the function of a task with its module."""
-    return f"{stable_module_name(str(task.__module__))}.{getattr(task, '__qualname__', task.name)}"
-
-
 def put_with_schemas(
-    task: AnyTask, config: LHConfig, timeout: float, release: int | None, may_replace: bool = False
+    task: AnyTask, config: LHConfig, timeout: float, release: int | None, may_replace: bool = False, digest: bytes = b""
 ) -> None:
-    """Registers the TaskDef with its schemas, or without them if a server is too old for that.
+    """Registers the TaskDef with its schemas, unless a later deployment has replaced the code with this `digest`.
 
     With `may_replace`, it replaces a TaskDef that has another signature (02/E-2440). Raises the same errors as
     `put_task_def`.
     """
     stored = stored_schemas(task.name, config, timeout)
-    known = _deployment_facts(task, release)
+    known = _deployment_facts(task, release, stored)
     try:
-        _put(task, _next_schemas(task, stored) | known, config, timeout, replaces=False)
+        _put(task, _next_schemas(task, stored) | known, config, timeout, digest, replaces=False)
     except TaskDefDiffers:
         if not may_replace:
             raise
-        _put(task, _next_schemas(task, {}) | known, config, timeout, replaces=True)
+        _put(task, _next_schemas(task, {}) | known, config, timeout, digest, replaces=True)
 
 
 def is_unchanged(task: AnyTask, release: int | None, stored: StoredDefinitions) -> bool:
@@ -61,8 +55,8 @@ def is_unchanged(task: AnyTask, release: int | None, stored: StoredDefinitions) 
     schema = stored.known(RPC.GetTaskDefSchema, task.name)
     if schema is None or not has_task_def(task.implementation, task.name, stored):
         return False
-    schemas = _next_schemas(task, json.loads(schema.json or "{}"))
-    return bool(schema.json == json.dumps(schemas | _deployment_facts(task, release)))
+    earlier = json.loads(schema.json or "{}")
+    return bool(schema.json == json.dumps(_next_schemas(task, earlier) | _deployment_facts(task, release, earlier)))
 
 
 def has_task_def(function: Callable[..., Any], name: str, stored: StoredDefinitions) -> bool:
@@ -75,9 +69,9 @@ def has_task_def(function: Callable[..., Any], name: str, stored: StoredDefiniti
     return bool(request.input_vars == task_def.input_vars and request.return_type == task_def.return_type)
 
 
-def _deployment_facts(task: AnyTask, release: int | None) -> dict[str, object]:
+def _deployment_facts(task: AnyTask, release: int | None, stored: Mapping[str, Any]) -> dict[str, object]:
     """Returns the keys that a deployment adds to the schemas of a task."""
-    known: dict[str, object] = {"function": function_path(task)}
+    known: dict[str, object] = dict(origin_of(task, stored))
     if release is not None:
         known["release"] = release
     if task.application:
@@ -89,7 +83,9 @@ def _deployment_facts(task: AnyTask, release: int | None) -> dict[str, object]:
     return known
 
 
-def _put(task: AnyTask, schemas: Mapping[str, Any], config: LHConfig, timeout: float, replaces: bool) -> None:
+def _put(
+    task: AnyTask, schemas: Mapping[str, Any], config: LHConfig, timeout: float, digest: bytes, replaces: bool
+) -> None:
     schema = TaskDefSchema(json=json.dumps(schemas))
 
     def call(rpc: AnyRpc, request: Any) -> Any:
@@ -99,11 +95,11 @@ def _put(task: AnyTask, schemas: Mapping[str, Any], config: LHConfig, timeout: f
                 task_def=request,
                 schema=schema,
                 replaces=replaces,
+                digest=digest,
                 application=task.application,
                 key_proofs=key_proofs(config.code_keys),
             )
-            with ignoring(UNIMPLEMENTED):
-                return rpc_on(config.channel(), RPC.PutTaskDefWithSchema)(put, timeout=timeout)
+            return rpc_on(config.channel(), RPC.PutTaskDefWithSchema)(put, timeout=timeout)
         return getattr(config.stub(), rpc)(request, timeout=timeout)
 
     put_task_def(call, task.implementation, task.name)
@@ -114,29 +110,9 @@ def function_id(stored: Mapping[str, Any]) -> str:
     return str(stored.get("id", "")).removesuffix(FOR_ALL_WORKERS)
 
 
-def keeps_text_bytes(schemas: Mapping[str, Any], stored: Mapping[str, Any]) -> bool:
-    """Returns whether a task's files stay text, because 0.4.0 has deployed the same types (03/E-6302)."""
-    return has_files(schemas) and not has_files(stored) and _has_same_types(schemas, stored)
-
-
-def _keeps_accepting_losses(schemas: Mapping[str, Any], stored: Mapping[str, Any]) -> bool:
-    """Returns whether a task's jobs may still have typos, because 0.4.0 has deployed the same types (03/E-6316)."""
-    return REFUSES_LOSSES not in stored and _has_same_types(schemas, stored)
-
-
-def _has_same_types(schemas: Mapping[str, Any], stored: Mapping[str, Any]) -> bool:
-    pairs = [(stored.get(part), schemas[part]) for part in ("inputs", "result")]
-    return all(old is not None and not differences(old, new) and not differences(new, old) for old, new in pairs)
-
-
 def _next_schemas(task: AnyTask, stored: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the schemas that replace the stored ones."""
-    schemas = task.task_def_schemas()
-    if not _keeps_accepting_losses(schemas, stored):
-        schemas = schemas | {REFUSES_LOSSES: True}
-    if keeps_text_bytes(schemas, stored):
-        schemas = without_files(schemas)
-    return _with_earlier(schemas, stored)
+    return _with_earlier(task.task_def_schemas() | {REFUSES_LOSSES: True}, stored)
 
 
 def _with_earlier(schemas: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
@@ -164,6 +140,6 @@ def stored_schemas(name: str, config: LHConfig, timeout: float) -> dict[str, Any
 
 def read_schemas(call: Call, name: str) -> dict[str, Any]:
     """Does the same with a `Call`."""
-    with ignoring(*ABSENT_CODES, UNIMPLEMENTED):
+    with ignoring(*ABSENT_CODES):
         return dict(json.loads(call(RPC.GetTaskDefSchema, TaskDefId(name=name)).json or "{}"))
     return {}

@@ -129,7 +129,7 @@ class Provenance(TypedDict):
     """The digests of the modules that the compiler has read."""
     globals: list[FrozenGlobal]
     compiler: NotRequired[int]
-    """The `COMPILER` with which the code was first deployed. The releases up to 0.2.0 did not record it."""
+    """The `COMPILER` with which the version was deployed. The releases up to 0.2.0 did not record it."""
     services: NotRequired[dict[str, list[str]]]
     """The names of the frozen code for each service: a worker's object that holds such code (`../services/`)."""
 

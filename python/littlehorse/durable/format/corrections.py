@@ -1,11 +1,12 @@
 """Fixes the trees of frozen code when a worker loads them.
 
 Fixing the compiler's output instead would change the digests of unchanged workflows, and would not reach the versions
-that are already stored. There are three fixes:
+that are already stored. These are the fixes:
 
 * A call that nothing can await fails if it returns a coroutine or the call of a task. Any other call that is not
   awaited at once has such a result recorded, and so has an `await` whose result is ignored.
 * `async for` ends normally if `__anext__` raises StopAsyncIteration before it returns an awaitable.
+* `is` fails for a member of an enum that the version does not know, as its other operations do.
 * Each exception handler can tell the machine which classes it catches.
 
 The fixed code uses `machine/corrections.py`, which it sees as `_fix_`. These corrections are unrelated to an operator's
@@ -205,6 +206,17 @@ class _Corrector(ast.NodeTransformer):
                 return node
         return self.generic_visit(node)
 
+    def visit_Compare(self, node: ast.Compare) -> ast.AST:
+        self.generic_visit(node)
+        match node:
+            case ast.Compare(left, [ast.Is() | ast.IsNot() as operator], [right]) if not self._is_library:
+                if _may_be_member(left) and _may_be_member(right):
+                    test = _call("is_same", left)
+                    test.args.append(right)
+                    negated = ast.copy_location(ast.UnaryOp(ast.Not(), test), node)
+                    return test if isinstance(operator, ast.Is) else negated
+        return node
+
     def visit_Call(self, node: ast.Call) -> ast.AST:
         self.generic_visit(node)
         match node:
@@ -217,6 +229,15 @@ class _Corrector(ast.NodeTransformer):
         if self._checks[node] == "unawaited" and node in self._always_checked:
             check.args.append(ast.copy_location(ast.Constant(True), node))
         return check
+
+
+def _may_be_member(operand: ast.expr) -> bool:
+    match operand:
+        case ast.Constant():
+            return False
+        case ast.Attribute(value=ast.Name(id=name)):
+            return name not in (RUNTIME, CORRECTIONS)
+    return True
 
 
 def _call(function: str, argument: ast.expr) -> ast.Call:

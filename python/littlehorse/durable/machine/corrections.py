@@ -8,6 +8,7 @@ of variables.
 
 from __future__ import annotations
 
+import enum
 import sys
 from collections.abc import Callable
 from types import CoroutineType
@@ -97,3 +98,25 @@ def unawaited(result: Any, in_all_versions: bool = False) -> Any:
         result.close()  # or else Python would warn of it too
     name = result.__name__ if is_native else result.callee_name()
     raise Fault(f"{caller.f_code.co_filename}:{caller.f_lineno}: {explanation(name)}")
+
+
+UNKNOWN_MEMBERS = "__unknown_members__"
+"""The attribute of a frozen enum with the names of the members that a later release has added, by their ids."""
+
+
+def unknown_member_text(name: str) -> str:
+    """Returns the error of a run whose code examines a member that its version lacks (03/E-2460)."""
+    return (
+        f"{name} is newer than the code of this run, which therefore cannot decide what it means. Move the run to a "
+        "version that knows it: `lh runs rescue --migrate`"
+    )
+
+
+def is_same(left: object, right: object) -> bool:
+    """Evaluates `left is right`. Raises Fault if that compares an unknown member with another one of its enum."""
+    cls = type(left)
+    if cls is type(right) and left is not right and isinstance(cls, enum.EnumType):
+        unknown = vars(cls).get(UNKNOWN_MEMBERS, {})
+        if name := unknown.get(id(left)) or unknown.get(id(right)):
+            raise Fault(unknown_member_text(name))
+    return left is right

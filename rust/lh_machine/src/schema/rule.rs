@@ -11,7 +11,10 @@ use serde_json::Value as Json;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{data::Data, decimal::ExactNumber, formats::TextFormat};
-use crate::{MachineVersion, version::SPECIAL_FLOATS};
+use crate::{
+    MachineVersion,
+    version::{FINITE_TEXTS, SPECIAL_FLOATS},
+};
 
 /// Returns whether a bound allows a value that compares with it in this way.
 type Comparison = fn(Ordering) -> bool;
@@ -60,7 +63,7 @@ pub struct Schema {
     pub class_names: Vec<String>,
     /// Whether any of its rules `is_file`.
     pub has_files: bool,
-    /// Whether a float inside a container may be a text such as `NaN` (03/E-6309).
+    /// Whether a float inside a container could be a text such as `NaN` in machine version 22 (03/E-6309).
     pub reads_special_floats: bool,
     /// Whether NaN and the infinities must keep the bounds of their numbers.
     pub checks_special_floats: bool,
@@ -251,7 +254,7 @@ impl Schema {
 
     /// Returns whether it `reads_special_floats` in a machine version.
     pub fn has_special_floats(&self, version: MachineVersion) -> bool {
-        self.reads_special_floats && version.is_at_least(SPECIAL_FLOATS)
+        self.reads_special_floats && version.is_at_least(SPECIAL_FLOATS) && version.is_before(FINITE_TEXTS)
     }
 
     /// Returns whether it `checks_special_floats` in a machine version.

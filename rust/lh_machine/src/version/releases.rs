@@ -17,3 +17,10 @@ pub const EXCEPTION_ALIASES: BehaviorChange = BehaviorChange::since(21);
 /// A rescue can be confined to certain workflows. Replicas before version 21 do not read that
 /// field of the request (08/E-5422).
 pub const CONFINED_RESCUES: BehaviorChange = BehaviorChange::since(21);
+
+/// A result with a member of an enum that the run's version lacks needs a worker. Before version 23, shortcuts
+/// compared it like any other value (03/E-2460).
+pub const UNKNOWN_MEMBERS: BehaviorChange = BehaviorChange::since(23);
+
+/// No text is a float. In version 22, `NaN`, `Infinity` and `-Infinity` were (03/E-6309).
+pub const FINITE_TEXTS: BehaviorChange = BehaviorChange::since(23);

@@ -1,4 +1,4 @@
-"""`lh deploy`: registers the workflows of a Python file, and the TaskDefs of the functions and the limits in that file.
+"""`lh deploy` and `lh rollback`: register the workflows, tasks and limits of a Python file.
 
 Functions with `@workflow` and `@task` are registered with all that they use. The TaskDef `charge-card` that a workflow
 of the builder uses is registered from the function `charge_card` of the same file, or from `TASKS["charge-card"]`.
@@ -41,6 +41,7 @@ from littlehorse._cli.parser import add_override
 from littlehorse._cli.user_code import output_to_stderr, with_user_location
 from littlehorse._connection.reads import Call
 from littlehorse._connection.rpc_table import RPC
+from littlehorse._definitions.workflow_release import RELEASE_SETTING, release_of_environment
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     PutWfSpecRequest,
@@ -69,12 +70,28 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="FILE.py|MODULE[:NAME]",
         help="a file or module with workflows, or the name of one workflow in it; or FILE.json or - with a WfSpec",
     )
+    _add_options(parser)
+    parser.add_argument("--reset-release", action="store_true", help="deploy even if a higher release is in force")
+    parser.set_defaults(goes_back=False)
+
+
+def add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh rollback`."""
+    parser.description = (
+        "Deploy code that a later deployment has superseded, such as an earlier release or a reverted commit. It is "
+        "checked like any deployment. Open runs keep their versions."
+    )
+    parser.add_argument("source", metavar="FILE.py|MODULE[:NAME]", help="the code to go back to")
+    _add_options(parser)
+    parser.set_defaults(goes_back=True, reset_release=False)
+
+
+def _add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--check", action="store_true", help="change nothing; exit with 1 if runs or callers would break"
     )
     parser.add_argument("--force", action="store_true", help="deploy even if that breaks open runs")
     parser.add_argument("--prune", action="store_true", help="delete what the application owns beyond this source")
-    parser.add_argument("--reset-release", action="store_true", help="deploy even if a higher release is in force")
     parser.add_argument(
         "--migrate", action="store_true", help="then move open runs to the new versions, where possible"
     )
@@ -93,8 +110,8 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             raise CliError("--check and --migrate need a Python file or module.", 2)
         if arguments.prune:
             raise CliError(_PRUNE_NEEDS_APPLICATION, 2)
-        if arguments.reset_release:
-            raise CliError("--reset-release needs a Python file or module.", 2)
+        if arguments.reset_release or arguments.goes_back:
+            raise CliError("--reset-release and `lh rollback` need a Python file or module.", 2)
         return _deploy_json(connection, source)
     from littlehorse._cli.program import import_program
 
@@ -104,8 +121,9 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         raise CliError(_PRUNE_NEEDS_APPLICATION, 2)
     with output_to_stderr() if arguments.output == "json" else nullcontext():
         module = import_program(drive + location)
+        resets_release = arguments.reset_release or arguments.goes_back
         if arguments.check:
-            return _check(connection, source, module, name, arguments.prune, arguments.reset_release)
+            return _check(connection, source, module, name, arguments.prune, resets_release, arguments.goes_back)
         result = deploy_module(
             connection,
             source,
@@ -113,37 +131,51 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             name,
             is_forced=arguments.force,
             prunes=arguments.prune,
-            resets_release=arguments.reset_release,
+            resets_release=resets_release,
+            goes_back=arguments.goes_back,
         )
     return _with_migrations(connection, result, arguments.override_signatures) if arguments.migrate else result
 
 
+def _set_options(decorated: Deployment, prunes: bool, resets_release: bool, goes_back: bool) -> None:
+    """Passes the options of the command to a deployment. Raises CliError."""
+    if resets_release and not goes_back and decorated.release is None and release_of_environment() is None:
+        raise CliError(f"--reset-release needs the new number in {RELEASE_SETTING}")
+    decorated.prunes, decorated.resets_release, decorated.goes_back = prunes, resets_release, goes_back
+
+
 def _findings(
-    connection: Connection, decorated: Deployment, module: ModuleType, is_required: bool, prunes: bool
+    connection: Connection, decorated: Deployment, module: ModuleType, check: Callable[..., Findings]
 ) -> Findings:
     """Checks what deploying the decorated functions would break, such as open runs. Raises CliError."""
     from littlehorse._cli.access.command_config import CommandConfig
     from littlehorse.durable import TaskDefinition
     from littlehorse.durable.deploying.check.findings import Findings
 
-    if prunes and not decorated.applications:
+    if decorated.prunes and not decorated.applications:
         raise CliError(_PRUNE_NEEDS_APPLICATION, 2)
     if not (decorated.tasks or decorated.workflows or decorated.applications or decorated.source.limits):
         return Findings()
     served = [each.name for each in vars(module).values() if isinstance(each, TaskDefinition)]
     served += listed_tasks(module)
     with _refusals(module.__name__, module):
-        return decorated.check(CommandConfig(connection.settings), served, is_required=is_required, prunes=prunes)
+        return check(CommandConfig(connection.settings), served=served)
 
 
 def _check(
-    connection: Connection, source: str, module: ModuleType, only: str, prunes: bool, resets_release: bool
+    connection: Connection,
+    source: str,
+    module: ModuleType,
+    only: str,
+    prunes: bool,
+    resets_release: bool,
+    goes_back: bool,
 ) -> CommandResult:
     """Reports what a deployment would do to open runs."""
     built, decorated = _definitions(source, module, only)
-    decorated.resets_release = resets_release
+    _set_options(decorated, prunes, resets_release, goes_back)
     _compile_builder(source, module, built, decorated)
-    findings = _findings(connection, decorated, module, True, prunes)
+    findings = _findings(connection, decorated, module, partial(decorated.check, is_required=True))
     findings.notes += (f"Workflow {each.name} was not checked, because the builder stores no schemas" for each in built)
     breaking_changes: list[Any] = [
         {"workflow": it.workflow, "version": it.version, "openRuns": it.open_runs, "usedBy": it.use}
@@ -206,10 +238,11 @@ def deploy_module(
     only: str = "",
     *,
     has_workers: bool = False,
-    is_forced: bool = True,
+    is_forced: bool = False,
     is_dev: bool = False,
     prunes: bool = False,
     resets_release: bool = False,
+    goes_back: bool = False,
 ) -> CommandResult:
     """Registers TaskDefs first, then WfSpecs, then limits. Unchanged definitions get no new version.
 
@@ -221,9 +254,9 @@ def deploy_module(
     workflows, decorated = _definitions(source, module, only, is_dev)
     with _refusals(source, module):
         columns = _masked_columns()
-    decorated.resets_release = resets_release
+    _set_options(decorated, prunes, resets_release, goes_back)
     with _rare_collections():
-        result = _register(connection, source, module, workflows, decorated, is_forced=is_forced, prunes=prunes)
+        result = _register(connection, source, module, workflows, decorated, is_forced=is_forced)
     next_step = "Next: lh tasks start TASK" if has_workers else f"Next: lh work {source}"
     return replace(result, note="\n".join([*columns, result.note or next_step]))
 
@@ -248,7 +281,6 @@ def _register(
     decorated: Deployment,
     *,
     is_forced: bool,
-    prunes: bool,
 ) -> CommandResult:
     """Registers the definitions. The note of the result has the command that starts a workflow, if there is one."""
     from littlehorse import create_task_def
@@ -272,8 +304,11 @@ def _register(
         table.rows.append(_row(spec))
         return spec
 
-    findings = _findings(connection, decorated, module, False, prunes)
-    _refuse_or_warn(findings, is_forced, is_dev)
+    override = "use `lh deploy` with --force, and add --migrate to move their runs"
+    approve = partial(decorated.approve, override=override, is_forced=is_forced, is_dev=is_dev)
+    findings = _findings(connection, decorated, module, approve)
+    for note in findings.notes:
+        logging.getLogger("littlehorse.workflow").warning("%s", note)
     redefinition = Redefinition(connection, is_dev)
     redefinition.drop_retyped_events([*decorated.emitted_events, *_emitted_events(workflows)])
     with _refusals(source, module):
@@ -300,11 +335,12 @@ def _register(
                     f"{source}: add a function {name.replace('-', '_')}."
                 )
         put = partial(put_without_code, config=config, timeout=None, application=decorated.source.application)
+        put = partial(put, digest=plan.releases.recorded.get(("workflow", request.name), b""))
         redefinition.register_workflow(request.name, partial(register_workflow, workflow, config, None, put))
         specs.append(report(request.name))
     plan.store_limit_variables()
     table.rows += [["limit", name, ""] for name, limit in limits if limit.is_variable]
-    if prunes:
+    if decorated.prunes:
         plan.prune()
     for change in plan.changes:
         print(change, file=sys.stderr)
@@ -333,17 +369,6 @@ def _compile_builder(
     with _refusals(source, module):
         _ = decorated.limits  # reading the property validates the limits
     return requests
-
-
-def _refuse_or_warn(findings: Findings, is_forced: bool, is_dev: bool) -> None:
-    """Raises CliError for findings that forbid the deployment, and logs the others."""
-    if findings.conflicts and not is_dev:
-        raise CliError(findings.conflicts[0], details=findings.conflicts[1:])
-    if findings.breaking_changes and not is_forced:
-        first, *others = findings.refusal("deploy with --force, and add --migrate to move their runs").splitlines()
-        raise CliError(first, details=others)
-    for warning in findings.warnings:
-        logging.getLogger("littlehorse.workflow").warning("%s", warning)
 
 
 def _emitted_events(workflows: Iterable[Any]) -> Iterator[PutWorkflowEventDefRequest]:

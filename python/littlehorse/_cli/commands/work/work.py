@@ -290,7 +290,10 @@ def _import_and_deploy(connection: Connection, arguments: argparse.Namespace) ->
     if arguments.deploy:
         try:
             is_dev = DEV_ADDRESSES in os.environ
-            deployed = deploy_module(connection, arguments.source, module, has_workers=True, is_dev=is_dev)
+            # With --reload, a developer has chosen each state of the file, also by undoing an edit.
+            deployed = deploy_module(
+                connection, arguments.source, module, has_workers=True, is_dev=is_dev, goes_back=arguments.reload
+            )
         except grpc.RpcError as error:  # a change of the file may correct it
             raise CliError(explain(error, connection.settings.address)) from error
         if DEV_ADDRESSES not in os.environ:

@@ -27,6 +27,7 @@ from littlehorse._server.errors import Code, RpcError, invalid, not_found
 from littlehorse._server.permissions import has_grant, may_deploy_application
 from littlehorse._server.rpc.definitions import applications
 from littlehorse._server.rpc.definitions.adoption import Adoption
+from littlehorse._server.rpc.definitions.deployment_history import forget_deployments
 from littlehorse._server.search.schedules import stored_schedules
 from littlehorse._server.services import Services
 from littlehorse.model import DeleteScheduledWfRunRequest, PutTaskDefRequest, PutWfSpecRequest
@@ -200,6 +201,7 @@ def _forget_if_last(services: Services, call: Call, application: str, change: Me
         for kind, name in ((Kind.APPLICATION, application), (Kind.RELEASE, f"application/{application}")):
             if (entry := services.definitions.get(kind, call.tenant, name)) is not None:
                 change.delete(entry)
+        forget_deployments(services, call, "application", application, change)
 
 
 def list_all(services: Services, call: Call, _request: ListOwnersRequest) -> ListOwnersResponse:

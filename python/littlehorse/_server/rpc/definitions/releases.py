@@ -26,7 +26,7 @@ from littlehorse._server.definitions import Kind, MetadataChange, check_name
 from littlehorse._server.errors import Code, RpcError, invalid
 from littlehorse._server.permissions import may_deploy_application
 from littlehorse._server.rpc.definitions.applications import require_admission
-from littlehorse._server.rpc.definitions.hotfixes import DeploymentHistory
+from littlehorse._server.rpc.definitions.deployment_history import DeploymentHistory, has_early_hotfix, superseded
 from littlehorse._server.rpc.definitions.ownership import CLAIMS_MAX, DefinitionNames, owner_of, require_owner
 from littlehorse._server.services import Services
 from littlehorse.model import WfSpec
@@ -105,33 +105,34 @@ def with_release(value: bytes, number: int) -> bytes:
 
 
 def claim(services: Services, call: Call, request: ClaimReleasesRequest) -> ClaimReleasesResponse:
-    """Records all these releases, or records none and returns the higher releases that are in force."""
+    """Records all these releases, or records none and returns what is in force instead."""
     if len(request.releases) > CLAIMS_MAX:
         raise invalid(f"One deployment can have {CLAIMS_MAX:,} definitions.")
     _require_rights(services, call, request)
     for release in request.releases:
-        _check(release, needs_number=not request.records_digest)
-    if (request.digest or request.records_digest) and len(request.digest) != DIGEST_BYTES:
-        raise invalid(f"The digest of a deployment has {DIGEST_BYTES} bytes.")
+        _check(release, needs_number=not (request.records_digest or release.digest))
     for application in () if request.is_dry else {release.application for release in request.releases}:
         require_admission(services, call, application, request.key_proofs)
     if request.records_digest:
-        return services.definitions.change_unread(lambda: _record_digest(services, call, request))
+        return services.definitions.change_unread(lambda: _record_digests(services, call, request))
 
     def evaluate() -> MetadataChange[ClaimReleasesResponse]:
         change = MetadataChange(ClaimReleasesResponse())
-        for release in request.releases:
+        if not request.resets:
+            change.response.superseded.extend(superseded(_histories(services, call, request)))
+        for release in (release for release in request.releases if release.number and release.kind != "limit"):
             kind, name, application = release.kind, release.name, release.application
             if kind != "application" and not request.is_dry:
                 require_owner(services, call, Ownership(kind=kind, name=name, application=application), change)
             entry = _entry_of(services, call, release)
             is_outdated = (entry.highest or 0) > int(release.number)
             if entry.highest == int(release.number):
-                is_outdated = DeploymentHistory(services, call, release, entry.highest).is_replaced(request.digest)
+                is_outdated = has_early_hotfix(services, call, release)
             if is_outdated and not request.resets:
                 change.response.higher.add(kind=kind, name=name, application=application, number=str(entry.highest))
             entry.record(int(release.number), change)
-        return MetadataChange(change.response) if request.is_dry or change.response.higher else change
+        is_refused = change.response.higher or change.response.superseded
+        return MetadataChange(change.response) if request.is_dry or is_refused else change
 
     return services.definitions.change_unread(evaluate)
 
@@ -142,22 +143,29 @@ def _entry_of(services: Services, call: Call, release: Release) -> TaskRelease |
     return ReleaseEntry(services, call, release.kind, release.name, release.application)
 
 
-def _record_digest(
+def _histories(services: Services, call: Call, request: ClaimReleasesRequest) -> list[DeploymentHistory]:
+    return [DeploymentHistory(services, call, release) for release in request.releases if release.digest]
+
+
+def _record_digests(
     services: Services, call: Call, request: ClaimReleasesRequest
 ) -> MetadataChange[ClaimReleasesResponse]:
-    change = MetadataChange(ClaimReleasesResponse())
-    for release in () if request.is_dry else request.releases:
-        if owner_of(services, call, release.kind, release.name):  # its application has the history
-            continue
-        highest = _entry_of(services, call, release).highest
-        if not release.number or request.resets or int(release.number) >= (highest or 0):
-            DeploymentHistory(services, call, release, highest).record(request.digest, change)
+    histories = _histories(services, call, request)
+    change = MetadataChange(ClaimReleasesResponse(superseded=() if request.resets else superseded(histories)))
+    for history in () if request.is_dry or change.response.superseded else histories:
+        kind, name, application = history.claimed.kind, history.claimed.name, history.claimed.application
+        if kind != "application":
+            require_owner(services, call, Ownership(kind=kind, name=name, application=application), change)
+        # An application may deploy each of its files separately.
+        history.record(change, replaces_others=kind != "application" or request.prunes)
     return change
 
 
 def _check(release: Release, needs_number: bool) -> None:
-    if release.kind not in ("application", "task", "workflow"):
-        raise invalid(f"{release.kind[:100]!r} is not one of the kinds application, task, workflow.")
+    if release.digest and len(release.digest) != DIGEST_BYTES:
+        raise invalid(f"The digest of a deployment has {DIGEST_BYTES} bytes.")
+    if release.kind not in ("application", "task", "workflow", "limit"):
+        raise invalid(f"{release.kind[:100]!r} is not one of the kinds application, task, workflow, limit.")
     is_number = release.number.isascii() and release.number.isdecimal() and len(release.number) <= DIGITS_MAX
     if not is_number and (release.number or needs_number):
         raise invalid(f"A release is a whole number of at most {DIGITS_MAX} digits.")
@@ -174,7 +182,7 @@ def _require_rights(services: Services, call: Call, request: ClaimReleasesReques
     granted = {name for name in applications if name and may_deploy_application(services, call, name)}
 
     def may_deploy(release: Release) -> bool:
-        if release.kind in ("task", "workflow"):
+        if release.kind in ("task", "workflow", "limit"):
             owner = release.application if request.is_dry else owner_of(services, call, release.kind, release.name)
             return owner in granted or names.may_change(release.kind, release.name)
         if release.name in granted or names.may_change("task", ""):

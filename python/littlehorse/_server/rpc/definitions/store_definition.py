@@ -12,6 +12,7 @@ from littlehorse._server.definitions import Kind, MetadataChange, deletion, requ
 from littlehorse._server.errors import Code, RpcError
 from littlehorse._server.internal.cluster_pb2 import SERVER_REMOVED
 from littlehorse._server.rpc.definitions.deployment import deploy
+from littlehorse._server.rpc.definitions.deployment_history import forget_deployments
 from littlehorse._server.search.definition_lookup import struct_defs_in
 from littlehorse._server.services import Services
 
@@ -20,6 +21,7 @@ MACHINE_VERSION_MIN = 22
 
 # The entries that are deleted with a definition.
 _PARTS = {Kind.TASK_DEF: (Kind.TASK_DEF_SCHEMA,), Kind.WF_SPEC: (Kind.WF_SPEC_SOURCE, Kind.WF_SPEC_CODE)}
+_DEPLOYED = {Kind.TASK_DEF: "task", Kind.WF_SPEC: "workflow"}
 
 
 def check(services: Services, call: Call, rpc: str, request: Message) -> bytes:
@@ -37,6 +39,14 @@ def delete_definition(services: Services, call: Call, kind: Kind, name: str, *nu
                 change.delete(stored)
             else:
                 change.expects[services.definitions.key(part, call.tenant, name, *numbers)] = 0
+        if kind in _DEPLOYED:
+            versions = services.definitions.versions(kind, call.tenant, name)
+            if others := [version for version in versions if version.key not in change.expects]:
+                # Otherwise two concurrent deletions could each leave the history to the other.
+                kept = next((version for version in others if version.numbers > numbers), others[0])
+                change.expects[kept.key] = kept.version
+            else:
+                forget_deployments(services, call, _DEPLOYED[kind], name, change)
         return change
 
     return deploy(services, evaluate)

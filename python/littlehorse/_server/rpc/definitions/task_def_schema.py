@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from littlehorse._connection.admin.definition_owners_pb2 import Release
 from littlehorse._connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
 from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind, MetadataChange
 from littlehorse._server.errors import invalid
 from littlehorse._server.rpc.definitions import task_def
 from littlehorse._server.rpc.definitions.applications import require_admission
+from littlehorse._server.rpc.definitions.deployment_history import DeploymentHistory
 from littlehorse._server.rpc.definitions.releases import TaskRelease, release_in, with_release
 from littlehorse._server.rpc.definitions.store_definition import check
 from littlehorse._server.services import Services
@@ -24,7 +26,9 @@ def put(services: Services, call: Call, request: PutTaskDefWithSchemaRequest) ->
 
     def add_schema(change: MetadataChange[TaskDef]) -> None:
         in_force = TaskRelease(services, call, request.name, request.application)
-        if release is not None and (in_force.highest or 0) > release:
+        history = DeploymentHistory(services, call, Release(kind="task", name=request.name, digest=request.digest))
+        history.expect(change)
+        if history.is_replaced or (release is not None and (in_force.highest or 0) > release):
             change.writes.clear()
             change.response = task_def.get(services, call, TaskDefId(name=request.name))
             return

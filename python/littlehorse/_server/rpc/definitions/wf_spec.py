@@ -12,6 +12,7 @@ from littlehorse._connection.admin.definition_owners_pb2 import (
     ListWorkflowCallsRequest,
     ListWorkflowCallsResponse,
     Ownership,
+    Release,
 )
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK, is_resumable
 from littlehorse._definitions.spec_schemas import schemas_of
@@ -21,6 +22,7 @@ from littlehorse._server.definitions import Kind, MetadataChange, StoredDefiniti
 from littlehorse._server.errors import missing, not_found
 from littlehorse._server.internal.check_pb2 import CheckedWfSpec
 from littlehorse._server.rpc.definitions.deployment import deploy
+from littlehorse._server.rpc.definitions.deployment_history import DeploymentHistory
 from littlehorse._server.rpc.definitions.ownership import owner_of, require_owner
 from littlehorse._server.rpc.definitions.releases import ReleaseEntry
 from littlehorse._server.rpc.definitions.store_definition import (
@@ -49,12 +51,14 @@ def put(
     extend: Callable[[MetadataChange[WfSpec]], None] = lambda _: None,
     application: str = "",
     keeps_callers: bool = False,
+    digest: bytes = b"",
 ) -> WfSpec:
     """Stores a new version by the rules of 02 sections 10 and 11, or returns the latest one if nothing changed
     (02/V-2) or if it belongs to a newer release (02/V-8). `extend` may add to the change.
 
     `keeps_callers` says that the deployment has checked the callers of earlier revisions itself, so that only the
-    latest revision is compared (02/E-5440).
+    latest revision is compared (02/E-5440). If a later deployment has replaced the code with this `digest`, nothing is
+    stored either (02/E-5404).
     """
     release = release_of(request)
 
@@ -91,7 +95,11 @@ def put(
         if latest is not None and release is not None and (entry.highest or 0) > release:
             set_release(latest, entry.highest)  # tells the client which release is in force
             return MetadataChange(latest)
+        history = DeploymentHistory(services, call, Release(kind="workflow", name=request.name, digest=digest))
+        if latest is not None and history.is_replaced:
+            return MetadataChange(latest)
         extend(change := evaluate(latest))
+        history.expect(change)
         if change.writes:
             deployed = Ownership(kind="workflow", name=request.name, application=application)
             require_owner(services, call, deployed, change)

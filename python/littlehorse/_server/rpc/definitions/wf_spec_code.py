@@ -46,8 +46,8 @@ def put(services: Services, call: Call, request: PutWfSpecWithCodeRequest) -> Wf
     """Stores a version like PutWfSpec, and its code in the same write."""
     require_admission(services, call, request.application, request.key_proofs)
     has_no_code = not request.HasField("code") and not is_resumable(request.wf_spec)
-    if request.application and has_no_code and request.name == request.wf_spec.name:
-        return wf_spec.put(services, call, request.wf_spec, application=request.application)
+    if (request.application or request.digest) and has_no_code and request.name == request.wf_spec.name:
+        return wf_spec.put(services, call, request.wf_spec, application=request.application, digest=request.digest)
     _check(request)
 
     def add_code(change: MetadataChange[WfSpec]) -> None:
@@ -65,7 +65,9 @@ def put(services: Services, call: Call, request: PutWfSpecWithCodeRequest) -> Wf
             key = services.definitions.key(Kind.WF_SPEC_CODE, call.tenant, id.name, id.major_version, id.revision)
             change.put(key, value, stored)
 
-    return wf_spec.put(services, call, request.wf_spec, add_code, request.application, request.keeps_callers)
+    return wf_spec.put(
+        services, call, request.wf_spec, add_code, request.application, request.keeps_callers, request.digest
+    )
 
 
 def _is_trusted(services: Services, call: Call, workflow: str) -> bool:

@@ -72,7 +72,7 @@ def _export_settings() -> None:
 def _for_project(words: list[str]) -> list[str]:
     """Adds the project as the source of definitions, and default options, which the user's own options override."""
     command, options = words[:1], words[1:]
-    if command in (["work"], ["deploy"]):
+    if command in (["work"], ["deploy"], ["rollback"]):
         # The project's web processes do not read the file in the home directory either.
         has_source_of_settings = any(word.startswith(("--context", "--config")) for word in options)
         return [*command, PROJECT, *([] if has_source_of_settings else [f"--config-file={os.devnull}"]), *options]

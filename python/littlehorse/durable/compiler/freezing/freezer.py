@@ -135,7 +135,7 @@ class Freezer(UnitTable):
                 self._rewrite(self._postponed.pop())
         self.methods.finish(unit.value for unit in self.units)
         self.packages = review(self)
-        if self.revisions.has_worker:
+        if self.revisions.supplies_services:
             self.revisions.services.update(find_services(self))
 
     def entry_of(

@@ -50,8 +50,8 @@ class Revisions:
     """The variables that stay worker-supplied whatever they hold, by their `lasting_key`."""
     services: set[VariableKey] = field(default_factory=set)
     """The settings of which only the code is frozen, by their `lasting_key`."""
-    has_worker: bool = True
-    """As in `FreezingChoices`."""
+    supplies_services: bool = True
+    """Whether workers supply services, and the settings in closures."""
     task_methods: tuple[AnyTask, ...] = ()
     """The tasks that the code may read from a variable with their class (`task_methods.py`)."""
 

@@ -56,9 +56,8 @@ from littlehorse.durable.deploying.check.retention import extended_runs
 from littlehorse.durable.deploying.check.shared_events import check_receivers, new_receivers
 from littlehorse.durable.deploying.check.task_defs import TaskDefCheck
 from littlehorse.durable.deploying.plan import Plan
-from littlehorse.durable.deploying.stored_code import has_code
 from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
-from littlehorse.durable.deploying.task_schemas import function_id, keeps_text_bytes
+from littlehorse.durable.deploying.task_schemas import function_id
 from littlehorse.model import (
     ExternalEventDefId,
     GetLatestWfSpecRequest,
@@ -151,16 +150,17 @@ class DeploymentCheck:
         functions += [callee.function for callee in deployment.callees if not deployment.includes(callee)]
         self._names = ProgramNames(deployment.bundles.values(), functions, deployment.package)
         self._stored = TaskDefCheck(
-            self._call, findings, {*self._requests, *plan.pruned_names("workflow")}, self._outdated_tasks
+            self._call,
+            findings,
+            {*self._requests, *plan.pruned_names("workflow")},
+            self._outdated_tasks,
+            deployment.is_local,
         )
         self._code = CodeCheck(config, self._findings, deployment.own_codes, self._names)
         self._removals = RemovalCheck(deployment, config, plan, self._code)
 
-    def run(self, is_strict: bool) -> None:
-        """Adds to the findings. If it `is_strict`, a missing code key is a breaking change instead of a warning.
-
-        Raises grpc.RpcError if the versions in use cannot be read.
-        """
+    def run(self) -> None:
+        """Adds to the findings. Raises grpc.RpcError if the versions in use cannot be read."""
         self._call.read_ahead(RPC.GetLatestWfSpec, self._requests)
         self._call.read_ahead(RPC.GetTaskDef, self._tasks)
         self._call.read_ahead(RPC.GetTaskDefSchema, self._tasks)
@@ -173,21 +173,19 @@ class DeploymentCheck:
                 del self._tasks[name]
             else:
                 stored, new = self._stored.schemas.get(name, {}), self._tasks[name]
-                self._findings.notes += changed_encodings(name, stored, new, keeps_text_bytes(new, stored))
+                self._findings.notes += changed_encodings(name, stored, new)
         for name in self._requests:
             if latest := self._replaced(name):
                 self._findings.breaking_changes += self._broken_stored_events(latest)
-                stored, gets_rules = schemas_of(latest), self._gets_present_rules(latest)
-                keeps_text = not gets_rules and not has_present_rules(stored)
-                self._findings.notes += changed_encodings(name, stored, self._workflows[name], keeps_text)
-                if gets_rules:
+                self._findings.notes += changed_encodings(name, schemas_of(latest), self._workflows[name])
+                if name in self._deployment.bundles and not has_present_rules(schemas_of(latest)):
                     self._findings.notes += changed_rules(name, self._workflows[name])
                 if not self._workflows[name]:
                     new_inputs = inputs_schema_of(self._requests[name])
                     self._findings.notes += changed_deps(name, inputs_schema_of(latest), new_inputs)
                 if name not in self._inheriting_retention:
                     self._findings.notes += extended_runs(self._call, latest, self._requests[name])
-                if is_strict and needs_worker(self._requests[name]):
+                if needs_worker(self._requests[name]):
                     self._code.check_signature(latest)
         for name in self._outdated:
             del self._workflows[name]
@@ -296,13 +294,6 @@ class DeploymentCheck:
                 raise
             self._findings.notes.append(f"Other workflows that call these tasks were not checked: {error.details()}")
         return find_in_use(self._call, list(self._workflows)), False
-
-    def _gets_present_rules(self, latest: WfSpec) -> bool:
-        """Returns whether this is the first change to code that a release up to 0.4.0 has deployed (03/E-6450)."""
-        if latest.id.name not in self._deployment.bundles or has_present_rules(schemas_of(latest)):
-            return False
-        compiled = next(each.compiled for each in self._deployment.registrations if each.name == latest.id.name)
-        return compiled.code is None or not has_code(latest, compiled.code.bundle)
 
     def _replaced(self, name: str) -> WfSpec | None:
         """Returns the stored version that this deployment replaces, which is the latest version of the workflow.
@@ -622,10 +613,15 @@ class DeploymentCheck:
         members = [member for cls in enums for member in cls if member.value == difference.new_choice]
         if not members or (version.workflow not in self._workflows and needs_worker(version.spec)):
             return False
+        # Only the frozen copy of an enum notices that old code examines a new member.
+        bundle = self._code.readable_bundle(version)
+        frozen = {unit.get("qualname") for unit in bundle.code["units"] if unit["kind"] == "class"} if bundle else set()
+        if needs_worker(version.spec) and frozen.isdisjoint(type(member).__qualname__ for member in members):
+            return False
         self._findings.note_on(
             version,
-            f"may get the new member {type(members[0]).__name__}.{members[0].name} from the task {task}. Its code "
-            "treats it like any value that it does not name",
+            f"may get the new member {type(members[0]).__name__}.{members[0].name} from the task {task}. A run "
+            "passes it on, but fails if its code examines it, and must then be migrated",
         )
         return True
 

@@ -67,11 +67,6 @@ class Findings:
         """Adds a note that begins with a version."""
         self.notes.append(f"Version {version.number} of {version.workflow}, used by {version.use}, {predicate}")
 
-    @property
-    def warnings(self) -> list[BreakingChange | str]:
-        """What a deployment logs."""
-        return [*self.breaking_changes, *self.notes]
-
     def refusal(self, override: str) -> str:
         """Returns the lines of an error. `override` says how to deploy in spite of the breaking changes."""
         lines = ["This deployment would break open runs or schedules, so nothing was registered."]

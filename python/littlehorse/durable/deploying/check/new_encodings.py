@@ -5,29 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from littlehorse._values.converter.json_schema import BOUNDS, FINITE, Schema, may_lack_zone
+from littlehorse._values.converter.json_schema import Schema, may_lack_zone
 from littlehorse._values.schemas.files import has_files
 
-_EXCLUDING_NAN = frozenset(("minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", FINITE))
 
-
-def changed_encodings(
-    name: str, deployed: Mapping[str, Any], new: Mapping[str, Any], keeps_text: bool
-) -> Iterator[str]:
-    """Yields a note for the files in the schemas of a workflow or a task. `keeps_text` says that they stay text."""
-    files = {field for field, is_file in _bytes_fields(new) if is_file}
-    if not keeps_text:
-        known_files = dict(_bytes_fields(deployed))
-        yield from _new_files(name, {field for field in files if known_files.get(field) is False})
-    elif files:
-        yield (
-            f"In {name}, the bytes of {', '.join(sorted(files))} stay text outside Python, until a later change. To "
-            'choose now, set val_json_bytes and ser_json_bytes to "base64" or "utf8" in the configuration of the model'
-        )
+def changed_encodings(name: str, deployed: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
+    """Yields a note for the files in the schemas of a workflow or a task that were text until now."""
+    known_files = dict(_bytes_fields(deployed))
+    yield from _new_files(
+        name, {field for field, is_file in _bytes_fields(new) if is_file and known_files.get(field) is False}
+    )
 
 
 def changed_rules(name: str, new: Mapping[str, Any]) -> Iterator[str]:
-    """Yields notes for the times, unknown fields and numbers of a workflow whose code first changes after 0.4.0."""
+    """Yields notes for the times and unknown fields of a workflow whose latest version has the rules of 0.4.0."""
     inputs = list(_values_in({"": new.get("inputs", {})}))
     classes_of_forms = {name: {"$defs": form.get("$defs", {})} for name, form in new.get("forms", {}).items()}
     typed = [*inputs, *_values_in(new.get("events", {})), *_values_in(classes_of_forms)]
@@ -40,11 +31,6 @@ def changed_rules(name: str, new: Mapping[str, Any]) -> Iterator[str]:
         yield (
             f"In {name}, an unknown field is now refused if it looks like a typo of an omitted one, or if a start by "
             "name has it in a class of the same name. Until now, it was only reported"
-        )
-    if numbers := sorted({value.name for value in inputs if _may_be_nan(value.schema)}):
-        yield (
-            f'In {name}, a start over HTTP may now have "NaN" for {", ".join(numbers)}, and no such float is above a '
-            "limit. To refuse it, annotate a bound such as Field(ge=0), or Field(allow_inf_nan=False)"
         )
 
 
@@ -69,11 +55,6 @@ def _single_values(name: str, schema: Schema) -> Iterator[_SingleValue]:
     for part in (*schema.get("anyOf", ()), *schema.get("prefixItems", ()), *filter(None, items)):
         yield from _single_values(name, part)
     yield _SingleValue(name, schema)
-
-
-def _may_be_nan(schema: Schema) -> bool:
-    is_number = schema.get("type") == "number" or schema.get("format") == "decimal"
-    return is_number and _EXCLUDING_NAN.isdisjoint(schema | schema.get(BOUNDS, {}))
 
 
 def changed_deps(name: str, deployed: Schema, new: Schema) -> Iterator[str]:

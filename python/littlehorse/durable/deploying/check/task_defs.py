@@ -12,8 +12,9 @@ from littlehorse._runs.fallback.names import is_job_workflow
 from littlehorse._runs.versions import Version
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.deploying.check.boundaries import Schemas
-from littlehorse.durable.deploying.check.findings import Findings
-from littlehorse.durable.deploying.task_schemas import function_path, read_schemas
+from littlehorse.durable.deploying.check.findings import BreakingChange, Findings, Problem
+from littlehorse.durable.deploying.task_origins import function_path, is_of_other_program, shared_name_text
+from littlehorse.durable.deploying.task_schemas import read_schemas
 from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, TaskDef, TaskDefId
 from littlehorse.worker.task_registration import fixed_differences
 
@@ -22,14 +23,17 @@ class TaskDefCheck:
     """Compares tasks with their stored TaskDefs, and adds the results to `findings`.
 
     `workflows` names the workflows of the deployment. `outdated` names the tasks for which a higher release is in
-    force.
+    force. A deployment that `is_local` may replace any function, as a test does with a fake.
     """
 
-    def __init__(self, call: Call, findings: Findings, workflows: Collection[str], outdated: Collection[str]) -> None:
+    def __init__(
+        self, call: Call, findings: Findings, workflows: Collection[str], outdated: Collection[str], is_local: bool
+    ) -> None:
         self._call = call
         self._findings = findings
         self._workflows = set(workflows)
         self._outdated = outdated
+        self._is_local = is_local
         self.task_defs: dict[str, TaskDef] = {}
         self.schemas: dict[str, Schemas] = {}
         """The schemas that are stored with the TaskDefs, by task name."""
@@ -46,27 +50,32 @@ class TaskDefCheck:
                 return
             if changes := fixed_differences(task_def, task.implementation):
                 self._check_replacement(task.name, changes, in_use, sees_all_runs)
-            self._note_name_collision(task)
+            if not self._is_local:
+                self._check_origin(task)
         except grpc.RpcError as error:  # without the right, registering the task fails, too
-            if error.code() not in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED):
+            if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
                 raise
 
-    def _note_name_collision(self, task: AnyTask) -> None:
-        """Warns if a task has the name of another function, which a workflow outside the deployment calls."""
-        path = function_path(task)
-        stored_path = self.schemas[task.name].get("function", path)
+    def _check_origin(self, task: AnyTask) -> None:
+        """Adds a breaking change if the task has the name of another program's function (02/E-7651)."""
+        stored = self.schemas[task.name]
         # If an application owns the task, the check of owners already reports a second use of its name.
-        if stored_path == path or "application" in self.schemas[task.name]:
+        if "application" in stored:
             return
-        callers = self._call(RPC.SearchWfSpec, SearchWfSpecRequest(task_def_name=task.name)).results
-        others = [
-            name for name in {id.name for id in callers} - self._workflows if not is_job_workflow(name, task.name)
-        ]
-        if others:
-            self._findings.notes.append(
-                f"{path} and {stored_path}, which {min(others)} uses, are both named {task.name}, so workers get each "
-                "other's tasks. Unless the function has only moved, give it another name with name=..."
-            )
+        is_other_function = stored.get("function", function_path(task)) != function_path(task)
+        if is_of_other_program(task, stored) or (is_other_function and self._outside_callers(task.name)):
+            advice = "Give yours another name with name=..., or force the deployment if it is the same task"
+            problem = Problem(f"task {task.name}", shared_name_text(task, stored), advice)
+            self._findings.breaking_changes.append(BreakingChange("", "", 0, "", problem))
+
+    def _outside_callers(self, task: str) -> list[str]:
+        """Returns the workflows outside the deployment whose latest versions call a task."""
+        callers = all_results(self._call, RPC.SearchWfSpec, SearchWfSpecRequest(task_def_name=task))
+        names = sorted(
+            name for name in {id.name for id in callers} - self._workflows if not is_job_workflow(name, task)
+        )
+        latest = (find(self._call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name)) for name in names)
+        return [spec.id.name for spec in latest if spec and spec.id in callers]
 
     def _check_replacement(self, name: str, changes: list[str], in_use: Sequence[Version], sees_all_runs: bool) -> None:
         """Lets a task have another signature under its name, unless something needs the old one (02/E-2440)."""
@@ -90,8 +99,5 @@ class TaskDefCheck:
             yield f"no deployment has registered it, so other programs may use it (see `lh task-defs delete {name}`)"
         if not sees_all_runs:
             yield "this principal may not count the runs of other workflows, which may call it"
-        callers = all_results(self._call, RPC.SearchWfSpec, SearchWfSpecRequest(task_def_name=name))
-        for caller in sorted({id.name for id in callers} - self._workflows):
-            latest = find(self._call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=caller))
-            if latest and latest.id in callers and not is_job_workflow(caller, name):
-                yield f"the workflow {caller} calls it, and is not part of this deployment"
+        for caller in self._outside_callers(name):
+            yield f"the workflow {caller} calls it, and is not part of this deployment"

@@ -17,7 +17,7 @@ use crate::{
     spec::CompiledWfSpec,
     state::{Context, Definitions},
     value::{StructDefs, type_notes, types},
-    version::{BASE64_FILES, JOB_RESULTS, REPAIR_OPTIONS, STRUCT_RESULTS_AS_JSON, UNIFORM_ENCODINGS},
+    version::{BASE64_FILES, JOB_RESULTS, REPAIR_OPTIONS, STRUCT_RESULTS_AS_JSON, UNIFORM_ENCODINGS, UNKNOWN_MEMBERS},
 };
 
 /// Returns what the caller of a job has declared about the result of its external task, if anything (03/E-6307).
@@ -136,7 +136,13 @@ fn read_task_result(
     let is_known_now = || may_grow && present.is_some_and(|schema| read(schema).is_ok());
     match read(&expected.schema) {
         Ok(stored) => Ok(stored.unwrap_or(output)),
-        Err(mismatch) if mismatch.is_unknown_choice && is_known_now() => Ok(output),
+        Err(mismatch) if mismatch.is_unknown_choice && is_known_now() => {
+            // No shortcut computes with a value that has required notes, and a worker notices if code examines it.
+            if version.is_at_least(UNKNOWN_MEMBERS) {
+                type_notes::add_required_line(&mut output, &serde_json::json!({}));
+            }
+            Ok(output)
+        }
         Err(mismatch) => Err(refusal(mismatch.inside("result"), false).message),
     }
 }

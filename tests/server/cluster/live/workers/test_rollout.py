@@ -36,7 +36,7 @@ async def test_a_rollout_continues_after_all_servers_were_killed(
         async with AsyncClient() as client:
             for number in range(6):
                 await client.start("checkout", key=f"old-{number}")
-            deploy(*(new := shop.load(IN_YEN, WAITING)), check=True)
+            deploy(*(new := shop.load(IN_YEN, WAITING)))
             async with Workers([new[1], old[0]]):
                 await (run := await client.start("checkout", key="new")).send_event("go")
                 await until_all_wait([run], "payment.currency is sent")
@@ -44,7 +44,7 @@ async def test_a_rollout_continues_after_all_servers_were_killed(
             server.kill()
         await asyncio.gather(*(asyncio.to_thread(server.start) for server in servers.servers))
         with pytest.raises(DeploymentError, match=r"0\.0 of checkout, used by 6 open runs.* payment\.amount"):
-            deploy(*shop.load({"amount": "cents"}, WAITING), check=True)
+            deploy(*shop.load({"amount": "cents"}, WAITING))
         async with AsyncClient() as client, Workers([new[1], old[0]]):
             earlier = [client.run(f"old-{number}") for number in range(6)]
             for each in earlier:

@@ -49,7 +49,7 @@ def frozen_choices(table: UnitTable) -> Iterator[Choice]:
         # A call through a table is never a shortcut, so the comparison at the first activation suffices.
         if can_be_worker_supplied or not is_table(variable.value):
             yield Choice(lasting_key(variable), variable.name, can_be_worker_supplied)
-    for record in table.computed_records.values() if table.revisions.has_worker else ():
+    for record in table.computed_records.values() if table.revisions.supplies_services else ():
         if isinstance(record.namespace, Cells) and record.namespace.is_configured:
             yield Choice(lasting_key(record), record.name, can_be_worker_supplied=not holds_coroutines(record.value))
 

@@ -36,7 +36,7 @@ def trace_closure(closure: Cells, unit: Unit, function: FunctionType, table: Uni
         closure.is_configured = variable.namespace.is_configured
         return
     holders = [variable] if variable is not None and variable.module else []
-    if not holders and table.revisions.has_worker:
+    if not holders and table.revisions.supplies_services:
         holders = list(_results_of_factory(function, table.project.copy()))
         holders = [holder for holder in holders if _has_workflow(holder, function)] or holders
     for holder in holders:

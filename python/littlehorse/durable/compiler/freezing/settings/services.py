@@ -43,7 +43,7 @@ def find_services(table: UnitTable) -> Iterator[VariableKey]:
         is_setting = variable.module and origins.of(variable) is Origin.COMPUTED
         if is_setting and variable.key not in table.revisions.changing_variables:
             yield variable.key
-        elif table.revisions.has_worker and _is_retained_service(variable, table):
+        elif table.revisions.supplies_services and _is_retained_service(variable, table):
             yield lasting_key(variable)
 
 
@@ -76,7 +76,7 @@ def _is_awaited(unit: Unit, variable: Global, table: UnitTable) -> bool:
         # A worker could not tell which frozen function a closure or a lambda stands for.
         return all(name_of_code(code_of(member)) for member in objects_in(value)) and not hasattr(value, "__wrapped__")
     classes = list(Reach([variable], table.project, table.origins).classes.values())
-    if table.revisions.has_worker:  # the source does not show a class that is registered, or chosen by its path
+    if table.revisions.supplies_services:  # the source does not show a class that is registered, or chosen by its path
         classes += filter(table.project.has_class, {base for held in objects_in(value) for base in type(held).__mro__})
     methods = {method.__name__ for cls in classes for method in functions_of(cls) if is_async_function(method)}
     return not methods.isdisjoint(table.methods.awaited) or (type(value) is MethodType and bool(methods))

@@ -31,7 +31,7 @@ def stored_settings(table: UnitTable) -> tuple[Setting, ...]:
             is_computed_global = variable.module and origins.of(variable) is not Origin.LITERAL
             if is_computed_global or is_settings(type(variable.value)):
                 settings[variable.key] = Setting(variable.key, variable.name, origins.is_unpacked_constant(variable))
-    return tuple(found for found in settings.values() if not (found.is_constant and table.revisions.has_worker))
+    return tuple(found for found in settings.values() if not (found.is_constant and table.revisions.supplies_services))
 
 
 def _outermost(variable: Global, table: UnitTable) -> Global:
