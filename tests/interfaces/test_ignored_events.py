@@ -145,11 +145,12 @@ def test_an_id_cannot_send_to_another_correlation_key(
 
 def test_a_request_logs_only_what_is_ignored(run: Run[int], caplog: pytest.LogCaptureFixture) -> None:
     """03/E-6304, 09/E-6314."""
-    for cents in (1, 1, 5):
-        assert run.request("double", {"cents": cents, "unit": "USD"}, key="k", timeout=DEADLINE_SECONDS) == 2
+    for _ in range(2):
+        assert run.request("double", {"cents": 1, "unit": "USD"}, key="k", timeout=DEADLINE_SECONDS) == 2
+    with pytest.raises(InvalidRequest, match="other content"):
+        run.request("double", {"cents": 5, "unit": "USD"}, key="k", timeout=DEADLINE_SECONDS)
     assert warnings_in(caplog) == [
         "The receiver of the event request-double has no field 'content.unit', and ignores its value",
-        f"The event request-double was not sent to run {run.id}, because its id was used before, with other content",
     ]
 
 

@@ -113,7 +113,7 @@ def test_a_workflow_of_the_builder_gets_the_declared_types(api: httpx.Client) ->
     assert ok(api.get(response.headers["location"]))["run"] == "typed"
     assert not ok(api.post(**request, json=TYPED))["is_new"]
     other = TYPED | {"tags": ["cold"], "address": {"street": "Spui", "code": 1}}
-    assert "another address, tags" in problem(api.post(**request, json=other), 422)
+    assert "other inputs: address, tags" in problem(api.post(**request, json=other), 422)
 
 
 @pytest.mark.parametrize(
@@ -156,7 +156,7 @@ def test_a_key_cannot_be_used_for_another_request(api: httpx.Client, shop: Serve
     """Its sender would take the first run for its own. A corrected variable is no such difference."""
     key, start = {"Idempotency-Key": "reused"}, "/workflows/invoice/runs"
     ok(api.post(start, json={"reference": "first"}, headers=key), 201)
-    assert "another reference" in problem(api.post(start, json={"reference": "second"}, headers=key), 422)
+    assert "other inputs: reference" in problem(api.post(start, json={"reference": "second"}, headers=key), 422)
     assert "a run of invoice" in problem(api.post("/workflows/parcel/runs", headers=key), 409)
     with config_of(shop) as config:
         Client(config).run("reused").set_variable("reference", "corrected")
@@ -217,7 +217,7 @@ def test_a_repetition_may_have_another_spelling_than_the_run(api: httpx.Client) 
     request: dict[str, Any] = {"url": CHECKOUT, "headers": {"Idempotency-Key": "spelled"}}
     body = {"customer": "spelled", "order": {**ORDER, "lines": lines}}
     assert [api.post(**request, json=body).status_code for _ in range(2)] == [201, 200]
-    assert "another order" in problem(api.post(**request, json=body | {"order": {**ORDER, "note": "a"}}), 422)
+    assert "other inputs: order" in problem(api.post(**request, json=body | {"order": {**ORDER, "note": "a"}}), 422)
 
 
 def test_a_start_has_options_for_its_key_and_may_carry_an_event(api: httpx.Client) -> None:

@@ -110,8 +110,8 @@ def test_stuck_code_is_a_problem_and_does_not_block_the_exit(tmp_path: Path) -> 
     """09/E-1603."""
     write(tmp_path, {"jobs.py": STUCK})
     with lh_work(tmp_path, "jobs.py", "--drain=0") as work, Client() as client:
-        for job in [client.run_task(name) for name in ("hangs", "own-pool", "polls")]:
-            job.wait(SECONDS)
+        for name in ("hangs", "own-pool", "polls"):
+            client.run_task(name)
         eventually(lambda: "hangs" in str(result("problems")), "the thread is noticed", SECONDS)
         work.process.send_signal(signal.SIGTERM)
         assert work.process.wait(SECONDS) == 0

@@ -135,8 +135,9 @@ def test_a_process_at_a_breakpoint_is_not_replaced(tmp_path: Path, kind: str, se
     with started(tmp_path, "setsid", "--ctty", LH, "work", "app.py", "--concurrency=1", stdin=terminal) as work:
         work.wait_for("Working on")
         with Client() as client:
-            assert client.task("inspect", timeout=3)(21).wait(SECONDS) == "ERROR"
-        outlast(seconds)
+            client.task("inspect", timeout=3)(21)
+        work.wait_for("(Pdb)")
+        outlast(3 + seconds)
         os.write(keyboard, b"p f'twice is {2 * cents}'\n")
         work.wait_for("twice is 42")
         assert "hang" not in work.log.read_text()
