@@ -249,7 +249,7 @@ def test_a_newer_class_is_renamed_and_loses_nothing(client: Client) -> None:
     with pytest.raises(InvalidRequest, match="has the field currency, which its receiver would drop"):
         client.start("pay", inputs={"payment": newer_payment(cents=1000, currency="USD")})
 
-    client.run("early").send_event("paid", newer_payment(cents=1000, charge=30))
+    client.run("early").send_event("paid", newer_payment(cents=1000, charge=30), if_missing="keep")
     assert client.start(collect, key="early").result() == 970
 
     waiting = client.start(collect)
@@ -262,7 +262,7 @@ def test_a_newer_class_is_renamed_and_loses_nothing(client: Client) -> None:
 def test_an_event_gets_the_defaults_of_the_version_that_claims_it(client: Client, lh_server_of_session: Server) -> None:
     """03/E-6306."""
     deploy(old_handle)
-    client.run("before-the-release").send_event("filed", {"cents": 1, "agency": "north"})
+    client.run("before-the-release").send_event("filed", {"cents": 1, "agency": "north"}, if_missing="keep")
     with lh_server_of_session.workers(new_handle):
         assert client.start(new_handle, key="before-the-release").result(timeout=60) == NewClaim(1, "north", "claims")
 

@@ -42,7 +42,9 @@ def leave_something_of_each_kind() -> None:
     with Client(config) as client:
         for number in range(3):
             client.start("order", key=f"{number}")
-        assert client.run("never started").send_event("paid", event_id="early"), "an event is left from before"
+        assert client.run("never started").send_event("paid", event_id="early", if_missing="keep"), (
+            "an event is left from before"
+        )
         assert client.send_event("paid", "nobody waits for it"), "a correlated event is left from before"
     config.close()
 

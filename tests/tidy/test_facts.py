@@ -21,6 +21,7 @@ ALLOWED = {
     "NO_LEADER": "a fixed refusal of our servers, of which older ones give no reason",
     "REPEAT": "the same, between the servers of a cluster during a backup",
     "empty_command().message": "the same, for a command that an older leader does not know",
+    "status.message() == EMPTY_KEY": "the same, for a field that it does not know",
     'rejection == f"WfRun ': "the whole rejection of a repair's own command, with the id that the repair has chosen",
     "failure.message == TIMED_OUT": "the machine's own constant, at a node that it has abandoned itself",
     "strip_prefix(TASK_FAILED)": "the machine's own prefix, which it removes to store the original message",

@@ -17,7 +17,6 @@ from types import CodeType, FrameType
 from typing import Any
 
 from littlehorse._text.forgotten_awaits import explanation, unawaited_calls
-from littlehorse.durable.machine.unstarted import note_undeployed_call
 
 _Position = tuple[int | None, int | None]
 """The line and the column at which a call ends. The start is not used, as it varies between versions of Python."""
@@ -63,7 +62,6 @@ def _value_of(node: ast.expr, variables: Mapping[str, Any]) -> Any:
 
 def require_await(definition: Any, caller: FrameType) -> None:
     """Raises RuntimeError if a frame is calling a task or a workflow, and cannot await the result."""
-    note_undeployed_call(definition.__name__, caller)
     code = caller.f_code
     callee = _unawaited_callee(code, code.co_filename, caller.f_lasti)
     if callee is None:

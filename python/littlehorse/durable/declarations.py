@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from littlehorse._values.classes import claim_package
-from littlehorse.durable.awaited_calls import require_await
 
 _declared: WeakValueDictionary[int, Any] = WeakValueDictionary()
 _numbers = itertools.count()
@@ -123,12 +122,13 @@ class CallOfTask:
     but frameworks would no longer recognise a coroutine function.
     """
 
-    def __init__(self, method: Callable[..., Any]) -> None:
+    def __init__(self, method: Callable[..., Any], check: Callable[[Any, FrameType], None]) -> None:
         self._method = method
+        self._check = check
 
     def __get__(self, task: Any, owner: type | None = None) -> Any:
         if task is not None and task is called_as_function.get():
             return task.function
         if task is not None:
-            require_await(task, sys._getframe(1))
+            self._check(task, sys._getframe(1))
         return self._method.__get__(task, owner)

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from dataclasses import replace
 from functools import cached_property, partial, update_wrapper
-from types import MethodType
+from types import FrameType, MethodType
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -55,6 +55,7 @@ from littlehorse.durable.direct import (
     with_derived_key,
     with_direct_context,
 )
+from littlehorse.durable.machine.unstarted import note_undeployed_call
 from littlehorse.durable.options import (
     RESULT,
     Backoff,
@@ -97,6 +98,12 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 R = TypeVar("R", covariant=True)
 T = TypeVar("T")
+
+
+def _check_call(definition: Any, caller: FrameType) -> None:
+    """Makes a call fail if its caller cannot await it, either now or at the end of the activation."""
+    note_undeployed_call(definition.__name__, caller)
+    require_await(definition, caller)
 
 
 class _Deployer(Protocol):
@@ -191,7 +198,7 @@ class TaskDefinition[**P, R](_Definition, DeclaredTask):
             working.discard(asyncio.current_task())
 
     if not TYPE_CHECKING:
-        __call__ = CallOfTask(__call__)
+        __call__ = CallOfTask(__call__, _check_call)
 
     def with_options(
         self, *, retries: int | None = None, backoff: Backoff | None = None, timeout: Duration | None = None
@@ -405,7 +412,7 @@ class WorkflowDefinition[**P, R](_Definition):
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
         call = self._checked(partial(self.function, *args, **kwargs))
-        require_await(self, sys._getframe(1))
+        _check_call(self, sys._getframe(1))
         check_inline_call(self.name, self.overrides, self.options.limits)
 
         async def run() -> R:

@@ -133,7 +133,7 @@ class Sender:
             send_to_key(self.connection, message.name, message.key, content, schema, message.id)
             return
         run_id = latest_of_key(self.connection, WfRunId(id=id_of_key(message.key)))
-        keeps = "if_missing" in message.options_of_key
+        keeps = message.options_of_key.get("if_missing") == "keep"
         post_to_run(self.connection, run_id, message.name, content, schema, message.id, by_key=True, keeps=keeps)
 
 

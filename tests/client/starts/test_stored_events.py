@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.client import AsyncClient
+from littlehorse.client import AsyncClient, Conflict
 from littlehorse.config import LHConfig
 from littlehorse.durable import receive, workflow
 from littlehorse.durable.deploying.deployment import Deployment
@@ -51,8 +51,8 @@ def test_an_archived_event_stays_lost(tmp_path: Path, monkeypatch: pytest.Monkey
             async with Workers(deployment.task_functions(), config):
                 await run.result(timeout=30)
             for _ in range(2):
-                _, sent = await start.start_with_event("item", 1, event_id="late")
-                assert (sent.is_taken, sent.is_lost) == (False, True)
+                with pytest.raises(Conflict, match="will never take the event item"):
+                    await start.start_with_event("item", 1, event_id="late")
                 await restart()
 
     try:

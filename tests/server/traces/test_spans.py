@@ -277,7 +277,7 @@ def test_a_deletion_ends_open_spans_without_the_id_of_the_run(server: Server, co
     async def scenario(client: AsyncClient) -> str:
         run = await client.start(renewal, "c")
         await asyncio.to_thread(collector.wait_for, "step charge", run.id)
-        await run.delete()
+        await run.delete(force=True)
         return run.id
 
     start = collector.wait_for("start renewal", with_workers(server, scenario, renewal))

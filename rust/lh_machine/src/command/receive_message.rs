@@ -175,10 +175,7 @@ impl CommandBehavior for internal::ReceiveMessage {
                 let Some(id) = &message.wf_run_id else { return Ok(Reply::Done) };
                 delayed_rescue::on_parent_decided(state, stamp, tenant, id, effects);
             }
-            Some(Message::PredecessorEnded(message)) => {
-                let Some(id) = &message.wf_run_id else { return Ok(Reply::Done) };
-                succession::on_predecessor_ended(state, stamp, tenant, id, effects);
-            }
+            Some(Message::PredecessorEnded(it)) => succession::on_predecessor_ended(state, stamp, tenant, it, effects),
             Some(Message::ReplayEnded(it)) => rescue::replayed::conclude(state, stamp, tenant, it, effects),
             Some(Message::ContinueCancelled(it)) => rescue::continue_child(state, stamp, tenant, it, effects),
             Some(Message::PermitDecision(message)) => match message.holder.as_ref().map(Requester::of_holder) {

@@ -25,6 +25,7 @@ use crate::{
     schema::entrances,
     signatures::deployments,
     spec::CompiledWfSpec,
+    state::Context,
     trace,
     version::{EARLY_REFUSALS, REPEATED_VALUE_CHECK, SIGNED_VALUES},
 };
@@ -104,15 +105,7 @@ impl CommandBehavior for internal::RunWf {
         let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());
         start::start_thread(&mut run, entrypoint, pb::ThreadType::Entrypoint, None, values, &mut context);
         masking::mask_inputs(&mut run, 0, &self.masked_inputs, &context);
-        if let Some(predecessor) = &self.predecessor {
-            run_start::await_predecessor(&mut run, predecessor);
-        }
-        if self.delay_ms > 0 {
-            run_start::delay(&mut run, stamp.now_ms.saturating_add(self.delay_ms));
-        } else if self.predecessor.is_none() {
-            let refusable = Some(self).filter(|it| !it.is_from_node && !it.is_never_refused);
-            run_start::schedule(&mut run, refusable, &mut context);
-        }
+        schedule_start(self, &mut run, stamp, &mut context);
         let run = run_start::advance_unless_undecided(run, &mut context);
         let mut wf_run = Box::new(fit(public_wf_run(&run, context.machine_version)));
         if let Some(inputs) = request.map(|request| &request.variables) {
@@ -140,6 +133,18 @@ fn identity(command: &internal::RunWf, tenant: &str) -> Vec<u8> {
         Some(time) => call_keys::identity_of_time(tenant, time),
         None if !call_key.is_empty() => call_keys::identity_of_call(tenant, call_key),
         None => command.identity.clone(),
+    }
+}
+
+/// Lets a new run wait for its predecessor, its delay or its permits.
+fn schedule_start(command: &internal::RunWf, run: &mut Run, stamp: &Stamp, context: &mut Context<'_>) {
+    if let Some(predecessor) = &command.predecessor {
+        run_start::await_predecessor(run, predecessor);
+    }
+    if command.delay_ms > 0 {
+        run_start::delay(run, stamp.now_ms.saturating_add(command.delay_ms));
+    } else if command.predecessor.is_none() {
+        run_start::schedule(run, Some(command).filter(|it| !it.is_from_node && !it.is_never_refused), context);
     }
 }
 

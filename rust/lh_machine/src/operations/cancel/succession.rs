@@ -47,9 +47,10 @@ pub(crate) fn on_predecessor_ended(
     state: &mut State,
     stamp: &Stamp,
     tenant: &str,
-    id: &WfRunId,
+    message: &ContinueRescue,
     effects: &mut Effects,
 ) {
+    let Some(id) = &message.wf_run_id else { return };
     let run_key = key::run(tenant, id);
     let is_waiting = state.run(&run_key).is_some_and(|run| run.history.predecessor.is_some());
     let Some(mut run) = is_waiting.then(|| state.take_run(&run_key)).flatten() else { return };
