@@ -131,13 +131,15 @@ async def test_a_parameter_of_a_workflow_changes_its_type(company: Company) -> N
         assert await result_of(waiting) == "paid 7"
 
 
-async def test_any_edit_reloads_on_the_server_of_lh_dev(company: Company) -> None:
-    """02/E-2442"""
+async def test_any_edit_reloads_on_the_server_of_lh_dev(company: Company, caplog: pytest.LogCaptureFixture) -> None:
+    """02/E-2442, 03/E-7650"""
     company.program = SHOP
     reload(company)
     await company.start(cents=7)
     edits = CURRENCY | {'"charging-N", cents': '"charging-N", str(cents)'}
+    assert "`lh deploy` would refuse" not in caplog.text
     reload(company, edits)
+    assert "`lh deploy` would refuse this edit" in caplog.text
     assert await sale(company, edits) == "paid 5 EUR"
 
 

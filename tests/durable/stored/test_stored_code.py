@@ -208,7 +208,7 @@ async def test_another_machine_needs_its_own_version(
         (folder / KEY_FILE).unlink()
         async with Workers([load().bill]) as workers:  # they report that they lack the key
             await workers.ready()
-        deploy((edited := load(EDITS)).bill)
+        deploy((edited := load(EDITS)).bill, force=True)
         assert "bill, used by 1 open run: its code: the new workers would not execute it" in caplog.text
         caplog.clear()
         async with Workers([edited.bill]):
@@ -234,7 +234,7 @@ async def test_a_key_is_introduced_and_replaced(
         async with Workers([first.bill]):
             await pay(continued, activations=2)
         monkeypatch.setenv("LHC_CODE_KEY", f"{NEW_KEY},{OLD_KEY}")
-        deploy((edited := load(EDITS)).bill)
+        deploy((edited := load(EDITS)).bill, force=True)
         assert "because its runs may be older than their LHC_CODE_KEY" in caplog.text
         await idle.send_event("paid", 495)
         assert await finish(continued, edited, payments=1) == 100
@@ -253,7 +253,7 @@ async def test_a_key_covers_computed_constants(
         unsigned = await client.start("bill")
         monkeypatch.setenv("LHC_CODE_KEY", NEW_KEY)
         monkeypatch.setenv("BILLING_RATE", "30")
-        deploy(load().bill)
+        deploy(load().bill, force=True)
         assert "Version 0.0 of bill, used by 1 open run: its code: the new workers would not execute it" in caplog.text
         signed = await client.start("bill")
         monkeypatch.setenv("BILLING_RATE", "10")

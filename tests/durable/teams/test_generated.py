@@ -52,8 +52,6 @@ class History:
         self._highest = dict.fromkeys(CALLEES, 0)
         self._jobs: dict[str, list[Program]] = {}
         """The programs that were deployed with the highest number."""
-        self._replaced: dict[str, list[Program]] = {}
-        """The jobs that a hotfix has followed."""
         self._retention_days: dict[str, int] = {}
         """That of its own version, for each run."""
         self._ages: dict[str, int] = {}
@@ -110,7 +108,7 @@ class History:
     def _require_no_effect(self, program: Program, number: str) -> None:
         release = self._company.release(**program.modules())
         before = self._stored(), Owners(self._call).by_definition
-        assert "stays in force" in release.deploy(
+        assert "Nothing was deployed" in release.deploy(
             "--prune --force", LHC_CODE_KEY=program.name * 8, LHC_WORKFLOW_RELEASE=number
         )
         assert (self._stored(), Owners(self._call).by_definition) == before
@@ -154,9 +152,10 @@ class History:
                 return
             release.deploy("--force --prune", **settings)
             self._has_forced = True
-        elif "stays in force" in command.text:
-            assert number == highest
-            assert program.outline in [job.outline for job in self._replaced[program.name]]
+        elif "Nothing was deployed" in command.text:
+            assert number in (highest, None)
+            assert program.outline in [earlier.outline for earlier in self._written[program.name][:-1]]
+            assert program != self._in_force[program.name]
             assert self._stored() == before
             return
         assert self._stored() | {program.name: None} == before | {program.name: None}
@@ -172,7 +171,6 @@ class History:
         """After a hotfix, it repeats the last numbered job."""
         name = program.name
         if number is None:
-            self._replaced[name] = [job for job in self._jobs[name] if job != program]
             if self._jobs[name][-1].outline != program.outline:
                 self._require_no_effect(self._jobs[name][-1], str(self._highest[name]))
         elif number == self._highest[name]:
@@ -180,7 +178,6 @@ class History:
         else:
             self._highest[name] = number
             self._jobs[name] = [program]
-            self._replaced[name] = []
 
     def finish(self, count: int) -> None:
         """Lets some runs continue. Each ends with all its values right, or waits because of a forced deployment."""

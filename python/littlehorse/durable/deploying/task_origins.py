@@ -1,7 +1,7 @@
 """Tells whether a stored task without an application stems from this program or from another one (02/E-7651).
 
 Two programs that both call a task `notify` would get each other's tasks. Nothing names such a program, so a deployment
-stores where it has found the function. An edit or a move keeps some of that, and a stranger's function has none of it.
+stores where it has found the function. An edit or a move keeps some of that, and another program's function has none.
 """
 
 from __future__ import annotations

@@ -60,6 +60,7 @@ WORKFLOW_FUNCTIONS = ("get_workflow", "workflow")
 _OBJECTS_PER_COLLECTION = 50_000
 """Number of new objects after which a deployment collects garbage. They take about 10 MB."""
 _HEADINGS = ("KIND", "NAME", "VERSION")
+_OVERRIDE = "use `lh deploy` with --force, and add --migrate to move their runs"
 _PRUNE_NEEDS_APPLICATION = '--prune needs a whole Python source that has a name, as in application("shop").'
 
 
@@ -304,8 +305,7 @@ def _register(
         table.rows.append(_row(spec))
         return spec
 
-    override = "use `lh deploy` with --force, and add --migrate to move their runs"
-    approve = partial(decorated.approve, override=override, is_forced=is_forced, is_dev=is_dev)
+    approve = partial(decorated.approve, override=_OVERRIDE, is_forced=is_forced, is_dev=is_dev)
     findings = _findings(connection, decorated, module, approve)
     for note in findings.notes:
         logging.getLogger("littlehorse.workflow").warning("%s", note)

@@ -119,7 +119,7 @@ def claim(services: Services, call: Call, request: ClaimReleasesRequest) -> Clai
     def evaluate() -> MetadataChange[ClaimReleasesResponse]:
         change = MetadataChange(ClaimReleasesResponse())
         if not request.resets:
-            change.response.superseded.extend(superseded(_histories(services, call, request)))
+            change.response.superseded.extend(_superseded(services, call, _histories(services, call, request)))
         for release in (release for release in request.releases if release.number and release.kind != "limit"):
             kind, name, application = release.kind, release.name, release.application
             if kind != "application" and not request.is_dry:
@@ -147,11 +147,19 @@ def _histories(services: Services, call: Call, request: ClaimReleasesRequest) ->
     return [DeploymentHistory(services, call, release) for release in request.releases if release.digest]
 
 
+def _superseded(services: Services, call: Call, histories: list[DeploymentHistory]) -> list[Release]:
+    """Like `superseded`, but a deployment that has lost a name to another application must be refused instead."""
+    replaced = superseded(histories)
+    is_owner = all(owner_of(services, call, it.kind, it.name) in ("", it.application) for it in replaced)
+    return replaced if is_owner else []
+
+
 def _record_digests(
     services: Services, call: Call, request: ClaimReleasesRequest
 ) -> MetadataChange[ClaimReleasesResponse]:
     histories = _histories(services, call, request)
-    change = MetadataChange(ClaimReleasesResponse(superseded=() if request.resets else superseded(histories)))
+    replaced = [] if request.resets else _superseded(services, call, histories)
+    change = MetadataChange(ClaimReleasesResponse(superseded=replaced))
     for history in () if request.is_dry or change.response.superseded else histories:
         kind, name, application = history.claimed.kind, history.claimed.name, history.claimed.application
         if kind != "application":
