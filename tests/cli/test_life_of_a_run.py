@@ -98,7 +98,8 @@ def test_an_event_resumes_a_waiting_run(client: Client, real_lh: Lh) -> None:
     check_refused(real_lh(f"post event {run.id.id} {event} 1 --type STR"), "declares INT, not STR")
     check_refused(real_lh(f"post event {run.id.id} nothing 1"), "There is no ")
     # A run with this id may be started later (05/E-19).
-    assert "There is no run later. The event waits" in done(real_lh(f"post event later {event} 7"))
+    check_refused(real_lh(f"post event later {event} 7"), "run later does not exist")
+    assert "There is no run later. The event waits" in done(real_lh(f"post event later {event} 7 --if-missing keep"))
     check_refused(real_lh(f"post event {run.id.id} {event} 1 --node 1"), "--node needs --thread", exit_code=2)
     check_refused(real_lh(f"post event {run.id.id} {event} --type INT"), "--type needs a VALUE", exit_code=2)
     assert client.stub.GetWfRun(run.id).status == LHStatus.RUNNING
