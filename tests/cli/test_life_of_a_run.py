@@ -108,8 +108,9 @@ def test_an_event_resumes_a_waiting_run(client: Client, real_lh: Lh) -> None:
     assert "42" in taken
     assert taken.endswith(f"\n\nNext: lh runs describe {run.id.id}\n")
     client.wait(run)
+    check_refused(real_lh(f"post event {run.id.id} {event} 43"), "has ended")
     assert "has ended (completed), so no step will take the event." in done(
-        real_lh(f"post event {run.id.id} {event} 43")
+        real_lh(f"post event {run.id.id} {event} 43 --if-missing keep")
     )
     assert client.variable(run, "answer").int == 42
     check_refused(real_lh(f"post event {run.id.id} {event} 43 --guid once"), "ALREADY_EXISTS")

@@ -7,6 +7,7 @@ import pytest
 from littlehorse.client import Client
 from littlehorse.durable import external_task, task, workflow
 from littlehorse.testing import Server
+from tests.conformance.test_losses import acknowledge_all
 
 broken: set[str] = set()
 
@@ -42,7 +43,7 @@ async def ledger() -> None:
 
 @pytest.mark.parametrize("name", ["report", "task-export"])
 def test_a_failed_run_is_kept_for_its_rescue(lh_server: Server, name: str) -> None:
-    """03/E-4820: a run that is rescued or cancelled has the usual period again."""
+    """03/E-4820, E-7530: a run that is rescued or cancelled has the usual period again."""
     broken.update(("failed", "rescued", "cancelled"))
     with lh_server.workers(report), Client() as client:
         runs = {
@@ -54,7 +55,10 @@ def test_a_failed_run_is_kept_for_its_rescue(lh_server: Server, name: str) -> No
         broken.clear()
         runs["rescued"].rescue()
         runs["cancelled"].cancel()
-        lh_server.skip(days=27)
+        lh_server.skip(days=31)
+        assert [run.id for run in client.runs(name)] == [runs["failed"].id]
+        acknowledge_all()  # its period begins now
+        lh_server.skip(days=29)
         assert [run.id for run in client.runs(name)] == [runs["failed"].id]
         lh_server.skip(days=2)
         assert list(client.runs(name)) == []

@@ -11,7 +11,9 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 
 from littlehorse.client import AsyncClient, Client
+from littlehorse.config import LHConfig
 from littlehorse.durable import receive, task, workflow
+from littlehorse.model import DeleteWfRunRequest
 from littlehorse.testing import Server
 from littlehorse.worker import Workers
 from tests.server.traces.collector import Collector
@@ -277,7 +279,8 @@ def test_a_deletion_ends_open_spans_without_the_id_of_the_run(server: Server, co
     async def scenario(client: AsyncClient) -> str:
         run = await client.start(renewal, "c")
         await asyncio.to_thread(collector.wait_for, "step charge", run.id)
-        await run.delete(force=True)
+        with LHConfig() as config:  # our client would cancel the run first
+            config.stub().DeleteWfRun(DeleteWfRunRequest(id=run.wf_run_id))
         return run.id
 
     start = collector.wait_for("start renewal", with_workers(server, scenario, renewal))
