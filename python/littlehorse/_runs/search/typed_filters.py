@@ -16,7 +16,7 @@ from littlehorse._text.typed_text import plain, trimmed
 from littlehorse._values.readers.composites import StructDefs
 from littlehorse._values.readers.numbers import read_decimal
 from littlehorse._values.readers.timestamps import local_zone, parse_date, parse_datetime, parse_span, to_local
-from littlehorse._values.readers.variables import read_value
+from littlehorse._values.readers.variables import read_searched
 from littlehorse.model import VariableMatch, VariableType, VariableValue
 
 _OPERATOR = re.compile(r"[<>!]=|[<>=]|\si[ns]\s")
@@ -75,7 +75,7 @@ class TypedFilter(NamedTuple):
             if declared.kind is Kind.DECIMAL or (declared.kind in NUMBERS and not _has_declared_type(declared)):
                 return VariableValue(str=str(read_decimal(text)))
         if is_json or _has_declared_type(declared):
-            return read_value(text, declared.definition.var_def.type_def, struct_defs)
+            return read_searched(text, declared.definition.var_def.type_def, struct_defs)
         return VariableValue(str=text)
 
     def _time(self, text: str, declared: DeclaredValue) -> VariableValue:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import binascii
 import contextlib
+import re
 from collections.abc import Callable
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -17,6 +18,8 @@ from littlehorse._values.readers.numbers import read_double, read_int
 from littlehorse._values.readers.timestamps import parse_time, time_text
 from littlehorse.model import TypeDefinition, VariableType, VariableValue, WfRunId
 
+_NOT_FINITE = re.compile(r"[+-]?(?:nan|inf|infinity)", re.IGNORECASE)
+
 
 def read_value(text: str, declared: TypeDefinition, struct_defs: StructDefs | None = None) -> VariableValue:
     """Parses `text` as a value of this type. Raises ValueError that contains only the reason."""
@@ -26,6 +29,14 @@ def read_value(text: str, declared: TypeDefinition, struct_defs: StructDefs | No
     if declared.WhichOneof("defined_type") is None:
         return _untyped(text)
     return json_value(read_json(text), declared, struct_defs)
+
+
+def read_searched(text: str, declared: TypeDefinition, struct_defs: StructDefs | None = None) -> VariableValue:
+    """Like `read_value`, but also takes NaN and the infinities, which a program may have stored (07/E-6322)."""
+    is_double = declared.HasField("primitive_type") and declared.primitive_type == VariableType.DOUBLE
+    if is_double and _NOT_FINITE.fullmatch(plain(text)):
+        return VariableValue(double=float(plain(text)))
+    return read_value(text, declared, struct_defs)
 
 
 def _untyped(text: str) -> VariableValue:

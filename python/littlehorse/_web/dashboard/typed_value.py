@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse._values.readers.variables import read_value
+from littlehorse._values.readers.variables import read_searched
 from littlehorse._web.dashboard.response import RequestError
 from littlehorse.client.catalog.schemas import declared_type as type_of
 from littlehorse.model import VariableDef, VariableType, VariableValue
@@ -16,7 +16,7 @@ def typed_value(text: str, declared: VariableDef, name: str) -> VariableValue:
     if kind.WhichOneof("defined_type") != "primitive_type" or kind.primitive_type not in _SEARCHABLE:
         raise RequestError(400, "no search", f"Runs cannot be searched by {name}, which is not a plain value.")
     try:
-        return read_value(text, kind)
+        return read_searched(text, kind)
     except ValueError as error:
         expected = VariableType.Name(kind.primitive_type)
         raise RequestError(

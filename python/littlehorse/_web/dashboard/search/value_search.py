@@ -12,7 +12,7 @@ from littlehorse._connection.reads import ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._runs.fallback.titles import title_variables
 from littlehorse._text.run_ids import run_name
-from littlehorse._values.readers.variables import read_value
+from littlehorse._values.readers.variables import read_searched
 from littlehorse._web.dashboard.gaps import first_results, omitting
 from littlehorse._web.dashboard.graph import inputs_of
 from littlehorse._web.dashboard.json_view import version
@@ -160,7 +160,7 @@ def _values(text: str) -> list[VariableValue]:
     values = []
     for kind in (VariableType.STR, VariableType.INT, VariableType.DOUBLE, VariableType.BOOL):
         try:
-            values.append(read_value(text, TypeDefinition(primitive_type=kind)))
+            values.append(read_searched(text, TypeDefinition(primitive_type=kind)))
         except ValueError:
             continue
     return values
