@@ -7,7 +7,9 @@ from collections.abc import Iterator
 import pytest
 
 from littlehorse.client import Client
+from littlehorse.config import LHConfig
 from littlehorse.durable import RetryAfter, shielded, task, workflow
+from littlehorse.model import DeleteWfRunRequest
 from littlehorse.testing import Server, World, until
 
 HOUR = 3600
@@ -176,7 +178,10 @@ def test_a_blocked_task_says_why_and_is_released_with_its_ancestor(lh_server: Se
             if remedy == "worker":
                 with lh_server.workers(patient):
                     run.result(timeout=SECONDS)
+            elif remedy == "stop":
+                run.stop()
             else:
-                getattr(run, remedy)()
+                with LHConfig() as config:  # our client would cancel the child too
+                    config.stub().DeleteWfRun(DeleteWfRunRequest(id=run.wf_run_id))
             child.result(timeout=SECONDS)
     assert LEDGER == ["charge"]
