@@ -35,7 +35,7 @@ class Customer(pydantic.BaseModel):
     age: int = 0
 
 
-@task
+@task(reveals=True)
 async def echo(number: int, plus: int = 0) -> int:
     return number + plus
 

@@ -52,7 +52,7 @@ async def limited(number: int) -> int:
     return await count_running(number)
 
 
-@task(masked="secret")
+@task(masked="secret", reveals=True)
 async def length_of(secret: str) -> int:
     return len(secret)
 

@@ -89,7 +89,7 @@ class Consent:
 @durable.workflow(masked=["consent"])
 async def discreet() -> None:
     consent = await durable.ask(Consent, group="office")
-    await durable.emit("consented", consent.approved)
+    assert consent.approved
 
 
 def test_only_its_user_can_use_a_certificate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -166,7 +166,7 @@ def test_only_the_runs_and_forms_of_offered_workflows_are_reached() -> None:
                 return sorted(found, key=lambda it: it.id) if len(found) == 2 else []
 
             of_foreign, of_child = await async_until(forms)
-            assert [it["id"] for it in (await call(client, "search_user_tasks"))["user_tasks"]] == [of_child.id]
+            assert [it["user_task"] for it in (await call(client, "search_user_tasks"))["user_tasks"]] == [of_child.id]
             answer = {"answers": {"approved": True}, "user": "ann"}
             assert "have no run" in await error_of(client, "answer_user_task", user_task=of_foreign.id, **answer)
             for tool in ("explain_run", "wait_for_run"):

@@ -96,6 +96,8 @@ class CompiledWorkflow:
     These errors refuse a deployment, but workers still serve a version that is already deployed.
     """
     warnings: tuple[str, ...] = ()
+    shown_masks: tuple[CompileError, ...] = ()
+    """The masked values that go into events or user tasks."""
     has_exact_masks: bool = True
     """Whether the most exact analysis of masks has finished within its budget."""
     choices: FreezingChoices = field(default_factory=FreezingChoices)

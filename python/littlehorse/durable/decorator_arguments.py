@@ -23,6 +23,7 @@ class TaskArguments(TaskDefaults, total=False):
     name: str
     heartbeat_timeout: Duration | None
     masked: str | Iterable[str]
+    reveals: bool
     limits: Limit | Iterable[Limit]
     schedules: Schedule | Iterable[Schedule]
 

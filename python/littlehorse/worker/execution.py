@@ -84,6 +84,8 @@ async def run_task(
         await task.inputs.require_parameters(attempt.task, client)
     context = WorkerContext(attempt.task, client, attempt, task.resources) if task.takes_context else None
     log = TaskLog(variables) if context is None else context._log
+    if task.follows_masks:
+        log.follows_inputs = True
     if task.log_level is not None:
         log.level, log.package, log.owner = task.log_level, task.package, attempt.work
         current_log.set(log)
@@ -136,7 +138,7 @@ async def await_activation(attempt: RunningAttempt, call: ActivationCall) -> Non
     except CannotExecute:
         raise
     except BaseException:  # every error must be reported
-        attempt.report = _failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, has_inputs=False)
+        attempt.report = _failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, MaskedTexts())
 
 
 async def await_preview(attempt: RunningAttempt, preview: ActivationPreview) -> None:
@@ -179,7 +181,7 @@ async def _execute(
         result = await task.call_for(attempt, arguments)
     except BusinessException as exception:
         _log.about(attempt.task).info("it raised the business exception %s", exception.exception_name)
-        return _with_details(attempt.task, _report_exception(attempt, exception), exception)
+        return _with_details(_report_exception(attempt, exception), exception, MaskedTexts(attempt.task.variables))
     except ReportTooLarge:  # the result of a checkpoint; a retry would only repeat its work
         return _failure(attempt, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     except GeneratorExit:
@@ -190,7 +192,8 @@ async def _execute(
         is_cancelled = current is not None and current.cancelling() and not isinstance(error, BaseExceptionGroup)
         if attempt.is_interrupted or is_cancelled:
             raise
-        return _with_details(attempt.task, _failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR), error)
+        masked = MaskedTexts(attempt.task.variables, task.follows_masks)
+        return _with_details(_failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, masked), error, masked)
 
     try:
         output = task.write_result(result)
@@ -223,12 +226,11 @@ async def _store_defaults(task: LHTask, scheduled: ScheduledTask, arguments: lis
         _log.about(scheduled).warning(warning, error)
 
 
-def _with_details(task: ScheduledTask, report: ReportTaskRun, error: BaseException) -> ReportTaskRun:
+def _with_details(report: ReportTaskRun, error: BaseException, masked: MaskedTexts) -> ReportTaskRun:
     """Adds the classes, the text and the attributes of an exception, in a field that other servers ignore."""
     cause = error.__cause__
     details = cause.details if isinstance(cause, RemoteTraceback) else describe(error)
-    masked = MaskedTexts(task.variables)
-    report.MergeFromString(details if masked.texts == [] else masked_details(details, masked))
+    report.MergeFromString(masked_details(details, masked) if masked.finds_secret(details) else details)
     return report
 
 
@@ -261,13 +263,13 @@ def _format_traceback() -> str:
 
 
 def _failure(
-    attempt: RunningAttempt, status: TaskStatus, error_type: LHErrorType, *, has_inputs: bool = True
+    attempt: RunningAttempt, status: TaskStatus, error_type: LHErrorType, masked: MaskedTexts | None = None
 ) -> ReportTaskRun:
-    """Reports the exception that is being handled as a technical error. An activation has no inputs to mask."""
+    """Reports the exception that is being handled as a technical error, by default without quoted inputs."""
     scheduled_task, report, text = attempt.task, new_report(attempt.task), _format_traceback()
     if (error := sys.exception()) is not None:
         attempt.on_failure(error)
-    masked = MaskedTexts(scheduled_task.variables if has_inputs else ())
+    masked = masked or MaskedTexts(scheduled_task.variables)
     limit = text_limit(settings.ERROR_MAX_BYTES, scheduled_task.attempt_number)
     _log.about(scheduled_task).error("%s\n%s", TaskStatus.Name(status), truncate_text(text, limit))
     set_error(report, status, error_type, truncate_text(masked.mask(text), limit))

@@ -87,6 +87,7 @@ class LHTask:
         inputs = parameters[:-1] if self.takes_context else parameters
         traits = traits_of(callable)
         is_decorated = traits.schemas is not None
+        self.follows_masks = traits.follows_masks
         _check_inputs(task_def, in_order_of(task_def, inputs), is_decorated, converts_numbers=is_decorated)
         _check_result(task_def, signature.return_annotation, is_decorated)
         self.inputs = TaskArguments(inputs, task_def, is_decorated)

@@ -27,7 +27,7 @@ class Bank:
 bank = Bank()
 
 
-@task(retries=20, backoff=Backoff(3600), masked="card")
+@task(retries=20, backoff=Backoff(3600), masked="card", reveals=True)
 async def charge(order: int, card: str) -> None:
     bank.attempts[order] += 1
     if order in bank.refused:

@@ -36,7 +36,13 @@ def _fail(how: str) -> str:
     raise errors.get(how, OSError(f"cannot {how}"))
 
 
-@task(retries=2, backoff=Backoff(initial=60, deadline=timedelta(hours=1)), no_retry=LookupError, masked="how")
+@task(
+    retries=2,
+    backoff=Backoff(initial=60, deadline=timedelta(hours=1)),
+    no_retry=LookupError,
+    masked="how",
+    reveals=True,
+)
 async def pay(how: str) -> str:
     return _fail(how)
 

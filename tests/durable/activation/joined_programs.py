@@ -15,7 +15,7 @@ HELD: set[int] = set()
 DOWN: set[int] = set()
 
 
-@task
+@task(reveals=True)
 async def square(number: int) -> int:
     BEGUN.append(number)
     while number in HELD:  # noqa: ASYNC110  # tests change it from another thread

@@ -34,7 +34,7 @@ class Refused(Exception):
     pass
 
 
-@task
+@task(reveals=True)
 async def look(expected: str, value: str) -> str:
     return "seen"
 
@@ -44,12 +44,12 @@ async def token() -> str:
     return SECRET
 
 
-@task
+@task(reveals=True)
 async def refuse(value: str) -> None:
     raise Refused("no")
 
 
-@task
+@task(reveals=True)
 async def refuse_key(key: bytes) -> None:
     error = Refused("no key")
     vars(error)["key"] = key

@@ -21,6 +21,7 @@ def masks() -> Masks:
     program: Any = SimpleNamespace(
         bundle=SimpleNamespace(lines={"flows": flows}, code_digest="digest"),
         facts={"masked": ["card"], "variables": {"card": "card"}},
+        secret_texts=[],
     )
     program.encrypted_columns = set()
     found = Masks(program, {})

@@ -14,6 +14,7 @@ from littlehorse.config import LHConfig
 from littlehorse.durable import deploy, task, workflow
 from littlehorse.durable.compiler.masking.derivation import Interpreter
 from littlehorse.durable.compiler.masking.derived_values import OverBudget
+from littlehorse.durable.refusal import CompileError
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     ListNodeRunsRequest,
@@ -108,13 +109,10 @@ def test_a_long_masked_text_is_recognised_anywhere(client: Client) -> None:
     check_reads(WfRunId(id=run.id))
 
 
-def test_a_deployment_warns_of_a_masked_value_in_an_event(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_deployment_refuses_a_masked_value_in_an_event(client: Client) -> None:
     """01/MSK-3."""
-    deploy(programs.announcing)
-    assert [it.partition(": ")[2].partition(" of step")[0] for it in caplog.messages] == [
-        f"the value of the masked {origin} is shown in the event"
-        for origin in ("variable secret", "result of task token")
-    ]
+    with pytest.raises(CompileError, match=r"masked_programs.py:\d+: every reader of this event .* variable secret"):
+        deploy(programs.announcing)
 
 
 def test_a_deployment_warns_of_a_child_that_shows_a_masked_variable(

@@ -129,7 +129,7 @@ def test_a_mask_that_cannot_be_applied_is_refused(lh_server: Server) -> None:
         deploy(external_task(masked="return")(issue))
 
 
-@external_task(name="verify", masked="pin")
+@external_task(name="verify", masked="pin", reveals=True)
 async def verify_far(pin: str) -> int:
     raise NotImplementedError
 

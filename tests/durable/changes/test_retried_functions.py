@@ -15,7 +15,7 @@ pytestmark = pytest.mark.anyio
 TASKS = """
 from tenacity import AsyncRetrying, retry, retry_if_exception_type, stop_after_attempt, wait_fixed
 
-@task
+@task(reveals=True)
 async def charge_N(card: str) -> str:
     WORLD.call("bank")
     return "paid"

@@ -53,7 +53,7 @@ class Bounded(BaseModel, str_max_length=3):
 
 @task
 async def pay(lines: list[Line], n: Annotated[int, AfterValidator(even)] | None = None) -> str: return "paid"
-@task(masked="key")
+@task(masked="key", reveals=True)
 async def sign(key: str = "TASK-SECRET".lower()) -> str: return str(len(key))
 @workflow
 async def bounded(n: Annotated[int, Field(ge=1)] | None, m: Annotated[int, Field(ge=1)] = 0) -> str: return "paid"

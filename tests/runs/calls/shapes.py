@@ -135,7 +135,7 @@ async def countdown(left: int) -> None:
         countdown.continue_as_new(left)
 
 
-@task
+@task(reveals=True)
 async def score(card: str) -> int:
     log.warning("\x1b[31mscoring\x1b[0m")
     return 97

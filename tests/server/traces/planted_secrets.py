@@ -85,7 +85,7 @@ _PROGRAM = """
 async def fetch_NAME() -> TYPE:
     return stored('NAME')
 
-@task(retries=0)
+@task(retries=0, reveals=True)
 async def use_NAME(value: TYPE, how: str, context: WorkerContext = CONTEXT) -> None:
     context.log(f"got {value!r}")
     logging.getLogger("shop").warning("got %s", value)

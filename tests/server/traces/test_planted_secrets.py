@@ -99,7 +99,7 @@ def test_a_planted_secret_is_found_nowhere(
         assert main(["tenants", "put", "default", "--changes"]) == main(["notifications", "put", "ops", url]) == 0
         early = [each for each in workflows if each.source == "early event"]
         for each in early:
-            client.run(each.name).send_event(each.name, module.SECRETS[each.name])
+            client.run(each.name).send_event(each.name, module.SECRETS[each.name], if_missing="keep")
         for each in (each for each in workflows if each.source == "correlated event"):
             client.send_event(each.name, each.name, module.SECRETS[each.name])
         before = readable_data(caller_on(channel), *(WfRunId(id=each.name) for each in early))

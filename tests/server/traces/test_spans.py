@@ -259,12 +259,12 @@ def test_a_rescue_continues_the_trace_and_a_rerun_links_to_it(server: Server, co
 
 
 def test_no_value_and_no_message_is_exported(server: Server, collector: Collector) -> None:
-    """The server cannot recognise a masked value in every form that an error may give it."""
+    """Not even an input without a mask is."""
 
     async def scenario(client: AsyncClient) -> str:
         run = await client.start(payment, "card-number", "private-note")
         assert await run.wait(DEADLINE_SECONDS) == "ERROR"
-        assert "rebmun-drac" in str(await run.story())
+        assert "ValueError: *****" in str(await run.story())
         return run.id
 
     root = collector.wait_for("run payment", with_workers(server, scenario, payment))

@@ -32,18 +32,18 @@ def write_lines(name: str, code: str) -> None:
         raise ValueError("no")
 
 
-@task(masked="code", retries=1)
+@task(masked="code", reveals=True, retries=1)
 async def in_loop(name: str, code: str) -> None:
     await asyncio.sleep(0)
     write_lines(name, code)
 
 
-@task(masked="code")
+@task(masked="code", reveals=True)
 def in_thread(name: str, code: str) -> None:
     write_lines(name, code)
 
 
-@task(masked="code")
+@task(masked="code", reveals=True)
 def in_process(name: str, code: str) -> None:
     write_lines(name, code)
 
@@ -51,7 +51,7 @@ def in_process(name: str, code: str) -> None:
 BATCHERS: list[asyncio.Task[None]] = []
 
 
-@task(masked="code")
+@task(masked="code", reveals=True)
 async def in_branches(name: str, code: str) -> None:
     async def write(text: str, seconds: float) -> None:
         write_lines(text, code)

@@ -39,6 +39,7 @@ from littlehorse._values.classes import (
     is_row_class,
     is_validated,
     origin_of,
+    validated_fields,
 )
 from littlehorse._values.converter import TypeCodec, UnsupportedAnnotation
 from littlehorse._values.converter.codec_builder import ANYTHING
@@ -573,7 +574,7 @@ class Describer:
             self._depends(Kind.OPTIONAL)
             note["constant"] = names
         note["attributes"] = self._attributes(records.other_attributes, record, arrived, Kind.OPTIONAL)
-        note["private"] = self._attributes(records.private_attributes, record, arrived, Kind.REQUIRED)
+        note["private"] = self._attributes(records.private_attributes, record, arrived, Kind.SECRET)
         return _shortest(note)
 
     def _fields(self, record: object, whole: Part, read_fields: dict[str, object] | None) -> dict[str, Any]:
@@ -591,7 +592,8 @@ class Describer:
                 except _NotInJson:
                     if whole.data is MISSING:
                         raise
-                    self._depends()
+                    field = validated_fields(type(record)).get(name)
+                    self._depends(Kind.SECRET if field and field.is_excluded else Kind.REQUIRED)
                     own[name] = self._embedded(value, part.codec)
             except _NotInJson:
                 raise

@@ -26,7 +26,7 @@ data leaves no stars in the JSON, so its position cannot be found there."""
 
 
 def has_secret_notes(message: VariableValue) -> bool:
-    """Returns whether a value has a secret type or a masked field."""
+    """Returns whether a value has a secret type, a masked field, or a private field of a model."""
     return notes_of(message).startswith(Kind.SECRET.value)
 
 
@@ -130,6 +130,19 @@ def secret_contents(message: VariableValue) -> list[object]:
     return [*(part[0] for part in embedded if isinstance(part, list)), *fields]
 
 
+def has_declared_secrets(message: VariableValue) -> bool:
+    """Returns whether a value has a secret type or a masked field, and not merely private fields."""
+    return bool(_masked_paths(message) or _noted_secrets(decode_notes(notes_of(message))))
+
+
+def unserialized_contents(message: VariableValue) -> list[object]:
+    """Returns the data of the excluded fields and private attributes of models, which only workers get (03/E-7165)."""
+    notes = decode_notes(notes_of(message))
+    paths = paths_where(notes, lambda key, part: key in ("own", "private") and isinstance(part, dict))
+    holders = (part for path in paths for part in parts_at(notes, path) if isinstance(part, dict))
+    return [embedded[0] for holder in holders for embedded in holder.values() if isinstance(embedded, list)]
+
+
 def secret_paths(message: VariableValue) -> list[Path]:
     """Returns the paths of the secret parts in a value's JSON.
 
@@ -140,6 +153,8 @@ def secret_paths(message: VariableValue) -> list[Path]:
     data = data_of_message(message)
     masked = [path for path in _masked_paths(message) if list(parts_at(data, path))]
     # Masked paths say where the secrets are, even if this value has nothing at those paths.
-    is_known = bool(_masked_paths(message))
+    is_known = bool(_masked_paths(message)) or (
+        bool(unserialized_contents(message)) and not has_declared_secrets(message)
+    )
     starred = paths_where(data, lambda _, part: part == STARS)
     return masked + [path for path in starred if path not in masked] if is_known or starred else [[]]

@@ -39,6 +39,7 @@ from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.inner_variables import INNER, inner_variables
 from littlehorse.durable.state.instances import is_local_class
+from littlehorse.worker.calling.secret_settings import LENGTH_MIN, environment_secrets, is_secret_name
 
 _VARIANTS_MAX = 32
 """Number of the sets of settings for which a version stays loaded. Each change of the workers' environment adds one."""
@@ -145,6 +146,30 @@ class Program(Entries):
             elif unit["kind"] == "import" or "service" in unit or entry in self.bundle.data or entry in self.settings:
                 found.append(value)
         return [value for value in found if not (callable(value) or issubclass(type(value), _WITHOUT_MEMBERS))]
+
+    @functools.cached_property
+    def secret_texts(self) -> list[str]:
+        """The secrets of the worker that the code may read (03/E-7164). Others would only slow down its runs."""
+        values = [*self._entries.values(), *(value for _, value in self._worker_supplied.items())]
+        texts = [*_strings(self.settings), *(value for value in values if type(value) is str)]
+        found = {
+            secret
+            for name, secret in environment_secrets()
+            if self.mentions(name) or self._has_attribute_for(name) or any(secret in text for text in texts)
+        }
+        if self.mentions("get_secret_value"):
+            settings = [it for it in self.worker_objects() if is_settings_class(type(it))]
+            values += [field for it in settings for field in vars(it).values()]
+            contents = [it.get_secret_value() for it in values if hasattr(type(it), "get_secret_value")]
+            found.update(it for it in contents if isinstance(it, str) and len(it) >= LENGTH_MIN)
+        return sorted(found)
+
+    def _has_attribute_for(self, variable: str) -> bool:
+        """Returns whether the code may read BANK_API_KEY from an object of the worker, as in `config.api_key`."""
+        words = variable.split("_")
+        endings = ("_".join(words[start:]) for start in range(len(words)))
+        names = (variable, *filter(is_secret_name, endings))
+        return any(self.mentions(it) or self.mentions(it.lower()) for it in names) and self.has_worker_objects
 
     def worker_objects(self) -> list[object]:
         """Returns the objects that may have the worker's settings in them."""

@@ -63,7 +63,9 @@ from littlehorse.durable.compiler.masking.masked_sources import (
     find_masked_sources,
     handled_nodes,
     mark_returns,
+    masked_result_warnings,
     readable_events,
+    shown_masks,
 )
 from littlehorse.durable.compiler.shortcuts.annotations import executes_code
 from littlehorse.durable.compiler.shortcuts.expansion import Expansion, expand
@@ -203,6 +205,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         is_standalone=expansion is not None,
         forgotten_awaits=mistakes,
         warnings=(*closings, *_mask_warnings(workflow, analysis, graph, masks)),
+        shown_masks=tuple(shown_masks(definition, graph, masks, workflow.location)),
         has_exact_masks=analysis.derivation.is_exact,
         choices=choices,
     )
@@ -291,6 +294,7 @@ def _mask_warnings(
     workflow: FrozenWorkflow, analysis: _Analysis, graph: Graph, masks: MaskedSources
 ) -> tuple[str, ...]:
     warnings = list(dict.fromkeys(readable_events(graph, masks)))
+    warnings += dict.fromkeys(masked_result_warnings(workflow.definition, masks, workflow.location))
     if not analysis.derivation.is_exact and declares_masks(workflow, analysis.call_sites):
         warnings.append(
             "its helpers call each other in too many ways to follow each masked value, so further values may be "

@@ -183,6 +183,7 @@ class Registration(Workflow):
         stored = None
         with ignoring(PERMISSION_DENIED):
             stored = self._stored(call)
+        self._check_masks(is_deployed=stored is not None and has_code(stored, code.bundle))
         # Loading takes half as long as compiling, and the deployment of the stored version has loaded the same code.
         if stored is None or not is_resumable(stored) or activation_header(stored) != code.bundle.header:
             _ = self._named_classes
@@ -192,6 +193,17 @@ class Registration(Workflow):
                 f"Workflow {self.name} now needs a Python worker, because the server cannot execute "
                 f"{shown_path(place.file)}:{place.line} by itself. Its new runs wait until `lh work` serves it"
             )
+
+    def _check_masks(self, is_deployed: bool) -> None:
+        """Raises CompileError for a masked value that readers would see.
+
+        If the same code is already deployed, it only warns, so that the workers of that code can still start.
+        """
+        if self.compiled.shown_masks and not is_deployed:
+            first, *others = self.compiled.shown_masks
+            raise CompileError(first.reason, Location(first.file, first.line), others=others)
+        for error in self.compiled.shown_masks:
+            self.warn(f"Workflow {self.name}: {error}")
 
     def register(self, config: LHConfig, stored_before: StoredDefinitions, digest: bytes) -> None:
         """Registers the version with its code, unless a later deployment has replaced the code with this `digest`."""
@@ -211,7 +223,7 @@ class Registration(Workflow):
         if names := sorted(stored.union(self.compiled.stored_defaults)):
             why = "it has no Python worker" if self.compiled.is_standalone else "its deployment needs them"
             self.warn(f"Workflow {self.name} stores this machine's values of {', '.join(names)}, because {why}")
-        for text in (*shown_values(code.bundle, self.compiled.tasks, self.compiled.children), *self.compiled.warnings):
+        for text in (*shown_values(code.bundle, self.compiled.children), *self.compiled.warnings):
             self.warn(f"Workflow {self.name}: {text}")
         bundle = code.bundle.with_provenance(code.provenance)
         try:

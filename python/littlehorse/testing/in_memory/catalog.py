@@ -49,8 +49,8 @@ class Version:
         compiled = workflow.in_python.compile()
         if compiled.code is None or compiled.source is None:
             raise TypeError(f"{workflow.name} is not a function with @workflow: test it with the fixture lh_server")
-        if compiled.forgotten_awaits:
-            raise compiled.forgotten_awaits[0]
+        if mistakes := (*compiled.forgotten_awaits, *compiled.shown_masks):
+            raise mistakes[0]
         self.workflow = workflow
         self.program = Program(compiled.code.bundle, compiled.code)
         self.results = KnownResults(self.program) if shares_results and is_closed(self.program) else None

@@ -34,7 +34,7 @@ from littlehorse.testing.in_memory.agenda import Arrival, Attempt, Item, Rank, T
 from littlehorse.testing.in_memory.engine import Engine
 from littlehorse.testing.in_memory.execution import Execution
 from littlehorse.testing.in_memory.failures import Failure
-from littlehorse.testing.in_memory.masks import mask_flags, note_masked_fields
+from littlehorse.testing.in_memory.masks import is_marked, mask_flags, note_masked_fields
 from littlehorse.testing.in_memory.runs import ServedRun
 from littlehorse.testing.in_memory.sizes import failure_of_result
 from littlehorse.testing.in_memory.tasks import DirectCalls, Effect, TaskFunctions, TaskNotAllowed
@@ -284,6 +284,7 @@ class Director:
             outcome = failure_of_result(outcome) or outcome
         if isinstance(outcome, VariableValue):
             is_masked = self.engine.catalog.executor.task_def(attempt.task).return_type.return_type.masked
+            is_masked |= is_marked(run.version.nodes[attempt.call.step.node_name])
             note_masked_fields(outcome, attempt.task, "return")
             run.finish(attempt.call, OperationOutcome.FINISHED, outcome, **mask_flags(outcome, is_masked))
         elif outcome is None or attempt.call.is_stopping:

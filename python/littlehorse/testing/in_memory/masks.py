@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import TypedDict, cast
 
+from littlehorse._definitions.spec_extensions import MASKED
 from littlehorse._values.notes.secrets import Path, has_secret_notes, with_masked_paths
 from littlehorse.durable.definitions import AnyTask, AnyWorkflow
-from littlehorse.model import VariableValue
+from littlehorse.model import Node, VariableValue
 
 
 class MaskFlags(TypedDict):
@@ -21,6 +22,11 @@ def note_masked_fields(value: VariableValue, definition: AnyTask | AnyWorkflow, 
     paths = cast("dict[str, list[Path]]", definition.masked_fields.get("masked_fields", {}))
     if name in paths:
         value.ParseFromString(with_masked_paths(value.SerializeToString(), paths[name]))
+
+
+def is_marked(node: Node) -> bool:
+    """Returns whether the compiler has masked the outcome of a node."""
+    return any(handler.specific_failure == MASKED for handler in node.failure_handlers)
 
 
 def mask_flags(value: VariableValue, is_wholly_masked: bool) -> MaskFlags:

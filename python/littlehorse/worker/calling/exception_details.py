@@ -71,7 +71,7 @@ def masked_details(described: bytes, masked: MaskedTexts) -> bytes:
 
     extension = ReportExtension.FromString(described)
     fields = json.loads(extension.exception.fields or "{}")
-    if (data := fields.pop(EXCEPTION_DATA, None)) is not None and masked.texts is not None:
+    if (data := fields.pop(EXCEPTION_DATA, None)) is not None and not masked.hides_all:
         fields[EXCEPTION_DATA] = cleared(data)
     extension.exception.fields = json.dumps(masked.mask_data(fields))
     extension.exception.text = masked.mask(extension.exception.text)

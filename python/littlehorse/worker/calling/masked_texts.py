@@ -7,6 +7,7 @@ import contextlib
 import functools
 import itertools
 import json
+import os
 import re
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
@@ -15,6 +16,7 @@ from urllib.parse import quote, quote_plus
 
 from littlehorse._values.notes.secrets import has_secret_notes, secret_contents
 from littlehorse.model import VariableValue, VarNameAndVal
+from littlehorse.worker.calling.secret_settings import environment_secrets
 
 MASK = "*****"
 
@@ -31,10 +33,13 @@ _ESCAPED = re.compile(r"""[\x00-\x1f"'\\]""")
 
 
 class MaskedTexts:
-    """The texts of masked inputs, and of the masked fields in other inputs. They are computed at the first use."""
+    """The texts of masked inputs, and of the masked fields in other inputs. They are computed at the first use.
 
-    def __init__(self, inputs: Iterable[VarNameAndVal] = ()) -> None:
-        self._inputs = inputs
+    With `follows_inputs`, any such text makes `mask` hide a whole message, which may quote just a part of the value.
+    """
+
+    def __init__(self, inputs: Iterable[VarNameAndVal] = (), follows_inputs: bool = False) -> None:
+        self._inputs, self._follows_inputs = inputs, follows_inputs
 
     @functools.cached_property
     def texts(self) -> list[str] | None:
@@ -49,17 +54,32 @@ class MaskedTexts:
             return None
         return sorted(filter(str.strip, found), key=len, reverse=True)
 
+    @functools.cached_property
+    def _secrets(self) -> list[str]:
+        """The secrets of the worker's environment, the longest first."""
+        forms = {form for _, it in environment_secrets() for form in (it, repr(it)[1:-1], quote_plus(os.fsencode(it)))}
+        return sorted(forms, key=len, reverse=True)
+
+    @property
+    def hides_all(self) -> bool:
+        """Whether only the classes and the frames of a traceback stay readable."""
+        return self.texts is None or (self._follows_inputs and bool(self.texts))
+
     def __reduce__(self) -> tuple[Any, ...]:
-        return MaskedTexts, (), {"texts": self.texts}
+        return MaskedTexts, ((), self._follows_inputs), {"texts": self.texts}
+
+    def finds_secret(self, data: bytes) -> bool:
+        """Returns whether anything may have to be masked in a serialized message."""
+        return self.texts != [] or any(os.fsencode(each) in data for each in self._secrets)
 
     def mask(self, text: str) -> str:
-        """Returns a message, a line of a log or a traceback without the masked texts."""
-        pattern = _ALL_LINES
-        if self.texts is not None:
-            if not (quoted := [_pattern_of(each) for each in self.texts if each in text]):
-                return text
-            pattern = re.compile(f"(?m)(?P<kept>{_FRAME})|{'|'.join(quoted)}")
-        return pattern.sub(lambda found: found["kept"] or MASK, text)
+        """Returns a message, a line of a log or a traceback without the masked texts and the worker's secrets."""
+        return _ALL_LINES.sub(_kept_or_mask, text) if self.hides_all else self._without_quotations(text)
+
+    def _without_quotations(self, text: str) -> str:
+        if not (quoted := [_pattern_of(each) for each in (*self._secrets, *(self.texts or ())) if each in text]):
+            return text
+        return re.sub(f"(?m)(?P<kept>{_FRAME})|{'|'.join(quoted)}", _kept_or_mask, text)
 
     def mask_data(self, data: Any) -> Any:
         """Masks JSON data that a workflow reads. Values of one or two characters and the names of classes stay."""
@@ -69,13 +89,17 @@ class MaskedTexts:
             return {name: each if name == "classes" else self.mask_data(each) for name, each in data.items()}
         if data is None or isinstance(data, bool) or len(text := str(data)) < _WORD_LENGTH_MAX:
             return data
-        masked = self.mask(text)
+        masked = self.mask(text) if isinstance(data, str) or self.texts is None else self._without_quotations(text)
         return masked if isinstance(data, str) else data if masked == text else MASK
 
 
 def has_secret(variable: VarNameAndVal) -> bool:
     """Returns whether an input is masked, or has a secret field."""
     return variable.masked or has_secret_notes(variable.value)
+
+
+def _kept_or_mask(found: re.Match[str]) -> str:
+    return found["kept"] or MASK
 
 
 def _pattern_of(text: str) -> str:

@@ -45,6 +45,8 @@ class TaskLog:
     _omitted_bytes = 0
     _of_branches: dict[asyncio.Task[Any], TaskLog] | None = None
 
+    follows_inputs = False
+    """Whether a masked input hides whole lines."""
     was_used = False
     """Whether any line or record has reached it."""
     level = logging.NOTSET
@@ -59,7 +61,7 @@ class TaskLog:
 
     def __getstate__(self) -> dict[str, Any]:
         """Returns an empty log with the same settings, for a process of the pool."""
-        masked = self._masked or MaskedTexts(self._inputs)
+        masked = self._masked or MaskedTexts(self._inputs, self.follows_inputs)
         return {"_data": bytearray(), "_masked": masked, "level": self.level, "package": self.package}
 
     @property
@@ -71,8 +73,12 @@ class TaskLog:
 
     def add(self, entry: Any) -> None:
         """Adds a line that begins with the local time."""
-        self._masked = self._masked or MaskedTexts(self._inputs)
-        self.add_lines(f"[{datetime.now()}] {self._masked.mask(sendable(f'{entry}'))}".encode())
+        self._masked = self._masked or MaskedTexts(self._inputs, self.follows_inputs)
+        text = sendable(f"{entry}")
+        level, space, rest = text.partition(" ")
+        if level not in logging.getLevelNamesMapping():  # a level stays readable in a masked line
+            level, space, rest = "", "", text
+        self.add_lines(f"[{datetime.now()}] {level}{space}{self._masked.mask(rest)}".encode())
 
     def add_lines(self, lines: bytes) -> None:
         """Adds lines as they are, and drops the middle of a log that has grown too long."""
@@ -108,7 +114,7 @@ class TaskLog:
         branches = self._of_branches = self._of_branches or {}
         if branch not in branches:
             branches[branch] = TaskLog()
-            branches[branch]._masked = self._masked = self._masked or MaskedTexts(self._inputs)
+            branches[branch]._masked = self._masked = self._masked or MaskedTexts(self._inputs, self.follows_inputs)
             branch.add_done_callback(self._join)
         return branches[branch]
 

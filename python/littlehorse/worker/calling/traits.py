@@ -26,6 +26,8 @@ class TaskTraits:
     result_name: str = ""
     """How errors refer to the result, as in "the result of charge"."""
     masks_result: bool = False
+    follows_masks: bool = False
+    """Whether a masked input hides the whole text of its errors and logs (01/MSK-8)."""
     call_rules: CallRules = PLAIN_CALLS
     leading_parameters: int | None = None
     """The number of parameters that a worker can pass by position, if the function has others than its inputs."""

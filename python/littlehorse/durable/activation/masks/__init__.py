@@ -37,14 +37,21 @@ from typing import Any, cast
 from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse._values.converter import json_text
 from littlehorse._values.notes.messages import data_of_message
-from littlehorse._values.notes.secrets import parts_at, secret_contents, with_masked_paths, with_stars
+from littlehorse._values.notes.secrets import (
+    has_declared_secrets,
+    parts_at,
+    secret_contents,
+    unserialized_contents,
+    with_masked_paths,
+    with_stars,
+)
 from littlehorse._values.raised.writer import text_of
 from littlehorse.durable.activation.masks.fields import fields_read, partial_mask, without_columns
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.flows import FIELD_SEPARATOR, ITSELF, Flows, Source
 from littlehorse.durable.format.notes import Fingerprint, Notes
-from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, SEND
+from littlehorse.durable.machine.operations import CHILD
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.options import RESULT
 from littlehorse.durable.state import tracebacks
@@ -60,10 +67,8 @@ SourcesIn = Callable[[Flows], Iterable[Source] | None]
 _EVERYTHING = "*"
 """The source of a masked value whose call site is unknown."""
 
-_READ = {EMIT: "the event", SEND: "the event", ASK: "the user task"}
-"""The kinds of operations whose arguments people can read despite a mask, with their names for a warning."""
-_UNSHOWN_OPTIONS = ("prefill", "exclude", "distinct", "shows")
-"""The options of `ask` that do not reveal a masked value, and thus need no warning."""
+_UNTRACED = "(untraced)"
+"""The source of the worker's secrets and of private fields. No flow has it, so only fingerprints find them."""
 
 _TEXTS_MAX = 32
 """Number of masked texts that a run recognises. Each takes a pass over each value."""
@@ -155,6 +160,11 @@ class Masks:
                 notes.get("masked_in", program.bundle.code_digest) != program.bundle.code_digest
             ):  # after a migration, call sites have other numbers, so all results of these targets count as masked
                 self._add(*(_at_any_call_site(source) for source in self._sources if "#" in source))
+        if program.secret_texts:
+            self._add(_UNTRACED)
+            known = notes.setdefault("texts", [])
+            fingerprints = (_fingerprint(json_text(text)[1:-1]) for text in program.secret_texts)
+            known += [fingerprint for fingerprint in fingerprints if fingerprint not in known]
 
     @property
     def has_sources(self) -> bool:
@@ -182,6 +192,14 @@ class Masks:
             self._add_texts(secret_contents(value))
         return mask is not None
 
+    def _add_unserialized(self, value: VariableValue) -> bool:
+        """Records the excluded and private fields of a value by their texts. Returns False if it has other secrets."""
+        contents = unserialized_contents(value)
+        if contents:
+            self._add(_UNTRACED)
+            self._add_texts(contents)
+        return bool(contents) and not has_declared_secrets(value)
+
     def hide_columns(self, names: set[str]) -> None:
         """Records the names of database columns that Variables must mask in every ORM row, as they are secret."""
         if names:
@@ -190,7 +208,7 @@ class Masks:
 
     def on_masked_fields(self, name: str, value: VariableValue) -> None:
         """Records that an input or a variable with masked fields has arrived."""
-        if not self._add_partly(name, value):
+        if not (self._add_unserialized(value) or self._add_partly(name, value)):
             self.on_variable(name, value)
 
     def _add_texts(self, value: object) -> None:
@@ -222,6 +240,8 @@ class Masks:
         """Records what an operation has given."""
         if not outcome.is_masked:
             self.on_public(outcome.value)
+            return
+        if outcome.is_partly_masked and self._add_unserialized(outcome.value):
             return
         sources = self._sources_of_outcome(outcome)
         is_known = len(sources) == 1 and sources[0] in self._flows["arguments"]
@@ -414,18 +434,10 @@ class Masks:
         return bool(vars(error).get(MASKED_FAILURE)) or self._hides((lambda _: ()) if is_plain else sources, said)
 
 
-def shown_values(bundle: Bundle, tasks: Iterable[Any], children: Iterable[Any]) -> Iterator[str]:
-    """Yields a warning for each call site that shows a masked value in an event, a form or a child run (01/MSK-3)."""
-    results = {task.name for task in tasks if RESULT in task.options.masked}
+def shown_values(bundle: Bundle, children: Iterable[Any]) -> Iterator[str]:
+    """Yields a warning for each child run whose readable result goes into a masked variable (01/MSK-3)."""
     showing = {child.name for child in children if RESULT not in child.options.masked}
     for name, node in bundle.code["nodes"].items():
-        calls = bundle.lines["flows"]["arguments"].get(f"#{node['place']}", {}) if node["kind"] in _READ else {}
-        shown = (sources for call in calls.values() for key, sources in call.items() if key not in _UNSHOWN_OPTIONS)
-        for source in sorted({source for sources in shown for source in sources}):
-            task, is_result, _ = source.partition("#")
-            if task in results if is_result else source in bundle.code["masked"]:
-                origin = f"result of task {task}" if is_result else f"variable {source}"
-                yield f"the value of the masked {origin} is shown in {_READ[node['kind']]} of step {name}"
         if node["kind"] != CHILD or node["target"] not in showing:
             continue
         for variable in bundle.code["masked"]:
