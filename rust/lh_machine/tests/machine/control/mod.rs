@@ -102,6 +102,7 @@ fn play(scenario: &mut Scenario<'_>) -> Checked {
         (0..MOVES / 3).try_for_each(|_| scenario.act_before_upgrade())?;
         scenario.trace(|| "upgrade".to_owned());
         (scenario.shards.version, scenario.model.is_before_upgrade) = (current, false);
+        scenario.model.old_runs = scenario.model.runs.len();
     }
     for _ in 0..scenario.random.below(3) {
         scenario.change_limit()?;

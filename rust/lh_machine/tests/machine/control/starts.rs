@@ -127,7 +127,10 @@ impl Scenario<'_> {
         });
         // 03/E-7060: each request has other inputs, so it must ask to join.
         let joins = if is_open { request.if_open() == IfOpen::JoinOpen } else { !is_new };
-        if holder.is_some() && joins && request.event.is_none() {
+        let runs = &self.model.runs;
+        let original = std::iter::successors(holder, |at| runs[*at].origin).last();
+        let is_compared = original.is_some_and(|at| at >= self.model.old_runs);
+        if is_compared && joins && request.event.is_none() {
             let (if_open, if_ended) = (IfOpen::ReturnOpen.into(), IfEnded::ReturnEnded.into());
             let (_, reply) =
                 self.send_start("keyed start", &StartWfRunRequest { if_open, if_ended, ..request.clone() });
@@ -137,9 +140,8 @@ impl Scenario<'_> {
         }
         if !is_open && request.if_ended() == IfEnded::StartIfFailed && !is_new && request.event.is_none() {
             let (_, reply) = self.send_start("keyed start", &request);
-            return require(reply.as_ref().is_err_and(|it| *it == RejectionCode::InvalidArgument), RULE, || {
-                format!("{reply:?}")
-            });
+            let is_refused = reply.as_ref().is_err_and(|it| *it == RejectionCode::InvalidArgument);
+            return require(is_refused || !is_compared, RULE, || format!("{reply:?}"));
         }
         let (later, reply) = self.send_start("keyed start", &request);
         let is_refused = reply.as_ref().is_err_and(|code| *code == RejectionCode::AlreadyExists);

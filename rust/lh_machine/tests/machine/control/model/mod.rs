@@ -155,6 +155,8 @@ pub struct Model<'a> {
     pub secrets: BTreeSet<i64>,
     /// Whether machine version 8 applies the commands. It hands out tasks after a stop, and loses masks.
     pub is_before_upgrade: bool,
+    /// Number of runs that machine version 8 has started. It records no inputs.
+    pub old_runs: usize,
 }
 
 impl<'a> Model<'a> {
@@ -169,6 +171,7 @@ impl<'a> Model<'a> {
             has_priorities: false,
             secrets,
             is_before_upgrade: false,
+            old_runs: 0,
         }
     }
 
