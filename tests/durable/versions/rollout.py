@@ -99,6 +99,8 @@ def _difference(case: Case, release: str, result: Any, served: dict[int, str]) -
         expected = case.expected(release, served)
     except Exception as error:  # CPython fails, or a step was not executed
         expected = repr(error)
+    if release == "old" and "enum member" in case.edits and "is newer than the code of this run" in str(result):
+        return ""  # it has examined a member that it does not know (03/E-2460)
     return "" if result == expected else f"{case.edits}: the {release} run has {result!r}, not {expected!r}"
 
 

@@ -78,13 +78,13 @@ async def test_a_breaking_change_needs_force(shop: Shop, lh: Lh, caplog: pytest.
 
 
 @pytest.mark.slow
-async def test_the_worker_of_lh_dev_only_warns(shop: Shop, lh: Lh) -> None:
-    """03/E-1313"""
+async def test_a_worker_that_deploys_is_refused_too(shop: Shop, lh: Lh) -> None:
+    """03/E-1313, E-7650"""
     await lh("deploy", shop.write())
     await lh("runs", "start", shop.workflow, "--var", "cents=100")
     path = Path(shop.write(RENAMED))
-    with lh_work(path.parent, path.name, "--deploy") as work:
-        assert "result.flagged" in work.log.read_text()
+    with pytest.raises(AssertionError, match=r"result\.flagged"), lh_work(path.parent, path.name, "--deploy"):
+        pass
 
 
 async def test_schedules_count(shop: Shop, lh: Lh) -> None:

@@ -199,7 +199,7 @@ async def test_a_run_moves_only_if_its_key_stays(bank: Bank, client: AsyncClient
             deploy(bank.release(edits, DEBTS)["invoice"])
             with pytest.raises(Conflict, match="old key|no counterpart" if ", key=name" in edits else "old key"):
                 await run.migrate()
-        deploy(bank.release(TOTAL | {"name": "label", 'f"{(await': 'f"+{(await'}, DEBTS)["invoice"])
+        deploy(bank.release(TOTAL | {"name": "label", 'f"{(await': 'f"+{(await'}, DEBTS)["invoice"], force=True)
         assert await run.migrate()
         await client.send_event(f"paid-{bank.number}", "a/7", {"cents": 5})
         assert await results(run) == ["+5"]

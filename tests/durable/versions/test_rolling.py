@@ -229,7 +229,7 @@ async def test_an_event_for_a_key_loses_no_field(bank: Bank, client: AsyncClient
     renamed = {"    cents: int\n": '    amount: int = field(metadata={"formerly": "cents"})\n    unit: str = "EUR"\n'}
     deploy(old := bank.release({}, KEYED)["invoice"])
     first = await client.start(old, "a")
-    deploy(new := bank.release(renamed, KEYED)["invoice"])
+    deploy(new := bank.release(renamed, KEYED)["invoice"], force=True)
     runs, paid = [first, await client.start(new, "b"), await client.start(new, "c")], f"paid-{bank.number}"
     old_price, price = (each.function.__globals__["Price"] for each in (old, new))
 
@@ -254,8 +254,8 @@ async def test_a_job_keeps_its_fields_whatever_was_deployed_last(bank: Bank, cli
     old, new = (bank.release(edits, TILL)["book"] for edits in ({}, CURRENCY))
     deploy(new)
     job = await client.run_task(new, new.function.__globals__["Price"](500, "JPY"))
-    deploy(old)
-    deploy(old)
+    deploy(old, force=True)
+    deploy(old, force=True)
     async with Workers([old]):
         assert await results(await client.run_task(old.name, {"cents": 1})) == ["Price(cents=1)"]
         await until_all_wait([job], "price.currency")
@@ -272,7 +272,7 @@ async def test_a_run_with_an_open_task_moves_only_if_its_result_stays(bank: Bank
     async with Workers(functions, registers=False):
         run = await client.start(old, 1)
         await until_all_wait([run], "quote")
-        deploy(bank.release(CURRENCY)["sale"])
+        deploy(bank.release(CURRENCY)["sale"], force=True)
         with pytest.raises(Conflict, match=r"It waits for quote.* result\.currency is not sent"):
             await run.migrate()
         deploy(new := bank.release({"return str(error)": "return str(error).upper()"})["sale"])
