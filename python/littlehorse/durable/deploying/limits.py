@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from littlehorse._connection.admin import admin_pb2 as admin
 from littlehorse._connection.admin.owners import Owners
-from littlehorse._connection.reads import PERMISSION_DENIED, Call, find, ignoring
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.limit_numbers import have_same_rules, rules_text, set_subjects, subjects_of
 from littlehorse.durable.definitions import AnyDefinition
@@ -45,8 +45,8 @@ class SourceModule:
 
 
 def stored_limits(call: Call) -> dict[str, admin.Limit]:
-    """Returns the limits of the tenant by name; none if the caller may not list them."""
-    with ignoring(PERMISSION_DENIED):
+    """Returns the limits of the tenant by name; none if the caller may not list them, or the server has no limits."""
+    with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
         return {limit.name: limit for limit in call(RPC.ListLimits, admin.ListLimitsRequest()).limits}
     return {}
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from littlehorse._connection.admin.client import calls_on
 from littlehorse._connection.admin.definition_owners_pb2 import ClaimReleasesRequest, Release
 from littlehorse._connection.admin.key_proofs import key_proofs
-from littlehorse._connection.reads import PERMISSION_DENIED, find, ignoring
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.workflow_release import (
     is_transferred,
@@ -33,6 +33,9 @@ from littlehorse.model import GetLatestWfSpecRequest
 
 if TYPE_CHECKING:
     from littlehorse.durable.deploying.deployment import Deployment
+
+_WITHOUT_HISTORY = (PERMISSION_DENIED, UNIMPLEMENTED)
+"""The answers to a principal that may only read, and those of a server that has only the RPCs of the contract."""
 
 
 class Releases:
@@ -79,7 +82,7 @@ class Releases:
         if self._own:
             self._compare_numbers()
         if self._with_digests and not self._deployment.goes_back:
-            with ignoring(PERMISSION_DENIED):
+            with ignoring(*_WITHOUT_HISTORY):
                 self._claim(self._with_digests, is_dry=True, records_digest=True)
 
     def _compare_numbers(self) -> None:
@@ -108,7 +111,7 @@ class Releases:
             self._claim(applications, is_dry=False)
         in_force = [release for release in self._with_digests if (release.kind, release.name) not in self.higher]
         if in_force and not self.is_superseded:
-            with ignoring(PERMISSION_DENIED):
+            with ignoring(*_WITHOUT_HISTORY):
                 self._claim(in_force, is_dry=False, records_digest=True)
                 self.recorded = {(release.kind, release.name): release.digest for release in in_force}
 

@@ -11,7 +11,7 @@ from littlehorse._connection.admin import admin_pb2 as admin
 from littlehorse._connection.admin.definition_owners_pb2 import Ownership
 from littlehorse._connection.admin.owners import Owners
 from littlehorse._connection.admin.schedules import DEFAULT_OVERLAP, OVERLAPS, find_schedule_id
-from littlehorse._connection.reads import PERMISSION_DENIED, Call, ignoring
+from littlehorse._connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.calls import keywords_as_inputs
 from littlehorse._runs.declared.schemas import fetch_input_schema
@@ -148,8 +148,8 @@ class DeclaredSchedules:
 
 
 def stored_schedules(call: Call) -> list[admin.Schedule]:
-    """Returns the schedules of the tenant; none if the caller may not list them."""
-    with ignoring(PERMISSION_DENIED):
+    """Returns the schedules of the tenant; none if the caller may not list them, or the server cannot."""
+    with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
         return list(call(RPC.ListSchedules, admin.ListSchedulesRequest(exact=True)).schedules)
     return []
 
