@@ -291,7 +291,11 @@ fn check(
     if request.requires_same_inputs
         && let Some(holder) = state.run(&key::run(tenant, &key_runs::latest_id(state, tenant, &run_id)))
     {
-        same_inputs::require(state, holder, request, version)?;
+        // A start may be repeated after another one has replaced its run, as by the relay of an outbox.
+        let first = state.run(&run_key).filter(|first| first.id() != holder.id());
+        same_inputs::require(state, holder, request, version).or_else(|refusal| {
+            first.and_then(|first| same_inputs::require(state, first, request, version).ok()).ok_or(refusal)
+        })?;
     }
     if let Some(later) = key_runs::latest(state, &run_key).filter(|latest| *latest != run_id.id) {
         let text = format!("WfRun with id {} already exists! The latest one with this key is {later}.", run_id.id);

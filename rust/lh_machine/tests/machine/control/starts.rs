@@ -127,8 +127,7 @@ impl Scenario<'_> {
         });
         // 03/E-7060: each request has other inputs, so it must ask to join.
         let joins = if is_open { request.if_open() == IfOpen::JoinOpen } else { !is_new };
-        let runs = &self.model.runs;
-        let original = std::iter::successors(holder, |at| runs[*at].origin).last();
+        let original = std::iter::successors(holder, |at| self.model.runs[*at].origin).last();
         let is_compared = original.is_some_and(|at| at >= self.model.old_runs);
         if is_compared && joins && request.event.is_none() {
             let (if_open, if_ended) = (IfOpen::ReturnOpen.into(), IfEnded::ReturnEnded.into());
