@@ -215,18 +215,18 @@ async def test_a_payment_that_has_succeeded_late_is_not_replaced(company: Compan
     write(company, 'try:\n    return await slow_N(RATE)\nexcept Exception:\n    await mail_N("sorry")\n    raise')
     company.program += dedent("""
         import time
+        from littlehorse.worker import WorkerContext
 
         @task(timeout=1)
-        def slow_N(cents: int) -> int:
-            while "bank" in WORLD.down:
+        def slow_N(cents: int, context: WorkerContext) -> int:
+            while not context.cancelled:
                 time.sleep(0.01)
+            time.sleep(2)  # the worker cancels it a little before the timeout
             WORLD.call("bank", cents)
             return cents
     """)
-    WORLD.down.add("bank")
     async with await company.release():
         run = await company.failed_run()
-        WORLD.down.clear()
     async with await company.release(FIX):
         with pytest.raises(Conflict, match=r"Already done: slow-\d+\(cents=190\)"):
             await run.rescue(migrate=True)

@@ -1,7 +1,6 @@
 """Failing tasks: immediate and delayed retries, exceptions, timeouts, failed runs."""
 
 import asyncio
-import contextlib
 
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import ExponentialBackoffRetryPolicy, LHStatus, TaskRun, TaskStatus
@@ -129,9 +128,12 @@ def test_a_timed_out_task(client: Client) -> None:
     reported: list[int] = []
 
     async def slow(context: WorkerContext) -> str:
-        while not may_return.is_set():
-            with contextlib.suppress(asyncio.CancelledError):  # our own worker cancels it in time (04/TW-54a)
-                await may_return.wait()
+        try:
+            await may_return.wait()
+        except (
+            asyncio.CancelledError
+        ):  # our own worker cancels it in time, and the server waits for its end (04/E-7030)
+            await asyncio.sleep(2)
         reported.append(context.attempt_number)
         return "too late"
 

@@ -203,7 +203,8 @@ async def test_a_task_that_times_out_in_a_blocked_worker_begins_later(site: Site
         release(tmp_path / "first")
         await asyncio.to_thread(site.client.task(programs.in_loop, timeout=4)(str(tmp_path / "first")).wait, SECONDS)
         run = site.client.task(programs.in_loop, timeout=4)(str(path))
-        assert run.wait(SECONDS) == "ERROR"  # the wait blocks the event loop
+        outlast(5)  # blocks the event loop
+        assert run.status() == "RUNNING", "the timeout waits for the worker (04/E-7030)"
         await expect_completed_once(site, {path: run.id})
 
 
@@ -212,8 +213,10 @@ async def test_a_function_that_takes_too_long_stays_failed(site: Site, tmp_path:
     async with Workers([programs.in_thread]) as workers:
         await workers.ready()
         run: Any = site.client.task(programs.in_thread, timeout=3)(str(path := tmp_path / "calls"))
-        assert await asyncio.to_thread(run.wait, SECONDS) == "ERROR"
+        await until(lambda: process_ids(path), "it has begun")
+        await asyncio.to_thread(outlast, 3 + 8)  # the start of the server may postpone the timeout (04/E-2800)
         release(path)
+        assert await asyncio.to_thread(run.wait, SECONDS) == "ERROR"
         await until(lambda: attempts(run)[0].output.str, "the result is stored")
         assert (run.status(), attempts(run)[0].status) == ("ERROR", TaskStatus.TASK_TIMEOUT)
         run.rescue()

@@ -100,5 +100,7 @@ pub(crate) fn on_report(
 /// Times out an overdue attempt. Its function was too slow, whatever has become of its worker since.
 pub(crate) fn end(run: &mut Run, at: TaskRunRef, claim: ClaimState, context: &mut Context<'_>) {
     lost_attempts::record_survival(run, at);
-    fire_timer::time_out(run, at, Some(ClaimState { is_disconnected: false, ..claim }), context.now_ms, context);
+    // It ends at its deadline. With a later time, its late report would count as one that has finished in time.
+    let claim = ClaimState { is_disconnected: false, ..claim };
+    fire_timer::time_out(run, at, Some(claim), claim.overdue_since_ms, context);
 }
