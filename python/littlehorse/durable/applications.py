@@ -28,6 +28,7 @@ def application(name: str, *, shared_events: Iterable[str] = ()) -> None:
     Args:
         name: Lower-case letters, digits and hyphens, at most 63.
         shared_events: The events that it means to receive by a key although other applications do so too.
+            It gets them as broadcasts, so that it takes none away from the others.
     """
     require_valid_name(name)
     caller = sys._getframe(1)

@@ -22,6 +22,7 @@ from types import NoneType
 from littlehorse._definitions import spec_extensions as names
 from littlehorse._definitions.calls import BINDING_INPUT, PLAIN_CALLS, USUAL_BINDING
 from littlehorse._definitions.spec_extensions import task_of_workflow
+from littlehorse.durable.applications import shares_event
 from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.spec.call_sites import CallSite, Target
 from littlehorse.durable.compiler.spec.flow import ENTRY_NODE, Stop
@@ -114,6 +115,7 @@ class Graph:
         self.thread = self.request.thread_specs[MAIN_THREAD]
         self.steps: list[Step] = []
         self._interfaces = interfaces
+        self._application = definition.application
         self._add(ENTRY_NODE, Node(entrypoint={}), names.AWAITED)
         for call_site in sorted(call_sites, key=_source_order):
             if call_site.kind is not None:
@@ -142,7 +144,8 @@ class Graph:
         subject, node = self._node(call_site, kind, target)
         label = _LABELS.get(kind, "{}").format(subject)
         marks = [names.GUARDED, *_MARKS.get(kind, [names.AWAITED])]
-        marks += [names.BROADCAST] if self._interfaces.is_broadcast(call_site) else []
+        is_shared = node.external_event.HasField("correlation_key") and shares_event(self._application, subject)
+        marks += [names.BROADCAST] if self._interfaces.is_broadcast(call_site, default=is_shared) else []
         name = self._add_numbered(label, node, *marks)
         if kind != CHILD:
             return Step(call_site, kind, target, name, label, awaited=name)

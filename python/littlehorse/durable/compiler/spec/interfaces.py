@@ -105,11 +105,11 @@ class Interfaces:
         self._add_event_request(request)
         return has_key
 
-    def is_broadcast(self, call_site: CallSite) -> bool:
-        """Returns whether a call site is a `receive` that asks for a broadcast."""
+    def is_broadcast(self, call_site: CallSite, *, default: bool) -> bool:
+        """Returns whether a call site asks for a broadcast. Only a `receive` can override the default."""
         keywords = {keyword.arg: keyword.value for keyword in call_site.call.keywords} if call_site.call else {}
         if call_site.kind != RECEIVE or "broadcast" not in keywords:
-            return False
+            return default
         asked = static_value(keywords["broadcast"])
         if not isinstance(asked, bool):
             self._refuse("broadcast must be the constant True or False", call_site)
