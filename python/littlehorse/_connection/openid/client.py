@@ -77,7 +77,7 @@ class IdentityProvider:
             if "client_secret_post" in offered and not (is_plain and "client_secret_basic" in offered):
                 method = "client_secret_post"
             else:
-                secret, method = quote(secret, safe=""), "client_secret_basic"
+                method = "client_secret_basic"  # Authlib escapes the secret
         return OAuth2Session(self.client_id, secret, token_endpoint_auth_method=method, **options)
 
     def token(self, session: Any = None, **request: Any) -> dict[str, Any]:
