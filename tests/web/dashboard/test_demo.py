@@ -73,6 +73,8 @@ def test_it_stays_small(lh_server: Server, tmp_path: Path, monkeypatch: pytest.M
 
         eventually(lambda: open_runs() == 1, "only the backlog of legal is open")
         assert client.count_runs("order", status="ERROR") == 1
+        monkeypatch.setattr(surroundings, "FAILED_ORDERS_MAX", 0)
+        eventually(lambda: open_runs() == 1 and not client.count_runs("order", status="ERROR"), "it is cancelled")
         loop.run(workers.__aexit__(None, None, None))
         loop.close()
         lh_server.skip(2 * company.KEPT)

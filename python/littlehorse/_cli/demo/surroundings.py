@@ -13,7 +13,7 @@ import threading
 import time
 from collections.abc import Callable
 from decimal import Decimal
-from itertools import count
+from itertools import count, islice
 from pathlib import Path
 
 from littlehorse.client import Client, ClientError, NotFound
@@ -33,6 +33,8 @@ LEGAL_BACKLOG = 20
 """Legal answers only while it has more forms than this."""
 OPEN_RUNS_MAX = 400
 """For each workflow. Runs pile up if an edit has broken the workers."""
+FAILED_ORDERS_MAX = 60
+"""Failed runs stay until somebody repairs them. After half an hour, their customers give up."""
 
 
 class Surroundings:
@@ -71,6 +73,7 @@ class Surroundings:
         self._attempt(lambda: self._answer("finance", backlog=0))
         self._attempt(lambda: self._answer("legal", backlog=LEGAL_BACKLOG))
         self._attempt(lambda: self._has_room("order") and self._order())
+        self._attempt(self._cancel_old_failures)
         if round % 3 == 0:
             self._attempt(lambda: self._has_room("invoice") and self._invoice())
 
@@ -85,6 +88,10 @@ class Surroundings:
 
     def _has_room(self, workflow: str) -> bool:
         return self._client.count_runs(workflow, status=["STARTING", "RUNNING", "HALTED", "ERROR"]) < OPEN_RUNS_MAX
+
+    def _cancel_old_failures(self) -> None:
+        for run in islice(self._client.runs("order", status="ERROR", newest_first=True), FAILED_ORDERS_MAX, None):
+            run.cancel()
 
     def _order(self) -> object:
         number = next(self._orders)
