@@ -163,7 +163,7 @@ def test_a_builder_workflow_keeps_the_shared_type(client: Client) -> None:
     assert client.start(payment).send_event("approval", {"decision": "approve"})
 
 
-def test_deployed_code_keeps_the_shared_type_and_its_version(
+def test_unchanged_code_of_an_earlier_release_gets_its_own_type(
     client: Client, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """05/E-6402"""
@@ -174,9 +174,8 @@ def test_deployed_code_keeps_the_shared_type_and_its_version(
     deploy(payment)
     assert f"{Path(__file__).name}:{payment.function.__code__.co_firstlineno + 2}: the event approval" in caplog.text
     with LHConfig() as config:
-        assert config.stub().GetLatestWfSpec(GetLatestWfSpecRequest(name="payment")).id.revision == 0
-    with pytest.raises(InvalidRequest, match="expected STR"):
-        client.start(payment).send_event("approval", {"decision": "approve"})
+        assert config.stub().GetLatestWfSpec(GetLatestWfSpecRequest(name="payment")).id.revision == 1
+    assert client.start(payment).send_event("approval", {"decision": "approve"})
 
 
 @workflow

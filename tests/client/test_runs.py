@@ -22,9 +22,11 @@ pytestmark = pytest.mark.usefixtures("workflows")
 
 @with_client
 async def test_the_same_key_is_the_same_run(client: AsyncClient) -> None:
-    """The inputs of the first call apply; without a key each call starts a run (03/E-120)."""
+    """A key is for one set of inputs; without a key each call starts a run (03/E-120)."""
     first = await client.start("echo", key="2026/001", inputs={"item": "tea"})
-    second = await client.start("echo", key="2026/001", inputs={"item": "coffee"})
+    second = await client.start("echo", key="2026/001", inputs={"item": "tea"})
+    with pytest.raises(InvalidRequest, match="with other inputs: item"):
+        await client.start("echo", key="2026/001", inputs={"item": "coffee"})
     assert (first.id, first.is_new, second.is_new) == (second.id, True, False)
     assert await client.run("2026/001").variable("item", str) == "tea!"
     assert await client.run_by_id(first.id).status() == "COMPLETED"
@@ -126,7 +128,7 @@ async def test_events_reach_runs(client: AsyncClient) -> None:
 
 @with_client
 async def test_the_result_says_whether_a_run_has_taken_the_event(client: AsyncClient) -> None:
-    """05/E-18, E-20, E-47: not if the run has ended or no run waits for the key. Its truth says whether it is new."""
+    """05/E-18, E-20, E-47: not if no run waits for the key. Its truth says whether it is new."""
     waiting = await client.start("payment", key="w", inputs={"reference": "r-1"})
     taken = await client.send_event("paid", "r-1", 9.5)
     assert (bool(taken), taken.is_taken, taken.runs) == (True, True, (waiting.id,))
@@ -135,8 +137,8 @@ async def test_the_result_says_whether_a_run_has_taken_the_event(client: AsyncCl
     early = await client.send_event("paid", "r-2", 9.5)
     assert (early == True, early.is_taken, early.runs) == (True, False, ())  # noqa: E712  # callers may compare
     await waiting.wait(timeout=60)
-    late = await waiting.send_event("paid", 9.5, event_id="late")
-    assert (bool(late), late.is_taken) == (True, False)
+    with pytest.raises(Conflict, match="has ended"):
+        await waiting.send_event("paid", 9.5, event_id="late")
     other = await client.start("payment", inputs={"reference": "r-3"})
     assert (await other.send_event("paid", 9.5, event_id="once")).is_taken
     repeated = await other.send_event("paid", 9.5, event_id="once")

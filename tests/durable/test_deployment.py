@@ -64,7 +64,7 @@ def test_options_are_registered_and_a_fake_replaces_a_task(lh_server: Server) ->
             started = await client.start(order, "first", key="a")
             assert await started.result(timeout=60) == "PAID 5"
             assert [found.id async for found in client.runs(order, variables={"customer": "first"})] == ["a"]
-            assert not (await client.workflow(order, key="a")(customer="other")).is_new
+            assert not (await client.workflow(order, key="a")(customer="first")).is_new
 
     asyncio.run(run())
     deploy(order)

@@ -1,4 +1,4 @@
-"""A workflow's `except` never takes an invalid option for a failure of the task (03/E-7501)."""
+"""A workflow's `except` never takes an invalid option for a failure of the task (03/E-7601)."""
 
 from pathlib import Path
 

@@ -115,8 +115,9 @@ def test_deadlines_cleanups_and_hidden_state(lh_server: Server) -> None:
             try:
                 await asyncio.to_thread(has_begun.wait, SECONDS)
                 await lh_server.async_skip(seconds=31, patience=0.1)
-                assert await run.result(timeout=SECONDS / 2) == "fallback"
+                assert await run.status() == "RUNNING", "the timeout waits for the thread (03/E-7031)"
             finally:
                 may_end.set()
+            assert await run.result(timeout=SECONDS) == "late answer"
 
     asyncio.run(scenario())

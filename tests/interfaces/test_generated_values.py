@@ -42,12 +42,13 @@ Ways = Iterator[tuple[str, Run[object]]]
 """The name of each way, with the run that has got the values by it."""
 
 
-def use_tool(tool: str, arguments: dict[str, object]) -> None:
-    """Calls a tool as an assistant does."""
+def use_tool(workflow: str, tool: str, arguments: dict[str, object]) -> None:
+    """Calls a tool as an assistant does that may use this workflow."""
 
     async def use() -> None:
         config = LHConfig()
-        async with mcp.Client(WorkflowServer(config, (tool,), wait_seconds=0), raise_exceptions=True) as assistant:
+        server = WorkflowServer(config, (workflow, tool), wait_seconds=0)
+        async with mcp.Client(server, raise_exceptions=True) as assistant:
             await call(assistant, tool, **arguments)
         await config.aclose()
 
@@ -94,7 +95,7 @@ class Interfaces:
             self.lh(command, f"--id={name}-var", *self.flags("--var", self.given))
             self.lh(command, f"--id={name}-input", "--input", json.dumps(self.json))
             self.http(f"/workflows/{name}/runs?key={name}-http", self.json)
-            use_tool(name, self.json | {"run_key": f"{name}-tool"})
+            use_tool(name, name, self.json | {"run_key": f"{name}-tool"})
             for way in ("by-name", "var", "input", "http", "tool"):
                 yield f"{name} {way}", self.client.run(f"{name}-{way}")
 
@@ -149,7 +150,7 @@ class Interfaces:
             getattr(tasks[f"client{suffix}"], verb)("ada", self.values)
             self.lh(f"user-tasks {verb} --user ada", tasks[f"lh{suffix}"].id, *self.flags("--result", self.given))
             self.http(f"/user-tasks/{tasks[f'http{suffix}'].id}/{verb}", {"user": "ada", "answers": self.json})
-        use_tool("answer_user_task", {"user_task": tasks["tool"].id, "user": "ada", "answers": self.json})
+        use_tool("asked", "answer_user_task", {"user_task": tasks["tool"].id, "user": "ada", "answers": self.json})
         for way, run in runs.items():
             if way.endswith("draft"):
                 tasks[way].complete("ada", {})
@@ -176,8 +177,11 @@ class Interfaces:
     def corrections(self) -> Ways:
         for workflow, inputs in (("corrected", self.program.OTHERS), ("with_locals", {})):
             runs = {way: self.waiting(workflow, **inputs) for way in ("client", "lh")}
-            runs["client rerun"] = runs["client"].rerun("go", variables=self.program.VALUES)
-            printed = self.lh("runs rerun -o json --from go", runs["lh"].id, *self.flags("--var", self.samples))
+            by_client, by_lh = self.waiting(workflow, **inputs), self.waiting(workflow, **inputs)
+            by_client.stop()
+            by_lh.stop()
+            runs["client rerun"] = by_client.rerun("go", variables=self.program.VALUES)
+            printed = self.lh("runs rerun -o json --from go", by_lh.id, *self.flags("--var", self.samples))
             runs["lh runs rerun"] = self.client.run_by_id(json.loads(printed)["id"]["id"])
             for sample in self.samples:
                 runs["client"].set_variable(sample.name, self.program.VALUES[sample.name])

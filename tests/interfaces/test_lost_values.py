@@ -95,7 +95,8 @@ def shop(lh_server: Server, tmp_path: Path, capsys: pytest.CaptureFixture[str]) 
     def with_runs(*numbers: str, workflow: str = "collect") -> Shop:
         deploy(getattr(first, workflow))
         runs = {number: client.start(getattr(first, workflow), number) for number in numbers}
-        stack.enter_context(lh_server.workers(getattr(second, workflow), second.pass_on, second.pass_on_data))
+        served = (getattr(second, workflow), second.pass_on, second.pass_on_data)
+        stack.enter_context(lh_server.workers(*served, force=True))
         until(lambda: all(run.waits_for("opened") for run in runs.values()))
         return Shop(client, api, second, runs, capsys)
 

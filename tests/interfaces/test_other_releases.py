@@ -281,7 +281,7 @@ def test_a_job_keeps_its_values_without_the_function(
 ) -> None:
     """09/E-1396, for a task that is known only by its name, and for the sender of an outbox."""
     total, pay = undeployed["total"], undeployed["Pay"](amount=5)
-    message = _job_message(total, {}, {}, (pay, {"a": pay}), {}, shares_keywords=False)
+    message = _job_message(total, {"key": "stored"}, {}, (pay, {"a": pay}), {}, shares_keywords=False)
     monkeypatch.delitem(written_tasks, total.name)
     monkeypatch.setattr("littlehorse.client.starts.job_call.known_task", lambda name: None)
     with Client() as client:

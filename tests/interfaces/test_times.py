@@ -200,7 +200,7 @@ def test_an_event_with_an_explicit_type_keeps_its_offset(lh_server: Server, lh: 
         assert run.result(timeout=DEADLINE_SECONDS) == MARCH
 
 
-@pytest.mark.parametrize("flags", ["", "--time-zone UTC"])
+@pytest.mark.parametrize("flags", ["", "--time-zone UTC --overlap allow"])
 def test_a_schedule_without_notes_can_be_created_again(
     flags: str, lh_server: Server, lh: Callable[[str], Result]
 ) -> None:

@@ -15,6 +15,7 @@ from mcp import Client
 from mcp.client.streamable_http import streamable_http_client
 
 from littlehorse import durable
+from littlehorse._connection.start_fields import with_key
 from littlehorse.client import AsyncClient, AsyncUserTask
 from littlehorse.model import RunWfRequest, WfRun, WfRunId, WfSpec, WfSpecId
 from littlehorse.testing import async_until
@@ -62,7 +63,7 @@ def test_a_started_run_is_never_hidden(canned: CannedServer, monkeypatch: pytest
 
     test()
     (request,) = canned.requests("RunWf")
-    assert request == RunWfRequest(wf_spec_name="order", id="order-1")
+    assert request == with_key(RunWfRequest(wf_spec_name="order", id="order-1"), "order-1")
     assert {each["tenantid"] for each in canned.metadata} == {"acme"}
 
 

@@ -249,6 +249,7 @@ COMMANDS = {
     "whoami": ALL_ROLES,
     "version": ALL_ROLES,
     "deploy {module}": "deployer",
+    "rollback {module}": "deployer",
     "workers": ONE_RUN,
     "runs start purchase --var euros=3": "assistant requester deployer",
     "runs start purchase-refund": "assistant starter deployer",

@@ -57,7 +57,7 @@ def test_a_worker_needs_rights_for_its_tasks_only(tmp_path: Path, monkeypatch: p
         "--client-ca",
         str(authority.certificate),
         "--admin",
-        "worker,ann",
+        "ann",
     )
     server = ServerProcess(tmp_path / "data", "--shards", "1", *flags)
     host, _, port = server.start().rpartition(":")

@@ -66,7 +66,7 @@ class Session(BaseModel):
 
     model_config = ConfigDict(extra="allow")
     token: SecretStr = SecretStr("old")
-    price: Price | None = None
+    price: Any = None
     _calls: int = PrivateAttr(0)
 
 

@@ -20,7 +20,7 @@ from littlehorse._values.readers.schema_values import typed_content
     ],
 )
 def test_typed_text_is_converted_only_if_nothing_is_lost(annotation: object, text: str, expected: object) -> None:
-    """03/E-7502."""
+    """03/E-7602."""
     schema = TypeAdapter(annotation).json_schema()
     content = typed_content(text, schema, schema)
     assert (content, isinstance(content, str)) == (expected, isinstance(expected, str))

@@ -133,7 +133,7 @@ def test_many_are_stopped_resumed_cancelled_and_deleted(real_lh: Lh, client: Cli
         found = json.loads(done(real_lh(f"search wf-run {workflow} --output json")))["results"]
         assert len(found) == (len(runs) if status else 0)
         for run in runs if status else []:
-            assert f"Status   {status_word(status)}" in done(real_lh(f"get wf-run {run.id.id}"))
+            assert f"Status    {status_word(status)}" in done(real_lh(f"get wf-run {run.id.id}"))
 
 
 def test_a_second_rerun_leaves_out_the_reruns_of_the_first(real_lh: Lh, client: Client) -> None:

@@ -108,7 +108,7 @@ REFUSED = [
     (VariableType.JSON_OBJ, "{'a': 1}", "double quotes"),
     (VariableType.JSON_OBJ, "{a: 1}", "perhaps because the shell removed them"),
     (VariableType.JSON_OBJ, f'{{"a":{NBSP}1}}', "a space character that JSON does not allow"),
-    (VariableType.JSON_OBJ, '{"a": 1,}', "not valid JSON from character 9 on"),
+    (VariableType.JSON_OBJ, '{"a": 1,}', "not valid JSON from character 8 on"),
     (VariableType.JSON_OBJ, '{"a": 1, "a": 2}', "the name 'a' twice"),
     (VariableType.JSON_OBJ, '{"a": NaN}', "JSON has no NaN"),
     (VariableType.JSON_OBJ, '{"a": [18446744073709551617]}', "a.0 is 18446744073709551617, which has more than 64"),

@@ -68,8 +68,8 @@ def test_all_entrances_agree(lh_server: Server, how: str) -> None:
             return inputs(client.run_by_id(ok(http.post("/workflows/task-purge/runs", json=body), 201)["run"]))
 
         publish(first, how)
-        client.schedule("task-purge", "0 3 * * *", key="omits")
-        client.schedule("task-purge", "0 3 * * *", key="none", inputs={"days": None})
+        client.schedule("task-purge", "0 3 * * *", key="omits", overlap="allow")
+        client.schedule("task-purge", "0 3 * * *", key="none", inputs={"days": None}, overlap="allow")
         assert inputs(client.run_task("purge")) == scheduled("omits") == [30]
         assert inputs(client.run_task("purge", None)) == scheduled("none") == posted({"days": None}) == [None]
         publish(second, how)

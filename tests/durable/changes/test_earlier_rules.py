@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import math
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
@@ -55,6 +56,12 @@ def in_new_processes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Lets each activation count as one of another process."""
     numbers = itertools.count()
     monkeypatch.setattr(f"{CONTEXTS}._owner", lambda run_id: str(next(numbers)))
+
+
+@pytest.fixture(autouse=True)
+def in_runs_of_earlier_releases(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Leaves only the rules of the version, because a run that begins now has further ones (03/E-7500)."""
+    monkeypatch.setattr("littlehorse.durable.activation.host.LOSSES_ARE_ERRORS", math.inf)
 
 
 def program(body: str, folder: Path, result: str = "'done'") -> ModuleType:

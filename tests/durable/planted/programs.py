@@ -35,7 +35,7 @@ def by_helper(number):
 def by_default(number, sign=«-1|1»):
     return number * sign
 
-@task
+@task(reveals=True)
 async def book_N(run: str, label: str, value: int, token: str) -> int:
     if value < 0:
         raise ValueError("a negative amount")

@@ -120,7 +120,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shop:
 def released(staff: Staff, shop: Shop, edits: dict[str, str] | None = None) -> Iterator[None]:
     staff.sign_in("worker")
     definitions = shop.load(edits, PRELUDE + PROGRAM)
-    deploy(*definitions)
+    deploy(*definitions, force=True)
     with start_blocking_portal() as portal, portal.wrap_async_context_manager(portal.call(Workers, definitions)):
         yield
 

@@ -209,10 +209,11 @@ def test_a_forced_rerun_computes_the_notes_again(staff: Staff) -> None:
     """06/E-5715: in `side_by_side`, that would repeat a task."""
     client = staff.client("admin")
     run = client.start(prompt, 900)
-    assert open_form(run, "a").notes == "Pay 900"
-    rerun = run.rerun(open_form(run, "a").form, variables={"euros": 7}, force=True)
+    first = open_form(run, "a")
+    assert first.notes == "Pay 900"
+    rerun = run.rerun(first.form, variables={"euros": 7}, force=True)
     assert open_form(rerun, "a").notes == "Pay 7"
-    again = rerun.rerun(open_form(run, "a").form, variables={"euros": 8}, force=True)
+    again = rerun.rerun(first.form, variables={"euros": 8}, force=True)
     assert open_form(again, "a").notes == "Pay 8"
     run = client.start(side_by_side, 900)
     for step in (open_form(run, "a").form, "check"):

@@ -74,13 +74,13 @@ def test_describe_shows_where_each_thread_stands(runs: Runs, lh: Lh) -> None:
     assert f"checkout in {FILE}" in text
     assert f"pay in {FILE}" in text
     assert marked(text) == {
-        line_of("asyncio.gather"): "running in thread 0",
-        line_of('receive("approved")'): "running in thread 1",
+        line_of("asyncio.gather"): "running",
+        line_of('receive("approved")'): "running",
     }
     for variable in ("card = *****", "share = 1", '"CUP reserved"'):
         assert variable in text
     assert CARD not in text
-    assert f"reserve, line {line_of('item.upper')}  completed" in text
+    assert re.search(rf'reserve\(item="CUP"\) → "CUP reserved" .* line {line_of("item.upper")}', text)
     assert marked(lh(f"runs describe {runs.completed.id}").out) == {}
 
 
@@ -316,11 +316,11 @@ def test_values_and_branches_are_shown_as_python_has_them(
         'data = {"$task":"mine","classes":[1]}',
         'outcomes = [2,"RoomTaken: no room"]',
         "kept = ExceptionGroup: unhandled errors in a TaskGroup",
-        "thread 1 decline  EXCEPTION",
-        "thread 3 book-room  ERROR",
-        "raised RoomTaken('room 1')",
+        "decline  failed",
+        "book-room(number=1)  failed",
+        "RoomTaken: room 1",
     ):
-        assert shown in text
+        assert shown in text, text
     view = Browser(dashboard.url).view("run", id=run.id)
     assert [thread["status"] for thread in view["threads"]] == ["COMPLETED", "EXCEPTION", "COMPLETED", "ERROR"]
     raw = [lh(it).out for it in (f"list variables {run.id}", f"get variable {run.id}/0/local")]

@@ -13,6 +13,7 @@ import textwrap
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -93,8 +94,9 @@ def advance(run: Run[Any], events: int = 0) -> Run[Any]:
 
 def finish(run: Run[Any], events: int = 8) -> list[str]:
     """Lets a run complete; returns what it has reserved, in order."""
-    for _ in range(events):
-        run.send_event("go")
+    with suppress(Conflict):  # the run has ended, and needs no further event
+        for _ in range(events):
+            run.send_event("go")
     run.result(timeout=DEADLINE_SECONDS)
     steps = sorted(
         (it for thread in run.story().threads for it in thread.steps), key=lambda it: it.arrived.ToNanoseconds()

@@ -189,4 +189,6 @@ def test_runs_are_kept_for_the_retention_of_the_latest_version(
     assert (len(kept), children) == (3, 3)
     assert left_after(2)[0] == ["failed"]
     set_options("retention=timedelta(days=1)")
+    assert left_after(32)[0] == ["failed"], "it waits for an operator (03/E-7530)"
+    client.run("failed").cancel(force=True)
     assert left_after(32) == ([], 0)

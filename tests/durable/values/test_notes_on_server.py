@@ -163,7 +163,7 @@ def test_the_parameter_of_a_handler_is_masked(client: Client, capsys: pytest.Cap
 def test_a_deployment_warns_of_a_readable_event(client: Client, tmp_path: Path, caplog: Any) -> None:
     """03/E-2241"""
     source = Path(programs.__file__).read_text().replace('(masked="new_card")', '(name="unmasked")')
-    deploy(module_of(source, tmp_path).subscription)
+    deploy(module_of(source, tmp_path).subscription, force=True)  # its tasks are copies
     assert "the event request-change_card is readable" in caplog.text
 
 

@@ -1,4 +1,4 @@
-"""A value is validated where it enters, and arrives at every later step as it was sent (03/E-7500)."""
+"""A value is validated where it enters, and arrives at every later step as it was sent (03/E-7600)."""
 
 import enum
 import json

@@ -181,13 +181,15 @@ TESTED_WITH_SETTINGS = "Edit data that contains a setting, or a constant that su
 
 TESTED_WITH_AGENTS = "Rename a field in the output of an agent that a workflow awaits"
 """The refused edit that the rows of `tests/conformance` with an awaited agent make."""
+TESTED_WITH_PROGRAMS = "Deploy a task under a name that another program uses"
+"""The refused edit of `test_incompatible_tasks.py`."""
 
 
 def test_the_table_has_these_edits() -> None:
     without_links = re.sub(r"\[([^]]+)\]\([^)]+\)", r"\1", PAGE.read_text())
     rows = re.findall(r"^\| (.+?) \| (accepted|refused) \|", without_links, re.MULTILINE)
     assert dict(rows) == dict.fromkeys([*ACCEPTED, *TESTED_IN_CHANGES], "accepted") | dict.fromkeys(
-        [*REFUSED, *REFUSED_OF_PARCELS, TESTED_WITH_SETTINGS, TESTED_WITH_AGENTS], "refused"
+        [*REFUSED, *REFUSED_OF_PARCELS, TESTED_WITH_SETTINGS, TESTED_WITH_AGENTS, TESTED_WITH_PROGRAMS], "refused"
     )
 
 

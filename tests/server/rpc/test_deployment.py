@@ -31,7 +31,7 @@ from littlehorse._server.storage.stored_state import KEY
 from littlehorse.model import (
     BULK_JOB_COMPLETED,
     COMPLETED,
-    ERROR,
+    EXCEPTION,
     BulkDeleteWfRun,
     BulkJob,
     BulkJobId,
@@ -183,7 +183,7 @@ def _bulk_job(id: str = "old") -> CreateBulkJobRequest:
         ("PutWebhook", admin.PutWebhookRequest(name="shop", url="https://shop.example/", position="oldest")),
         ("PutNotificationChannel", admin.PutNotificationChannelRequest(name="team", target="https://chat.example/")),
         ("PutSavedView", admin.PutSavedViewRequest(name="failed", page="#/runs")),
-        ("AcknowledgeCause", admin.AcknowledgeCauseRequest(wf_spec="pay", status=ERROR, cause="the bank is down")),
+        ("AcknowledgeCause", admin.AcknowledgeCauseRequest(wf_spec="pay", status=EXCEPTION, cause="declined")),
     ],
 )
 def test_records_that_no_shard_reads_wait_for_none(scene: Scene, rpc: str, request_: Message) -> None:

@@ -54,7 +54,7 @@ class Shop:
         self._portal = stack.enter_context(start_blocking_portal())
 
     def release(self, workflow: WorkflowDefinition[..., None]) -> None:
-        deploy(workflow, config=self.config)
+        deploy(workflow, config=self.config, force=True)
         self.serve(workflow)
 
     def serve(self, workflow: WorkflowDefinition[..., None]) -> None:
@@ -129,6 +129,7 @@ class Shop:
         given = {name: drawn.argument(name) for name in ("customer", "amount", "invoice")}
         changed = {name: getattr(drawn, name) for name in (*given, "currency", "reviewer")}
         self._add(self.client.run_by_id(run.id).rerun("confirm", variables=given), replace(run.inputs, **changed))
+        run.status = "EXCEPTION"  # the rerun has replaced it
 
     def _renew(self, random: Random, run: ModelRun) -> None:
         handle = self.client.run_by_id(run.id)

@@ -295,7 +295,7 @@ def test_each_run_of_a_schedule_has_a_trace_of_its_own(server: Server, collector
     server.workers(subscription)
     earlier = len(collector.spans)
     with Client() as client:
-        schedule = client.schedule(subscription, "* * * * *")
+        schedule = client.schedule(subscription, "* * * * *", overlap="allow")
         server.skip(minutes=2, patience=0.01)
         schedule.delete()
 

@@ -135,7 +135,8 @@ class Checkpoints:
     async def PutCheckpoint(self, request: Any) -> Any:
         cleared = model.PutCheckpointRequest()
         cleared.CopyFrom(request)
-        cleared.logs = re.sub(r"\[[^]]+\]", "[time]", request.logs)
+        logs = re.sub(r"^checkpoint {.*\n", "", request.logs)  # our label of its call (09/E-1608)
+        cleared.logs = re.sub(r"\[[^]]+\]", "[time]", logs)
         self.requests.append(cleared)
         return model.PutCheckpointResponse(flow_control_continue_type=self._continue)
 

@@ -66,7 +66,7 @@ def _listing(function: Function, marks: dict[int, list[Position]], is_complete: 
 
 
 def _threads(found: list[Position]) -> str:
-    """Returns e.g. `running in 2 branches; failed`, or `running in threads 1, 2; failed in thread 3`."""
+    """Returns e.g. `running in 2 branches; failed`."""
     by_state: dict[str, list[int]] = defaultdict(list)
     for position in found:
         by_state[position.state].append(position.thread)

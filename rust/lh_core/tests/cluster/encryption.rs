@@ -42,7 +42,7 @@ impl PeerInbox for Shard {
 
 /// Starts a server with this certificate; returns its connections, its address and the messages that it receives.
 async fn start(server: u64, certificate: &str) -> (Arc<Peers>, String, UnboundedReceiver<Vec<u8>>) {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/cluster/live/certificates");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cluster/certificates");
     let files = TlsFiles {
         certificate: directory.join(format!("{certificate}.pem")),
         key: directory.join(format!("{certificate}.key")),

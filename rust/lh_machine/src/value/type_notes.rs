@@ -176,7 +176,7 @@ pub fn take_line(value: &mut VariableValue, start: &[u8]) -> Option<Vec<u8>> {
     Some(taken)
 }
 
-/// Makes the receiver of a value that comes from outside validate it, whatever its notes say (03/E-7500).
+/// Makes the receiver of a value that comes from outside validate it, whatever its notes say (03/E-7600).
 pub fn require_validation(value: &mut VariableValue, version: MachineVersion) {
     if !value.type_notes.is_empty() && version.is_at_least(VALIDATED_OBJECTS) {
         take_line(value, AS_SENT_START);

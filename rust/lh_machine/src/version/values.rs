@@ -36,5 +36,5 @@ pub const SPECIAL_FLOATS: BehaviorChange = BehaviorChange::since(22);
 pub const AGENT_SCHEMAS: BehaviorChange = BehaviorChange::since(22);
 
 /// The inputs of a start and the content of an event cannot claim that their objects have been validated. Before
-/// version 23, no worker acted on that claim (03/E-7500).
+/// version 23, no worker acted on that claim (03/E-7600).
 pub const VALIDATED_OBJECTS: BehaviorChange = BehaviorChange::since(23);

@@ -87,7 +87,7 @@ def migrate(server: Server, loop: EventLoopThread, name: str, old: Any, new: Any
         async with server.workers(workflow(name=name)(old)):
             run = await asyncio.to_thread(client.start, name, key=name, inputs={"items": items})
             await asyncio.to_thread(wait_for_approval, run)
-        async with server.workers(workflow(name=name)(new)):
+        async with server.workers(workflow(name=name)(new), force=True):
             assert await asyncio.to_thread(run.migrate)
 
     with Client() as client:

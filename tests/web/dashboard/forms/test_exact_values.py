@@ -225,7 +225,7 @@ def test_lh_reads_unions_by_their_schemas(client: Client, shop: driver.Client) -
     assert result_of(run) == "('seven', None)"
 
 
-@pytest.mark.parametrize(("text", "expected"), [("seven", "seven"), ("7", 7), ('{"value": "7"}', "7")])
+@pytest.mark.parametrize(("text", "expected"), [("seven", "seven"), ("7", 7), ('"7"', "7")])
 def test_the_dashboard_corrects_unions_as_lh_does(browser: Browser, client: Client, text: str, expected: Any) -> None:
     """03/E-1354."""
     run = client.start(corrected, 1)

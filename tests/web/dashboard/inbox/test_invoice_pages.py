@@ -137,6 +137,5 @@ def test_no_two_cards_of_a_run_look_alike(company: Company, visit: Visit) -> Non
     eventually(lambda: len(list(run.user_tasks())) == 5, "the forms open")
     page = visit(company.clerk("dora", group), None)
     page.get_by_text("5 tasks").wait_for()
-    details = page.locator(".tasks .detail").all_inner_texts()
-    assert len(set(details)) == 5
-    assert {"Check D-1", "Check D-2", "Acme"} < set(details)
+    lines = page.locator(".tasks .about, .tasks .detail").all_inner_texts()
+    assert {"Check D-1", "Check D-2", "Acme", "No. 4-1 · Bolt", "No. 5-1 · Bolt"} == set(filter(None, lines))
