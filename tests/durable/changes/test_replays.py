@@ -221,7 +221,7 @@ async def test_a_payment_that_has_succeeded_late_is_not_replaced(company: Compan
         def slow_N(cents: int, context: WorkerContext) -> int:
             while not context.cancelled:
                 time.sleep(0.01)
-            time.sleep(2)  # the worker cancels it a little before the timeout
+            time.sleep(9)  # a step of the server's clock may have postponed the timeout (04/E-2800)
             WORLD.call("bank", cents)
             return cents
     """)

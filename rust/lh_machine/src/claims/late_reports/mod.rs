@@ -22,7 +22,7 @@ use crate::{
     pb::{self, LhStatus, TaskStatus, task_attempt},
     run::{NodeRunRef, Run, TaskRunRef, advance, milliseconds, scope::masking, task_run_ref::is_open},
     state::Context,
-    version::OUTAGE_TOLERANCE,
+    version::{AWAITED_TIMEOUTS, OUTAGE_TOLERANCE},
 };
 
 /// Maximum number of the attempts of a run whose reports can count. Each keeps a NodeRun in the record of the run.
@@ -181,8 +181,11 @@ pub(crate) fn store_report(
     let Some(attempt) = attempt_mut(run, &entry) else { return invariant_broken("the late attempt exists") };
     let finished = std::mem::replace(&mut attempt.end_time, timed_out);
     entry.status = std::mem::replace(&mut attempt.status, TaskStatus::TaskTimeout as i32);
-    // If the function has finished in time, only its report was late.
-    entry.was_silent |= finished.as_ref().map(milliseconds) < timed_out.as_ref().map(milliseconds);
+    // If the function has finished in time, only its report was late. A worker whose clock is behind cannot show that.
+    let [started, finished, timed_out] =
+        [attempt.start_time, finished, timed_out].map(|it| it.as_ref().map(milliseconds));
+    let is_behind = finished == started && context.machine_version.is_at_least(AWAITED_TIMEOUTS);
+    entry.was_silent |= finished < timed_out && !is_behind;
     entry.set_word(Word::Finished);
     let is_retried = entry.status() == TaskStatus::TaskFailed && is_open(task_status) && !report.is_final;
     if entry.status() == TaskStatus::TaskSuccess || reopening::counts(run, &entry) && !is_retried {
