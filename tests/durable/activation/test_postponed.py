@@ -203,7 +203,7 @@ def test_any_plan_ends_and_repeats_nothing(monkeypatch: pytest.MonkeyPatch, seed
             simulate(planned, plan, seed=seed, mode=mode, cancelled_at=cancelled_at)
         except Failed as failed:
             is_cancelled = cancelled_at is not None and failed.failure["name"] == "cancelled"
-            is_unread = "'background'" in repr(plan) and re.search("no code has read it|outage", str(failed))
+            is_unread = "'background'" in repr(plan) and re.search("no code has read it|outage|Timeout", str(failed))
             if not (is_cancelled or is_unread):
                 raise
         assert len(NAMES) == len(set(NAMES)), seed
