@@ -70,7 +70,7 @@ def test_an_sdist_is_the_commit(sdist: Path, clone: Path, commit: str) -> None:
 
 def test_a_workflow_runs_where_it_was_installed(installed: Environment, wheel: Path) -> None:
     """`pip install` of the wheel of the sdist, in an empty environment without Rust; then a run completes."""
-    assert ("-cp311-abi3-manylinux_" if sys.platform == "linux" else "-cp311-abi3-macosx_") in wheel.name
+    assert ("-cp314-abi3-manylinux_" if sys.platform == "linux" else "-cp314-abi3-macosx_") in wheel.name
     with serving(installed) as client:
         client.run("lh", "deploy", "cafe.py")
         with client.running("python", "cafe.py"):
@@ -193,7 +193,7 @@ def test_the_published_client_in_the_same_environment(
 
     locked = (repository / "requirements" / "wire.txt").read_text("utf-8")
     published = next(line for line in locked.splitlines() if line.startswith("littlehorse-client=="))
-    environment.pip("install", "--no-deps", "--no-compile", published)
+    environment.pip("install", "--no-deps", "--no-compile", "--ignore-requires-python", published)
     explanation = environment.run("lh", "--version", exit_code=1)
     assert "uninstall littlehorse-client" in explanation
     assert explanation.count("\n") == 1

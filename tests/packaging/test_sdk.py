@@ -26,10 +26,10 @@ for module in pkgutil.walk_packages(littlehorse.__path__, "littlehorse.", onerro
         print(module.name)
 """
 # Modules that need the server, an extra or pytest.
-WITH_EXTRAS = r"mcp_server\..*|agents.*|openai_agents.*|langgraph.*|pydantic_ai.*|django.*|outbox\.sqlalchemy"
+WITH_EXTRAS = r"_mcp\..*|agents.*|openai_agents.*|langgraph.*|pydantic_ai.*|django.*|outbox\.sqlalchemy"
 # Modules that are loaded only after the program has imported their library.
-OF_LIBRARIES = r"integrations\..*|durable\.library\.decorators\.(pydantic|tenacity)"
-OPTIONAL = rf"littlehorse\.(server|worker\.session\.extension_pipe|{WITH_EXTRAS}|{OF_LIBRARIES}|testing\.plugin)"
+OF_LIBRARIES = r"_integrations\..*|durable\.library\.decorators\.(pydantic|tenacity)"
+OPTIONAL = rf"littlehorse\.(_server|worker\.session\.extension_pipe|{WITH_EXTRAS}|{OF_LIBRARIES}|testing\.plugin)"
 
 
 @pytest.fixture(scope="module")
@@ -61,7 +61,7 @@ def test_a_workflow_runs(sdk: Environment) -> None:
     [
         "server start",
         "doctor data",
-        "restore backup data",
+        "backups restore backup data",
         "backups create --data-dir data backup",
         "cluster recover data --unsafe",
     ],
@@ -131,7 +131,7 @@ def test_windows_can_check_out_the_repository(repository: Path) -> None:
 
 @pytest.mark.parametrize(
     ("platform", "options"),
-    [("darwin", []), ("win32", ["--exclude", "littlehorse/(server|shard)/", "--follow-imports", "silent"])],
+    [("darwin", []), ("win32", ["--exclude", "littlehorse/(_server|shard)/", "--follow-imports", "silent"])],
 )
 def test_types_on_other_systems(repository: Path, platform: str, options: list[str]) -> None:
     """The type stubs of the standard library say which names each system has. Windows gets the SDK only."""
