@@ -56,7 +56,7 @@ def forget_everything(address: str) -> None:
 
 
 def _signed_runs(call: Call) -> set[str]:
-    """Returns the runs whose signatures outlive them. A server of 0.4.0 keeps none, and lacks the RPC."""
+    """Returns the runs whose signatures outlive them."""
     runs: set[str] = set()
     request = ExportSignaturesRequest()
     while True:

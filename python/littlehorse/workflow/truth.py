@@ -20,10 +20,7 @@ def decides_nothing(frame: FrameType) -> bool:
     code = [each for each in dis.get_instructions(frame.f_code) if each.opname not in _IGNORED_INSTRUCTIONS]
     position = next((index for index, each in enumerate(code) if each.offset >= frame.f_lasti), len(code))
     jump, *after = [each.opname for each in code[position : position + 3]] or [""]
-    if jump == "JUMP_IF_FALSE_OR_POP":  # Python 3.11
-        target = position + 1
-    elif jump == "POP_JUMP_IF_FALSE" and code[position - 1].opname == "COPY" and after[:1] == ["POP_TOP"]:
-        target = position + 2
-    else:
+    if jump != "POP_JUMP_IF_FALSE" or code[position - 1].opname != "COPY" or after[:1] != ["POP_TOP"]:
         return False
+    target = position + 2
     return target < len(code) and code[target].opname in _CONSTANT_INSTRUCTIONS and code[target].argrepr == "None"

@@ -58,7 +58,7 @@ def outline_of(annotation: object, depth: int = 0) -> Outline:
 
 
 class TypeAlias(Protocol):
-    """The object of a `type` statement, whose class Python 3.11 lacks."""
+    """The object of a `type` statement, or its equivalent from `typing_extensions`."""
 
     __value__: object
 

@@ -1,5 +1,5 @@
 //! Changes the members of each run shard until the planned servers store it, by the rules of
-//! `python/littlehorse/server/cluster/placement/placed_group.py`.
+//! `python/littlehorse/_server/cluster/placement/placed_group.py`.
 
 use std::{collections::BTreeSet, sync::Arc};
 
