@@ -29,8 +29,6 @@ class Stage:
         self.deployers = company
         """Runs `lh deploy`. Before an upgrade, that is the command of the last release, as is that of `workers`."""
         self.workers = company
-        self.stores_keys = True
-        """Whether all servers can store the key of a new run."""
         self.first_release = release
         self.release = release
         """The release that was deployed last."""

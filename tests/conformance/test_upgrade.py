@@ -1,6 +1,6 @@
 """The rows for values and searches also pass with workers of release 0.4.0, and while a cluster is upgraded.
 
-The cluster needs a build of that release, with its server:
+The cluster needs a build of the last release, with its server:
 
 LH_LAST_RELEASE=../older/.venv/bin/lh pytest tests/conformance/test_upgrade.py
 """
@@ -96,7 +96,7 @@ def test_row_with_released_workers(
     assert play(row, site_for(disturbance.server), forker, tmp_path, disturbance) == []
 
 
-@pytest.mark.skipif("LH_LAST_RELEASE" not in os.environ, reason="LH_LAST_RELEASE names no `lh` of release 0.4.0")
+@pytest.mark.skipif("LH_LAST_RELEASE" not in os.environ, reason="LH_LAST_RELEASE names no `lh` of the last release")
 @pytest.mark.parametrize("finishes", [False, True], ids=["halfway", "to the end"])
 @pytest.mark.parametrize("row", [Row.parse(text) for text in DURING_UPGRADE], ids=str)
 def test_row_during_a_rolling_upgrade(
@@ -119,12 +119,10 @@ def test_row_during_a_rolling_upgrade(
 
         def begin(stage: Stage) -> None:
             stage.deployers = stage.workers = released(stage)
-            stage.stores_keys = False
 
         def finish(stage: Stage) -> None:
             for server in others:
                 upgrade(servers, server)
-            stage.stores_keys = True
             stage.deployers = stage.workers = stage.company
             stage.replace_worker()
             stage.deploy()

@@ -182,7 +182,7 @@ class Trial:
             address = self.interface.schedule(name, self._sample(fields))
         else:
             address = self._performer("start").start(str(fields["number"]), self._sample(fields))
-        return Case(name, fields, address, has_given_key=self._performer("start").sends_keys and self.stage.stores_keys)
+        return Case(name, fields, address, has_given_key=self._performer("start").sends_keys)
 
     def _disturb_early_run(self) -> Case:
         stage, moment = self.stage, self.disturbance.moment

@@ -86,8 +86,10 @@ urlpatterns = [path("sign-up/", sign_up, name="home")]
 }
 DJANGO_SETTINGS = """
 DATABASES["default"]["OPTIONS"] = {"transaction_mode": "IMMEDIATE"}
-EMAIL_BACKEND = "django.core.mail.backends.filebased.EmailBackend"
-EMAIL_FILE_PATH = BASE_DIR / "mails"
+MAILERS["default"] = {
+    "BACKEND": "django.core.mail.backends.filebased.EmailBackend",
+    "OPTIONS": {"file_path": BASE_DIR / "mails"},
+}
 """
 
 

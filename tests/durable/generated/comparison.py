@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import enum
+import gc
 import importlib.util
 import itertools
+import math
 import re
 import sys
 import tempfile
@@ -26,6 +28,7 @@ from tests.durable.generated.concurrency import RACING
 from tests.durable.generated.library import CALLS
 from tests.durable.generated.programs import Program
 from tests.durable.generated.tree import NUMBER
+from tests.durable.simulated import reference
 from tests.durable.simulated.deferral import deferring_groups
 from tests.durable.simulated.reference import in_cpython
 from tests.durable.simulated.runs import Failed, compiled, simulate
@@ -55,6 +58,8 @@ class Verdict(enum.Enum):
     EQUAL = "equal"
     SPARED = "spared"
     """Equal only if CPython too spares the cleanup after a TaskGroup that was cancelled while its tasks failed."""
+    UNREAD = "unread"
+    """CPython reports an exception that was never retrieved. Apart from failing for that, the run is equal."""
     REFUSED = "refused"
     HANDLED = "handled"
     """Of a repair: the program has handled the failure, or its rescue was rightly refused."""
@@ -74,7 +79,7 @@ class Finding:
 
     @property
     def is_fault(self) -> bool:
-        return self.verdict not in (Verdict.EQUAL, Verdict.SPARED, Verdict.HANDLED)
+        return self.verdict not in (Verdict.EQUAL, Verdict.SPARED, Verdict.UNREAD, Verdict.HANDLED)
 
     def __str__(self) -> str:
         return f"{str(self.program).rstrip()}\n# {self.verdict.value}: {self.details}"
@@ -121,7 +126,20 @@ def _compare(program: Program) -> Finding:
         with deferring_groups():
             if _compare_once(program).verdict is Verdict.EQUAL:
                 return replace(finding, verdict=Verdict.SPARED)
+    if finding.verdict is Verdict.DIFFERENT and _differs_only_by_unread_failure(program):
+        return replace(finding, verdict=Verdict.UNREAD)
     return finding
+
+
+def _differs_only_by_unread_failure(program: Program) -> bool:
+    gc.collect()  # CPython reports such a failure when it frees the task
+    with (
+        mock.patch("littlehorse.durable.activation.host.LOSSES_ARE_ERRORS", math.inf),
+        mock.patch.object(reference._Loop, "call_exception_handler") as handler,
+    ):
+        is_equal = _compare_once(program).verdict is Verdict.EQUAL
+        gc.collect()
+    return is_equal and any("never retrieved" in call.args[0]["message"] for call in handler.call_args_list)
 
 
 async def _wait_for(awaitable: Any, timeout: float) -> Any:

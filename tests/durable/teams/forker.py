@@ -10,18 +10,21 @@ import os
 import signal
 import sys
 import traceback
+from importlib.util import find_spec
 from multiprocessing.connection import Connection, Pipe
 from pathlib import Path
 from typing import NamedTuple
 from unittest import mock
 
-from littlehorse._cli.main import main
-from littlehorse._values.notes.program_source import program_modules
+# The tests of upgrades run this program with the SDK of a release, whose private folders have no underscore.
+CLI, VALUES = ("_cli", "_values") if find_spec("littlehorse._cli") else ("cli", "values")
+main = importlib.import_module(f"littlehorse.{CLI}.main").main
+program_modules = importlib.import_module(f"littlehorse.{VALUES}.notes.program_source").program_modules
 
 PRELOADED = (
-    "_cli.commands.work.work",
-    "_cli.execution",
-    "_cli.program",
+    "_cli.commands.work.work" if CLI == "_cli" else "cli.commands.tasks.work",
+    f"{CLI}.execution",
+    f"{CLI}.program",
     "durable.deploying.check.comparison",
     "durable.deploying.deployment",
     "durable.serving.worker",
