@@ -12,6 +12,7 @@ import os
 import subprocess
 from contextlib import ExitStack
 from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 from unittest.mock import patch
 
@@ -150,7 +151,11 @@ class Trial:
         """Creates the workflow of a task's jobs, which the web and tools know only after its first use."""
         if self.scene.target.is_job and self.row.interface in ("HTTP", "dashboard", "assistant", "webhook"):
             inputs = self.scene.target.inputs(self._sample(SPARE).python())
-            self.stage.client.schedule(self.stage.release.module("app").main, YEARLY, inputs=inputs).delete()
+            task = self.stage.release.module("app").main
+            if self.scene.is_external:  # a schedule would not get the options of its declaration
+                self.stage.client.task(task, delay=timedelta(days=365))(**inputs).delete(force=True)
+            else:
+                self.stage.client.schedule(task, YEARLY, inputs=inputs).delete()
 
     def _has_priority(self) -> bool:
         return self.disturbance.edit.has_priority and self.scene.has_class

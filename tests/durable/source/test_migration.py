@@ -69,7 +69,7 @@ def version(client: Client, server: Server, tmp_path: Path) -> Iterator[Version]
         modules.add(path.stem)
         spec.loader.exec_module(loaded)
         loop.run(stack.aclose())
-        loop.run(stack.enter_async_context(server.workers(loaded.program)))
+        loop.run(stack.enter_async_context(server.workers(loaded.program, force=True)))
         return loaded.program
 
     yield write
