@@ -405,6 +405,7 @@ COMMANDS = {
 # Some commands name something that does not exist or has ended, so that the shared server stays as it is. A caller with
 # the right gets this error.
 ERRORS = {
+    "events send {waiting} note --guid first": "has ended",
     "runs archived-thread done/7": "NOT_FOUND",
     "tasks checkpoint {task}/0": "NOT_FOUND",
     "repairs try {repair}": "has already ended",
