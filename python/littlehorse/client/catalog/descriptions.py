@@ -20,19 +20,16 @@ from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.catalog.signed_forms import has_signed_values, signed_values
 from littlehorse.client.catalog.workflow import is_function, own_variables
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.forms import Field
 from littlehorse.client.values import moment
 from littlehorse.model import (
     LHStatus,
     ListVariablesRequest,
-    TypeDefinition,
     UserTaskRunId,
     UserTaskRunStatus,
     VariableValue,
     WfRun,
     WfSpec,
 )
-from littlehorse.utils import TYPE_TO_VARIABLE_TYPE_MAP
 
 
 def summary(run: WfRun) -> dict[str, Any]:
@@ -127,8 +124,3 @@ def time_text(timestamp: Timestamp) -> str:
 @lru_cache(maxsize=16)  # the runs that a busy program starts share their second
 def _second_text(seconds: int) -> str:
     return moment(Timestamp(seconds=seconds)).isoformat()
-
-
-def field_type(field: Field) -> TypeDefinition:
-    """Returns the declared type of a field of a form. Released programs may import this."""
-    return TypeDefinition(primitive_type=TYPE_TO_VARIABLE_TYPE_MAP[field.type])
