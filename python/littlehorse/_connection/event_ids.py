@@ -31,7 +31,7 @@ def with_correlation_key(
 ) -> tuple[PutExternalEventRequest, EventMetadata]:
     """Returns the request and the metadata that give the event of a run a correlation key (05/E-6401).
 
-    The key takes the place of the guid, behind a slash. An earlier server therefore refuses the event, instead of
+    The key takes the place of the guid, behind a slash. Any other server therefore refuses the event, instead of
     giving it to any wait.
     """
     keyed = PutExternalEventRequest()

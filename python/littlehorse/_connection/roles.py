@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse._connection.reads import PERMISSION_DENIED, Call, all_results, ignoring
+from littlehorse._connection.reads import Call, all_results
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.version_key import VersionKey
 from littlehorse.model import (
@@ -59,6 +59,5 @@ def named_versions(call: Call, tenant: str) -> list[WfSpecId]:
     """Returns the versions of the workflows that the caller's rights name, for a caller who may not search them all."""
     found: dict[VersionKey, WfSpecId] = {}
     for search in permitted_searches(acls_in(call(RPC.Whoami, Empty()), tenant)):
-        with ignoring(PERMISSION_DENIED):  # a server of an earlier release has no requesters
-            found |= {VersionKey.from_id(id): id for id in all_results(call, RPC.SearchWfSpec, search)}
+        found |= {VersionKey.from_id(id): id for id in all_results(call, RPC.SearchWfSpec, search)}
     return [found[key] for key in sorted(found)]

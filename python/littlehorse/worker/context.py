@@ -284,7 +284,7 @@ class WorkerContext(_Log):
                         if guid == own or error.code() is not grpc.StatusCode.NOT_FOUND:
                             raise
                         break  # a rerun has no copies of them
-                    if guid != own and found.value.str == MASK:  # only on an older server
+                    if guid != own and found.value.str == MASK:  # only on a server with just the contract
                         raise RuntimeError(
                             "The checkpoints from before the rescue are masked, like the result of this task. Skip the "
                             "step, or start a rerun, which executes them again"
@@ -334,7 +334,7 @@ class WorkerContext(_Log):
 
         async def put(client: LittleHorseAsyncStub, timeout: float) -> bool:
             nonlocal was_sent
-            try:  # older servers ignore the serial number
+            try:  # a server with only the contract ignores the serial number
                 if was_sent and (await client.GetCheckpoint(id, **self._limit(timeout))).value == request.value:
                     return True
             except grpc.RpcError as error:

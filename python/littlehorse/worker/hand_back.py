@@ -29,7 +29,7 @@ def report_of_cancelled(attempt: RunningAttempt) -> ReportTaskRun | None:
     """Returns the report of an attempt whose function was interrupted or never called; None if none is needed.
 
     The server schedules another attempt at once, without using up a retry. It recognizes such a report by the type of
-    its error (04/TW-55a). Older servers treat it as a failure, because the contract has no other way to return a task.
+    its error (04/TW-55a). Other servers treat it as a failure, because the contract has no other way to return a task.
     """
     reason = attempt.cancellation or attempt.expiry_reason()
     what = "was cancelled" if attempt.has_begun else "was not called"

@@ -31,7 +31,7 @@ _log = Log("worker", former="LHTaskWorker")
 
 CHANNEL = "progress"
 
-_old_servers: set[str] = set()
+_servers_without_progress: set[str] = set()
 """Servers that do not support progress, for which a warning was logged."""
 
 
@@ -152,9 +152,9 @@ class ProgressSender:
     def _on_error(self, error: grpc.RpcError) -> None:
         if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
             _log.warning("progress of tasks was not accepted by %s: %s", self._server, error.details())
-        elif self._server not in _old_servers:
-            _old_servers.add(self._server)
-            _log.warning("%s has an older release without progress: `context.stream` has no effect", self._server)
+        elif self._server not in _servers_without_progress:
+            _servers_without_progress.add(self._server)
+            _log.warning("%s does not support progress: `context.stream` has no effect", self._server)
 
     def _release_waiters(self, sent: int) -> None:
         self._sent = sent

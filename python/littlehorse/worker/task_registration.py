@@ -111,7 +111,7 @@ def _put(call: Call, function: Callable[..., Any], request: PutTaskDefRequest) -
     if stored.input_vars and (defaults := request_with_defaults(function, request.name, stored)) is not None:
         try:
             stored = call(RPC.PutTaskDef, defaults)
-        except grpc.RpcError as error:  # an earlier release; the TaskDef works without its defaults
+        except grpc.RpcError as error:  # a server with only the contract; the TaskDef works without its defaults
             if error.code() not in (grpc.StatusCode.ALREADY_EXISTS, grpc.StatusCode.FAILED_PRECONDITION):
                 raise
     return stored

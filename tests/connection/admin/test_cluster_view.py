@@ -81,31 +81,24 @@ def test_broken_links_are_named_once(reached: dict[int, list[int]], expected: st
 
 
 def test_problems_are_listed_as_far_as_they_are_known() -> None:
-    """03/E-1515: server 3 has an older release, server 4 is busy, and server 5 is down."""
+    """03/E-1515: server 3 has a problem with a replica, server 4 is busy, and server 5 is down."""
     health = {
         1: ServerHealth(problems=["shared", "own"], reached=[2, 3, 4]),
         2: ServerHealth(problems=["shared"], obstacle="it waits", reached=[1, 3, 4]),
-        3: None,
+        3: ServerHealth(reached=[1, 2, 4]),
         4: None,
     }
     groups: Any = {1: group(1), 2: group(1), 3: group(1), 4: []}
-    cluster = view(groups, 5, health=health, replica_problems={1: ["own"], 3: ["old"]})
+    cluster = view(groups, 5, health=health, replica_problems={1: ["own"], 3: ["a replica"]})
     assert [one.text for one in reported_problems(cluster)] == [
         "Servers 1 and 2 each report: shared.",
         "Server 1: own.",
         "Server 2: it is not ready, because it waits.",
-        "Server 3: old.",
-        "This status is partial: it lacks the problems of server 3 (older release), server 4 (running, but no report "
-        "in time: check its load, disk and network), server 5 (no answer).",
+        "Server 3: a replica.",
+        "This status is partial: it lacks the problems of server 4 (running, but no report in time: check its load, "
+        "disk and network), server 5 (no answer).",
     ]
     assert (server_state(cluster, 1).text, cluster.broken_links) == ("has problems", {})
-
-
-def test_a_server_of_an_older_release_is_not_silent() -> None:
-    """It reports nothing, but the leader gets its answers."""
-    cluster = view({1: group(1, others=peers()), 2: group(1)}, health={1: None, 2: None})
-    assert server_state(cluster, 3).text == "works"
-    assert texts(cluster) == "1 of 3 servers may fail."
 
 
 def test_a_busy_leader_is_not_silent() -> None:

@@ -83,11 +83,10 @@ def test_new_receivers_get_standard_webhooks(scene: Scene) -> None:
 
 
 def test_existing_receivers_keep_their_signature(scene: Scene) -> None:
-    """Until another one is requested. Servers of earlier releases can read what is stored."""
+    """Until another one is requested."""
     assert scene.put(signature="hex").signature == scene.put().signature == "hex"
     scene.requests_after()
     assert scene.receiver.requests[0][1]["Webhook-Signature"].startswith("v1=")
-    assert not scene.stored().keys() & {"signature", "format"}
     assert scene.put(signature="standard").secret.startswith("whsec_")
     assert scene.put().signature == "standard"
     with pytest.raises(RpcError, match="not a signature"):

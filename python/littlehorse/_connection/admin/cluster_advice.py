@@ -111,8 +111,6 @@ def reported_problems(cluster: ClusterView) -> list[Advice]:
 
 
 def _missing_reason(cluster: ClusterView, server: int) -> str:
-    if server not in cluster.servers_without_details:
-        return "older release"
     if cluster.servers[server].state == SERVER_JOINING:
         return "joining"
     return "no answer" if cluster.is_silent(server) else _LATE

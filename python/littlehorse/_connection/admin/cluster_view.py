@@ -196,7 +196,6 @@ class ClusterView:
             if problem := next(filter(None, reported), None):
                 return [problem]
         obstacle = [f"it is not ready, because {report.health.obstacle}"] if report.health.obstacle else []
-        # Older releases report only the problems of their replicas.
         return list(dict.fromkeys([*obstacle, *report.health.problems, *report.replica_problems]))
 
     @cached_property
@@ -207,9 +206,9 @@ class ClusterView:
     @cached_property
     def doubtful_servers(self) -> set[int]:
         """The members on which a restart of another one must not rely: they are not ready, have a broken link, or have
-        not reported. Reports may be missing for good if all servers have an older release."""
+        not reported."""
         unready = {server for server, report in self.reports.items() if report.health.obstacle}
-        return unready.union(self.broken_links, self.servers_without_details if self._with_health else ())
+        return unready.union(self.broken_links, self.servers_without_details)
 
     @cached_property
     def silent_servers(self) -> list[int]:

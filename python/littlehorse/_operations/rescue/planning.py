@@ -53,7 +53,7 @@ class Options:
     force: bool = False
     """Rescues a run that has reacted to its failure."""
     override_signatures: bool = False
-    """Rescues a run although that changes what people have signed. `force` includes it, for the callers of 0.4.0."""
+    """Rescues a run although that changes what people have signed. `force` includes it."""
     migrate: bool = False
     """Continues with the latest version."""
     thread: int = 0

@@ -1,4 +1,4 @@
-"""Finds the reason of a refusal in its message, if the server is too old to give one."""
+"""Finds the reason of a refusal in its message, if the server has only the contract and gives none."""
 
 from __future__ import annotations
 

@@ -28,8 +28,6 @@ NEVER_MS = -1
 ERROR_LENGTH_MAX = 300
 # Failures in a row after which a receiver is a problem of the server.
 PROBLEM_FAILURES = 10
-# Servers of earlier releases cannot read a receiver with these fields, so their defaults are not stored.
-_LATER_FIELDS = {"signature": Signature.HEX, "format": ""}
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +61,7 @@ class Receiver:
 
     def to_json(self) -> bytes:
         """Returns the stored form."""
-        fields = {name: value for name, value in asdict(self).items() if _LATER_FIELDS.get(name) != value}
-        return json.dumps(fields, sort_keys=True).encode()
+        return json.dumps(asdict(self), sort_keys=True).encode()
 
     def fields_without(self, *hidden: str) -> dict[str, Any]:
         """Returns the values of all fields except `hidden`, by name."""

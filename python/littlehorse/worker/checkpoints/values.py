@@ -24,9 +24,6 @@ from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 
 Label = dict[str, Any]
 
-_FOR_EARLIER_WORKERS = "the checkpoint of a newer worker"
-"""Workers of earlier releases do not know the label `by`. With this text as `changed`, they fail and do not guess."""
-
 _COPIED_NOTES_BYTES_MAX = 256
 """Size up to which the label has a copy of the notes, for a server that drops them."""
 
@@ -76,11 +73,11 @@ def _written(result: object, annotation: object) -> tuple[VariableValue, Label]:
 
 
 def _label(result: object, value: VariableValue, annotation: object, read_by: str) -> Label:
-    """Returns the label that says how to read a value; an empty one if workers of all releases read it unchanged."""
+    """Returns the label that says how to read a value; an empty one if its annotation alone restores it."""
     with suppress(Exception):  # only its notes make it readable
         if is_kept(result, from_typed_value(value, annotation)):
             return {}
-    label: Label = {"by": read_by, "changed": _FOR_EARLIER_WORKERS}
+    label: Label = {"by": read_by}
     if notes := notes_of(value):
         is_copied = len(notes) <= _COPIED_NOTES_BYTES_MAX and not notes.startswith(Kind.SECRET.value)
         label["notes"] = notes.decode() if is_copied and b"[" not in notes else ""  # a list may embed masked data

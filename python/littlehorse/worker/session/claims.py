@@ -72,7 +72,7 @@ _UNCONFIRMED_MAX = 1000
 """Number of the attempts without an acknowledged report after which a round finds out which of them have ended."""
 
 _LASTING_CODES = (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED)
-"""Refusals of an older server, of a proxy, or for a worker without the right."""
+"""Refusals of a server with only the contract, of a proxy, or for a worker without the right."""
 
 _AttemptKey = tuple[str, int]
 Servers = Callable[[], Sequence[str]]

@@ -47,7 +47,7 @@ class Pings:
             self._timer.cancel()
 
     def on_pong(self) -> None:
-        """Must be called for each answer. A server of an earlier release sends none."""
+        """Must be called for each answer."""
         self._answered += 1
         if self._answered == _ANSWERED_BEFORE_RESET:
             self._limit = _UNANSWERED_MIN

@@ -60,21 +60,17 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     if arguments.oldest_first and (arguments.title or arguments.failed_handlers):
         raise CliError("--oldest-first excludes --title and --failed-handlers.", exit_code=2)
     search = _search(connection, arguments)
-    # ListWfRuns of earlier releases may miss the latest writes. A search waits until the store has all of them, so one
-    # is made first and its result is ignored.
-    flush = SearchWfRunRequest(wf_spec_name="" if arguments.application else search.wf_spec_name, limit=1)
+    if arguments.failed_handlers:
+        return _failed_handlers(connection, search, arguments)
+    listing = with_title(search, arguments.title) if arguments.title else search
+    listing = with_query(listing, RunQuery(ignores_case=not arguments.exact, with_summaries=True))
     try:
-        connection.call(RPC.SearchWfRun, flush)
+        rows, place = _fetch(connection, listing, arguments.limit, arguments.before, not arguments.oldest_first)
     except grpc.RpcError as refusal:
         needs_list = not arguments.application or arguments.title or arguments.oldest_first
         if refusal.code() is not grpc.StatusCode.PERMISSION_DENIED or needs_list:
             raise
         return _ids_of_application(connection, search, arguments)
-    if arguments.failed_handlers:
-        return _failed_handlers(connection, search, arguments)
-    search = with_title(search, arguments.title) if arguments.title else search
-    search = with_query(search, RunQuery(ignores_case=not arguments.exact, with_summaries=True))
-    rows, place = _fetch(connection, search, arguments.limit, arguments.before, not arguments.oldest_first)
     table = Table(["RUN", "STATUS", "STARTED", "WORKFLOW", "TITLE", "ERROR OR WAIT"], complete=["RUN"])
     content: list[dict[str, Any]] = []
     for row in rows:

@@ -6,8 +6,6 @@ import argparse
 from dataclasses import dataclass
 from typing import Any
 
-from google.protobuf.json_format import MessageToDict
-
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.commands.runs.start import FINISHED, RunProgress, ended_result, wait_for_end
 from littlehorse._cli.display.output import CommandResult, json_for
@@ -81,8 +79,6 @@ def _data_of(output: VariableValue) -> Any:
     """Returns the JSON of a result as the HTTP API shows it, with texts for NaN and the infinities (03/E-6309)."""
     from littlehorse.client.catalog.schemas import to_result_json  # slow to import
 
-    if output.HasField("wf_run_id"):  # scripts for release 0.4.0 read an object, whereas HTTP shows a text
-        return MessageToDict(output.wf_run_id)
     return read_with_digits(dump_with_digits(to_result_json(output)))
 
 
