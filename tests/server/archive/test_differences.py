@@ -77,11 +77,11 @@ def test_definitions_and_runs_are_compared(tmp_path: Path, monkeypatch: pytest.M
     [schedule] = [line for line in lines if line.startswith("The schedule ")]
     assert schedule.endswith("was created (starts order at 0 0 29 2 *).")
     assert sorted(line for line in lines[1:] if line and line != schedule) == [
+        "Run corrected changed; tins: 1 → 2",
+        "Run waits began to wait for a limit",
         "The WfSpec order 0.1 was created (steps added: sleep; variables added: note).",
         "The limit one was changed (running: 3 → 1).",
         "The limit packers was deleted.",
-        "WfRun corrected changed; tins: 1 → 2",
-        "WfRun waits began to wait for a limit",
         "order: 1 began to wait for a limit",
         "order: 1 changed",
     ]
