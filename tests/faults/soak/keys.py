@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from littlehorse.client import Client, Conflict, NotFound, SentEvent, TimedOut, Unreachable
+from littlehorse.client import Client, Conflict, InvalidRequest, NotFound, SentEvent, TimedOut, Unreachable
 from littlehorse.config import LHConfig
 from littlehorse.model import (
     LHStatus,
@@ -110,8 +110,8 @@ class KeyCallers:
     def _call(self, rng: random.Random) -> None:
         while not self._is_calm.wait(rng.random() * PAUSE_SECONDS) and (number := next(self._numbers)) < REQUESTS_MAX:
             options = {
-                "if_open": rng.choice(["return", "return", "refuse", "replace"]),
-                "if_ended": rng.choice(["return", "start", "start", "start-if-failed"]),
+                "if_open": rng.choice(["join", "join", "refuse", "replace"]),
+                "if_ended": rng.choice(["join", "start", "start", "start-if-failed"]),
                 "delay": rng.choice([0, 0, 0, 0.1]),
             }
             key = f"key-{number // (4 * REQUESTS_PER_KEY)}-{number % 4}"
@@ -137,7 +137,13 @@ class KeyCallers:
                 return
             request.notice = _notice(sent)
         else:
-            run = starter(request=request.id)
+            try:
+                run = starter(request=request.id)
+            except InvalidRequest as refusal:
+                # Each request has other inputs, and this option does not join a run that has completed.
+                if request.options["if_ended"] != "start-if-failed" or "other inputs" not in refusal.message:
+                    raise
+                return
         request.run, request.is_new = run.id, run.is_new
 
     def start_after_failure(self) -> None:
