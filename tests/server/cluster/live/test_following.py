@@ -134,4 +134,4 @@ def test_a_run_is_followed_at_any_server(tmp_path: Path, size: int) -> None:
         with ThreadPoolExecutor() as threads:
             states = [threads.submit(rpc_on(channel, "WatchTaskAttempt"), watch, timeout=60) for channel in channels]
             LittleHorseStub(channels[0]).StopWfRun(StopWfRunRequest(wf_run_id=RUN))
-            assert [state.result().state for state in states] == [WatchTaskAttemptResponse.STOPPED] * (size - 1)
+            assert [state.result().state for state in states] == [WatchTaskAttemptResponse.HALTED] * (size - 1)
