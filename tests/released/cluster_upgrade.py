@@ -4,12 +4,14 @@ python -m tests.released.cluster_upgrade ../older/.venv/bin/lh [--copies 3]
 
 * `load`: under the load of the growth soak, with backups and an archive of the older release, which are restored.
 * `joins`: while servers of both releases join and lag behind.
+* `stopped`: all servers are killed, and start with this release. Only this scene supports every older release.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
+import json
 import logging
 import secrets
 import shutil
@@ -24,6 +26,14 @@ import grpc
 from littlehorse._server.backup.archive_directory import parts_of
 from littlehorse._server.backup.archive_moments import last_moment_ms
 from littlehorse._server.errors import CopyError
+from littlehorse.model import (
+    ExternalEventDefId,
+    LHStatus,
+    PutExternalEventDefRequest,
+    PutExternalEventRequest,
+    RunWfRequest,
+    WfRunId,
+)
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.faults.backups import run_lh
 from tests.faults.soak import specs
@@ -45,6 +55,7 @@ RATE = 50
 """Tasks per second."""
 OPERATIONS_PER_STAGE = 300
 TASK_SECONDS = 60
+WAITING_RUNS = 30
 
 
 def upgrade(servers: Cluster, server: ServerProcess) -> None:
@@ -109,6 +120,50 @@ def upgrade_during_joins(servers: Cluster, older: str) -> None:
         notes.work("all-are-new")
         notes.check()
         print("after the upgrade, a server has joined with the metadata only; no run is lost or doubled")
+
+
+def upgrade_stopped(servers: Cluster, older: str) -> None:
+    """Kills all older servers while runs wait for an event, and finishes these runs with this release."""
+    for server in servers.servers:
+        server.program = older
+    servers.start_first()
+    for server in servers.servers[1:]:
+        servers.join(server)
+
+    def has_all_voters() -> bool:
+        """Asks the older `lh`, because the administrative RPCs of its release may be gone."""
+        status = json.loads(
+            run_lh("cluster", "status", "-o", "json", address=servers.servers[0].address, program=older)
+        )
+        return all(len(shard["voters"]) == len(servers.servers) for shard in status["shards"])
+
+    eventually(has_all_voters, "all servers vote", JOIN_SECONDS)
+    waiting = [f"waiting-{number}" for number in range(WAITING_RUNS)]
+    with grpc.insecure_channel(servers.servers[0].address) as channel:
+        stub = LittleHorseStub(channel)
+        stub.PutExternalEventDef(PutExternalEventDefRequest(name="go"))
+        stub.PutWfSpec(specs.wf_spec("waits", lambda thread: thread.wait_for_event("go")))
+        for run in waiting:
+            stub.RunWf(RunWfRequest(wf_spec_name="waits", id=run))
+    servers.close()
+    for server in servers.servers:
+        server.program = LH
+    servers.start_all()
+    servers.wait_for_voters()
+    with Notes(servers) as notes:
+        notes.work("all-are-new")
+        notes.check()
+        for at, stub in enumerate(notes.stubs()):
+            for run in waiting[at :: len(servers.servers)]:
+                finish(stub, WfRunId(id=run))
+    print(f"the stopped cluster accepts definitions, and its {WAITING_RUNS} open runs have finished")
+
+
+def finish(stub: LittleHorseStub, run: WfRunId) -> None:
+    """Sends the event that a run waits for, and waits for the run's end."""
+    assert stub.GetWfRun(run).status == LHStatus.RUNNING
+    stub.PutExternalEvent(PutExternalEventRequest(wf_run_id=run, external_event_def_id=ExternalEventDefId(name="go")))
+    eventually(lambda: stub.GetWfRun(run).status == LHStatus.COMPLETED, f"{run.id} has completed")
 
 
 @contextlib.contextmanager
@@ -187,13 +242,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("older", type=Path, help="the program `lh` of the older release")
     parser.add_argument("--copies", type=int, help="servers that store each run shard; unset = all")
-    parser.add_argument("--only", choices=("load", "joins"), help="run only this scene")
+    parser.add_argument("--only", choices=("load", "joins", "stopped"), help="run only this scene")
     arguments = parser.parse_args()
     # The worker warns of every connection that breaks.
     logging.disable(logging.WARNING)
     scenes = {
         "load": (upgrade_under_load, arguments.copies + 1 if arguments.copies else 3, SHARDS),
         "joins": (upgrade_during_joins, 3, 1),
+        "stopped": (upgrade_stopped, 3, SHARDS),
     }
     for name in [arguments.only] if arguments.only else scenes:
         run, size, shards = scenes[name]
