@@ -17,6 +17,7 @@
 | `events` | the contents of the events that it receives, by name |
 | `event_types` | the contract's types of these events, in place of the shared ones (`event_types.py`) |
 | `forms` | the answers of its user tasks, by the names of their UserTaskDefs |
+| `revealing` | the tasks with `reveals`; masks follow values through all others |
 | `compiler` | the number of the compiler with which it was deployed (03/E-6450) |
 
 Many schemas define the same classes. The stored text therefore has each definition once, in the list `definitions`, and
@@ -39,6 +40,12 @@ REFUSES_LOSSES = "refuses_losses"
 """In the schemas of a task or an agent: whether a typo is refused, as it is with COMPILER_KEY (03/E-6316).
 
 In the default of AGENT_SETTINGS: whether a lost change fails a run (11/E-6619).
+"""
+
+REVEALING = "revealing"
+"""In the schemas of a version, an agent or a task: the names of the tasks that reveal (01/MSK-8).
+
+Releases up to 0.5.0 lack the key. In their versions, a mask ends at a task, an event or a form.
 """
 
 AGENT_SETTINGS = "_deps"

@@ -113,6 +113,8 @@ class AgentTasks:
         outcome = {} if journal.failure else await loop.run(prompt, deps_in(deps))
         if loop.steps.is_parked:
             journal.tasks[-1]["kept"] = self._kept.keep(loop, inputs, decisions)
+        for review in outcome.get("approvals", ()):  # approvers must see the call, but not the secrets in it
+            review["text"] = MaskedTexts(context._scheduled_task.variables[:2]).mask(review["text"])
         conversation = _without_masked(loop.conversation(), context)
         return {"conversation": conversation, "state": _state(list(journal.tasks), failure=journal.failure, **outcome)}
 

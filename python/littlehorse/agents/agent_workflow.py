@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, NotRequired, TypedDict
 
 from littlehorse._definitions.spec_extensions import EXPECTED_RESULT, INPUT_SCHEMAS, add_empty_thread
-from littlehorse._definitions.spec_schemas import AGENT_SETTINGS, REFUSES_LOSSES, set_schemas
+from littlehorse._definitions.spec_schemas import AGENT_SETTINGS, REFUSES_LOSSES, REVEALING, set_schemas
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse.agents.approvals import Review
 from littlehorse.model import (
@@ -200,14 +200,18 @@ def _pass_expected_result(thread: WorkflowThread, wrapped_deps: WfRunVariable) -
 class _WorkflowWithInputs(Workflow):
     """A workflow of the builder whose WfSpec has the schema that `describe_inputs` returns, if any."""
 
-    def __init__(self, function: AgentWorkflow, describe_inputs: Callable[[], Schema | None]) -> None:
+    def __init__(self, function: AgentWorkflow, describe_inputs: Callable[[], Schema | None], reveals: bool) -> None:
         super().__init__(function.name, function)
         self._describe_inputs = describe_inputs
+        self._reveals = reveals
 
     def compile(self) -> PutWfSpecRequest:
         """See `Workflow`."""
         request = super().compile()
+        schemas: dict[str, Any] = {} if self._reveals else {REVEALING: []}
         if inputs := self._describe_inputs():
+            schemas |= {"inputs": inputs, REFUSES_LOSSES: True}
+        if schemas:
             add_empty_thread(request, INPUT_SCHEMAS)
-            set_schemas(request, {"inputs": inputs, REFUSES_LOSSES: True}, INPUT_SCHEMAS)
+            set_schemas(request, schemas, INPUT_SCHEMAS)
         return request

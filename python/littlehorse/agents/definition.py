@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Coroutine, Iterator
-from functools import cached_property, partial
+from functools import cached_property, partial, update_wrapper
 from typing import TYPE_CHECKING, Any
 
 from pydantic import PydanticUserError, TypeAdapter
@@ -17,6 +17,7 @@ from littlehorse.agents.schemas import has_records, input_schema
 from littlehorse.config import LHConfig
 from littlehorse.durable.declarations import claim_calling_package
 from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
+from littlehorse.worker.calling.traits import TaskTraits, set_traits
 from littlehorse.workflow import Workflow
 
 if TYPE_CHECKING:
@@ -37,11 +38,15 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
         settings: LoopSettings,
         tasks: AgentTasks,
         approvers: str,
+        reveals: bool,
     ) -> None:
         claim_calling_package()
         name = settings.name
         self._settings = settings
         self._approvers = approvers
+        self.reveals = reveals
+        self._run_agent = update_wrapper(partial(tasks.run_agent), tasks.run_agent)
+        set_traits(self._run_agent, TaskTraits(follows_masks=not reveals))
         self._tasks = self._tasks_in_memory = tasks
         self._forms = [approval_form(name), question_form(name)] if self._asks_questions else [approval_form(name)]
         deps_type = settings.dependencies.variable_type
@@ -52,7 +57,8 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
         options = settings.options
         features = self._asks_questions, takes_files, returns_files, has_records(output)
         steps = AgentWorkflow(name, approvers, options, deps_type, *features)
-        self.workflow: Workflow = _WorkflowWithInputs(steps, partial(input_schema, settings.dependencies.declared_type))
+        describe_inputs = partial(input_schema, settings.dependencies.declared_type)
+        self.workflow: Workflow = _WorkflowWithInputs(steps, describe_inputs, reveals)
         tasks.output_type = output
         super().__init__(function, {"name": name})
 
@@ -67,14 +73,16 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
     @cached_property
     def in_python(self) -> AnyWorkflow:
         """See `WorkflowDefinition`."""
-        return python_workflow(self._settings, self._tasks_in_memory.without_kept_passes(), self._approvers)
+        return python_workflow(
+            self._settings, self._tasks_in_memory.without_kept_passes(), self._approvers, self.reveals
+        )
 
     @property
     def tasks(self) -> dict[str, Callable[..., Any]]:
         """The task functions by the names of their TaskDefs, for `Workers`, and for `TASKS` of `lh work`."""
         name = self._settings.name
         return {
-            f"{name}-agent": self._tasks.run_agent,
+            f"{name}-agent": self._run_agent,
             f"{name}-failure": self._tasks.report_failure,
             **self._file_tasks,
         }

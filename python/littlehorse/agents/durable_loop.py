@@ -29,6 +29,7 @@ class LoopOptions(TypedDict, total=False):
 
     name: str
     approvers: str
+    reveals: bool
     model: StepOptions
     tool: StepOptions
     tools: Mapping[str, StepOptions]
@@ -49,6 +50,7 @@ class DurableLoop(AgentDefinition):
 
     * `name`: the name of the workflow, and the prefix of its task names; by default that of the function.
     * `approvers`: the user group that approves tool calls.
+    * `reveals`: keeps the answer and the steps readable although the prompt or `deps` has a masked value.
     * `model`, `tool`, `tools`: the `StepOptions` of model requests, of tool calls, and of individual tools by name.
     * `deps_type`: the class to which Pydantic converts the input `deps`; by default a dict.
     * `deps`: a function that converts the input `deps` instead, for connections and credentials.
@@ -77,7 +79,9 @@ class DurableLoop(AgentDefinition):
 
         describe_function(run_directly, settings, self._output_type(function))
         tasks = AgentTasks(settings, create_pass)
-        super().__init__(run_directly, settings, tasks, options.get("approvers", "approvers"))
+        super().__init__(
+            run_directly, settings, tasks, options.get("approvers", "approvers"), options.get("reveals", False)
+        )
 
     def _output_type(self, function: Callable[..., object]) -> object:
         try:

@@ -30,10 +30,15 @@ class Answer:
     answer: str
 
 
-def python_workflow(settings: LoopSettings, tasks: AgentTasks, approvers: str) -> AnyWorkflow:
+def python_workflow(settings: LoopSettings, tasks: AgentTasks, approvers: str, reveals: bool) -> AnyWorkflow:
     """Returns a workflow with the inputs, the approvals and the output of an agent."""
 
-    @task(name=f"{settings.name}-pass", retries=CRASH_RETRIES, timeout=settings.options.model.timeout_seconds)
+    @task(
+        name=f"{settings.name}-pass",
+        retries=CRASH_RETRIES,
+        timeout=settings.options.model.timeout_seconds,
+        reveals=reveals,
+    )
     async def continue_agent(
         prompt: str, deps: Any, history: Any, earlier: list[Any], decisions: list[Any], context: WorkerContext = CONTEXT
     ) -> Any:

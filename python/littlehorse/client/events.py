@@ -12,7 +12,7 @@ from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.boundaries import CLIENT_RULES
 from littlehorse._values.passing.contents import content_of, read_data
-from littlehorse.client.errors import Conflict, RequestFailed
+from littlehorse.client.errors import Conflict, MaskedValue, RequestFailed
 from littlehorse.model import CorrelatedEvent, ExternalEvent, ExternalEventId, PutExternalEventRequest, WfRunId
 
 if TYPE_CHECKING:
@@ -124,7 +124,11 @@ def repeated_event(request: PutExternalEventRequest, conflict: Conflict) -> Exte
 
 
 def read_reply(event: ExternalEvent, annotation: Any, run: str, name: str) -> Any:
-    """Returns the result in the reply to a request. Raises RequestFailed, Conflict and SerdeException."""
+    """Returns the result in the reply to a request. Raises RequestFailed, Conflict, MaskedValue and SerdeException."""
+    if event.content.HasField("str"):  # the server has replaced the whole object
+        raise MaskedValue(
+            f"{run} has replied to {name} with a masked value. Let a task with reveals=True return what may be shown"
+        )
     reply = content_of(event.content, "result")
     if failure := reply.get("failure"):
         raise RequestFailed(f"{run} refused the request {name}: {failure['classes'][0]}: {failure['text']}", failure)

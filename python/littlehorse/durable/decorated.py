@@ -57,6 +57,8 @@ class _Definition(NeedsCall, DecoratedFunction):
     __qualname__: str
     is_external = False
     """Whether the function only describes a task or a workflow of another program."""
+    reveals = True
+    """Whether its result can stay readable although it gets a masked value. In a workflow, the code decides."""
     _searchable: frozenset[str] = frozenset()
     if TYPE_CHECKING:
         # Distinguishes definitions from plain functions for type checkers: see `client.job_call.PlainFunction`.

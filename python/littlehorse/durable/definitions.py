@@ -149,7 +149,6 @@ class TaskDefinition[**P, R](_Definition, DeclaredTask):
         if unknown := unknown_parameters(function, {name.partition(".")[0] for name in masked} - {RESULT}):
             raise ValueError(f"masked names {', '.join(unknown)}, but {function_name(function)} has no such parameter")
         self.reveals = options.get("reveals", False)
-        """Whether its result, errors and logs stay readable although it gets a masked value."""
         if self.reveals and RESULT in masked:
             raise ValueError(f'{self.name} cannot both reveal and mask its result: remove reveals or "return"')
         self.options = TaskOptions(
@@ -555,7 +554,7 @@ def task(function: Any = None, /, **options: Unpack[TaskArguments]) -> Any:
             counts after a minute, except in a thread or without retries, and a closed connection after 15 seconds.
         masked: Parameters whose values only workers may read, and "return" for the result. A path such
             as "order.card" masks only that field.
-        reveals: Keeps the result, the errors and the logs readable when the task gets a masked value.
+        reveals: Keeps the result, checkpoints, errors and logs readable when the task gets a masked value.
         limits: Limits on this task, such as `Limit("bank", running=20)`. A deployment stores them, or else its worker.
         retention: How long a job is kept after it ends, in seconds or as a timedelta; forever by default.
         failed_retention: How long a failed job is kept, if that is longer than `retention`.

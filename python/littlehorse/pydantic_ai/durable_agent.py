@@ -63,6 +63,7 @@ class DurableAgent(AgentDefinition):
             the `deps_type` of the agent.
         usage_limits: Limits for the whole conversation. By default, each run may make 50 requests.
         streams: Whether followers of a run see the model's text as it arrives, or once output validators accept it.
+        reveals: Keeps the answer and the steps readable although the prompt or `deps` has a masked value.
     """
 
     def __init__(
@@ -77,6 +78,7 @@ class DurableAgent(AgentDefinition):
         deps: Callable[[Any], Any] | None = None,
         usage_limits: UsageLimits | None = None,
         streams: bool = True,
+        reveals: bool = False,
     ) -> None:
         workflow_name = name or agent.name
         if not workflow_name:
@@ -91,7 +93,7 @@ class DurableAgent(AgentDefinition):
         settings = AgentSettings(workflow_name, options, dependencies, agent, usage_limits, streams)
         self._earlier_tasks = CallTasks(settings).by_name(known)
         tasks = AgentTasks(settings, partial(AgentPass, settings))
-        super().__init__(agent_function(settings), settings, tasks, approvers)
+        super().__init__(agent_function(settings), settings, tasks, approvers, reveals)
         # The models of tests often cannot stream.
         self._tasks_in_memory = AgentTasks(settings, partial(AgentPass, replace(settings, streams=False)))
 

@@ -26,6 +26,7 @@ import littlehorse.worker.settings as settings
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._connection.trace_context import continue_trace, task_headers
 from littlehorse._text.truncation import truncate_text
+from littlehorse._values.notes.secrets import with_masked_paths
 from littlehorse._values.passing.saved_rows import ReceivedRows, current_rows
 from littlehorse._values.passing.sending import send_for_display
 from littlehorse.exceptions import LHTaskException as BusinessException
@@ -181,7 +182,7 @@ async def _execute(
         result = await task.call_for(attempt, arguments)
     except BusinessException as exception:
         _log.about(attempt.task).info("it raised the business exception %s", exception.exception_name)
-        return _with_details(_report_exception(attempt, exception), exception, MaskedTexts(attempt.task.variables))
+        return _with_details(attempt.task, _report_exception(attempt, exception, task.follows_masks), exception)
     except ReportTooLarge:  # the result of a checkpoint; a retry would only repeat its work
         return _failure(attempt, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     except GeneratorExit:
@@ -193,10 +194,15 @@ async def _execute(
         if attempt.is_interrupted or is_cancelled:
             raise
         masked = MaskedTexts(attempt.task.variables, task.follows_masks)
-        return _with_details(_failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, masked), error, masked)
+        return _with_details(
+            attempt.task, _failure(attempt, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, masked), error
+        )
 
     try:
         output = task.write_result(result)
+        for secret in task.secrets:
+            if secret in output:
+                output = with_masked_paths(output, [[]])
         attempt.output = output if rows is None else rows.add_receipt(output, task.task_def.return_type.return_type)
     except Exception:  # conversions execute code of the function's author
         return _failure(attempt, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
@@ -226,21 +232,27 @@ async def _store_defaults(task: LHTask, scheduled: ScheduledTask, arguments: lis
         _log.about(scheduled).warning(warning, error)
 
 
-def _with_details(report: ReportTaskRun, error: BaseException, masked: MaskedTexts) -> ReportTaskRun:
-    """Adds the classes, the text and the attributes of an exception, in a field that other servers ignore."""
+def _with_details(task: ScheduledTask, report: ReportTaskRun, error: BaseException) -> ReportTaskRun:
+    """Adds the classes, the text and the attributes of an exception, in a field that other servers ignore.
+
+    The workflow may branch on them, so only quoted secrets are replaced. The server hides the rest from clients.
+    """
+    masked = MaskedTexts(task.variables)
     cause = error.__cause__
     details = cause.details if isinstance(cause, RemoteTraceback) else describe(error)
     report.MergeFromString(masked_details(details, masked) if masked.finds_secret(details) else details)
     return report
 
 
-def _report_exception(attempt: RunningAttempt, exception: BusinessException) -> ReportTaskRun:
+def _report_exception(attempt: RunningAttempt, exception: BusinessException, follows_masks: bool) -> ReportTaskRun:
     """Returns the report of a business exception. Its content is converted like a result."""
     scheduled_task, report = attempt.task, new_report(attempt.task)
     try:
         content = send_for_display(exception.content)
         name, message = sendable(str(exception.exception_name)), sendable(str(exception.message))
-        message = truncate_text(MaskedTexts(scheduled_task.variables).mask(message), settings.ERROR_MAX_BYTES)
+        message = truncate_text(
+            MaskedTexts(scheduled_task.variables, follows_masks).mask(message), settings.ERROR_MAX_BYTES
+        )
         report.exception.CopyFrom(LHTaskException(name=name, message=message, content=content))
     except Exception:  # conversions execute code of the function's author
         return _failure(attempt, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)

@@ -26,6 +26,7 @@ from littlehorse.utils import to_type, unwrap_annotation
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool
+from littlehorse.worker.calling.secret_settings import encoded_secrets
 from littlehorse.worker.calling.task_function import TaskFunction
 from littlehorse.worker.calling.task_log import collect_records
 from littlehorse.worker.calling.traits import traits_of
@@ -88,6 +89,8 @@ class LHTask:
         traits = traits_of(callable)
         is_decorated = traits.schemas is not None
         self.follows_masks = traits.follows_masks
+        self.secrets = encoded_secrets() if traits.follows_masks else ()
+        """The secrets of the environment. A result that contains one is masked (03/E-7164)."""
         _check_inputs(task_def, in_order_of(task_def, inputs), is_decorated, converts_numbers=is_decorated)
         _check_result(task_def, signature.return_annotation, is_decorated)
         self.inputs = TaskArguments(inputs, task_def, is_decorated)

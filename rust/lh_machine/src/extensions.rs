@@ -47,6 +47,9 @@ pub const END_NODE: &str = "@end";
 /// Key among the fields of a failure: the file, the line and the function of each frame in the workflow (03/E-1141).
 pub const WORKFLOW_FRAMES: &str = "_@workflow-frames";
 
+/// Key among the fields of a business exception: its frames in the task, as Python prints them.
+pub const TASK_FRAMES: &str = "_@frames";
+
 /// Variable in which shortcuts get the failure of their node, and leave the failure that they raise. A resumable WfSpec
 /// that has it is *standalone* (03/E-1190).
 pub const EXCEPTION: &str = "_@exception";

@@ -21,6 +21,22 @@ pub fn of_worker<'a>(task_def: &'a str, workflow: &str) -> Cow<'a, str> {
     if task_def == COMPUTING_TASK && !workflow.is_empty() { of_workflow(workflow).into() } else { task_def.into() }
 }
 
+/// Returns the TaskDef whose workers may get the tasks of a poll (04/TW-83). A built-in step has the values of its run,
+/// so it goes only to the workers of that workflow's code. For a poll of the steps of all workflows, it is
+/// [`COMPUTING_TASK`], which stands for the code of every workflow.
+pub fn guarding_task_def(poll: &pb::PollTaskRequest) -> Cow<'_, str> {
+    let name = poll.task_def_id.as_ref().map_or("", |id| id.name.as_str());
+    let workflow = match name.strip_prefix(COMPUTING_TASK) {
+        Some("") => Some(poll.workflow.as_str()),
+        rest => rest.and_then(|rest| rest.strip_prefix('/')),
+    };
+    match workflow {
+        None => name.into(),
+        Some("") => COMPUTING_TASK.into(),
+        Some(workflow) => format!("{workflow}-{COMPUTING_TASK}").into(),
+    }
+}
+
 /// Returns the queue of the last attempt of a TaskRun.
 pub(crate) fn of_attempt<'a>(task_run: &'a pb::TaskRun, state: &internal::TaskState) -> Cow<'a, str> {
     if !state.misfit_key.is_empty() {

@@ -309,11 +309,13 @@ def test_the_server_checks_the_right_and_the_assumptions(server: ServerProcess) 
     step = "slow-python-step"
     compiled = programs.slow.compile()
 
-    def is_taken(caller: str, change: Callable[[ActivationRequest], Any] = repr, reporter: str = "") -> bool | None:
+    def is_taken(
+        caller: str, change: Callable[[ActivationRequest], Any] = repr, reporter: str = "", polled: str = step
+    ) -> bool | None:
         """Returns whether an early activation ends a run; None if there is no preview."""
         run = callers.call(ADMIN, "RunWf", RunWfRequest(wf_spec_name="slow"))
         with session(server.address, ("authorization", f"Bearer {caller}")) as polling:
-            polling.poll(step, credits=0)
+            polling.poll(polled, credits=0)
             polling.poll("double")
             polling.read_until(lambda: polling.tasks)
         fields: Any = UnknownFieldSet(task := polling.tasks[0])
@@ -343,6 +345,7 @@ def test_the_server_checks_the_right_and_the_assumptions(server: ServerProcess) 
         assert is_taken("both", lambda it: setattr(it, "now_ms", int(time.time() - 60) * 1000)) is False
         assert is_taken("both", lambda it: setattr(it.outcomes[0], "is_masked", True)) is False
         assert is_taken("task") is None
+        assert is_taken(ADMIN, polled="other-python-step") is None, "a worker of another workflow gets no state"
 
 
 def test_a_run_stays_with_the_worker_that_has_its_state(served: Served) -> None:

@@ -249,11 +249,15 @@ def test_the_command_refuses_to_start_a_step(capsys: pytest.CaptureFixture[str])
 
 
 async def test_rights_for_the_names_of_the_task_defs_are_enough(monkeypatch: pytest.MonkeyPatch) -> None:
-    """04/TW-79: for a version that stays in force, and for open runs of an earlier one."""
+    """04/TW-79, TW-83: for a version that stays in force, and for open runs of an earlier one."""
     everything = ServerACL(resources=["ACL_ALL_RESOURCES"], allowed_actions=["ALL_ACTIONS"])
     rights = [ServerACL(resources=["ACL_WORKFLOW"], allowed_actions=["ALL_ACTIONS"])]
     rights += [
         ServerACL(resources=["ACL_TASK"], allowed_actions=["ALL_ACTIONS"], name=it) for it in ("python-step", "upper")
+    ]
+    rights += [
+        ServerACL(resources=["ACL_TASK"], allowed_actions=["RUN"], name=f"{it.name}-python-step")
+        for it in (title, shout)
     ]
     with Server() as server:
         set_environment(server, monkeypatch)

@@ -61,9 +61,9 @@ def test_a_stray_worker_is_reported_and_then_excluded(company: Company, client: 
     laptop.deploy()
 
 
-@pytest.mark.parametrize("task", ["charge", "pay-python-step"])
+@pytest.mark.parametrize("task", ["charge", "pay-python-step", "python-step/pay", "python-step"])
 def test_closing_ends_the_polls_of_the_contract(company: Company, task: str) -> None:
-    """08/E-5411: both a stream that is open, and a new one."""
+    """08/E-5411, 04/TW-83: both a stream that is open, and a new one."""
     company.release(payments=PAYMENTS).deploy(LHC_CODE_KEY=OLD)
     with grpc.insecure_channel(company.address) as channel:
         for _ in range(2):

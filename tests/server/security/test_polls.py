@@ -10,21 +10,32 @@ import grpc
 import pytest
 from pydantic import SecretStr
 
-from littlehorse._connection.admin.admin_pb2 import ReportProgressRequest, TaskProgress, WatchTaskAttemptRequest
+from littlehorse._cli.commands.identity import _acls
+from littlehorse._connection.admin.admin_pb2 import (
+    PollStreamRequest,
+    ReportProgressRequest,
+    TaskProgress,
+    WatchTaskAttemptRequest,
+)
 from littlehorse._runs.story import fetch_run_data
 from littlehorse._values.passing.sending import send_content
 from littlehorse.model import (
     CheckpointId,
+    PollTaskRequest,
     PutCheckpointRequest,
     PutTaskDefRequest,
     PutTenantRequest,
     RegisterTaskWorkerRequest,
     ReportTaskRun,
+    ReturnType,
+    ServerACLs,
     TaskDefId,
     TaskRun,
     TaskStatus,
+    TypeDefinition,
     VariableValue,
 )
+from littlehorse.worker.step_workers import for_workflow
 from tests.server.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
 from tests.server.security.provider import HOUR, Provider
 from tests.server.security.runs import PollStream, completed, deploy, deploy_task, start
@@ -181,6 +192,34 @@ def test_a_session_has_the_rights_of_its_calls(callers: Callers) -> None:
         for kind, request in requests.items():
             assert (other.codes(kind, request), own.codes(kind, request)) == ([REFUSED], ["OK"]), kind
         assert other.tasks == foreign.tasks == []
+
+
+def test_the_shared_queue_has_only_the_steps_of_a_workers_own_workflows(callers: Callers) -> None:
+    """04/TW-83: a built-in step has the values of its run."""
+    rights = _acls("task:run:python-step,task:run:python-step/*,task:run:ship-python-step")
+    callers.put(ADMIN, "shipping", ServerACLs(acls=rights))
+    foreign = [("python-step", "payroll"), ("python-step/payroll", ""), ("python-step", "")]
+    with session(callers.address, bearer("shipping")) as worker:
+        for number, (name, workflow) in enumerate([("python-step", "ship"), *foreign], start=100):
+            poll = for_workflow(PollTaskRequest(task_def_id=TaskDefId(name=name), client_id="w"), workflow)
+            worker.send(streams=[PollStreamRequest(number=number, poll=poll)])
+            worker.send(streams=[PollStreamRequest(number=number, end=PollStreamRequest.HALF_CLOSE)])
+            expected = "OK" if workflow == "ship" else REFUSED
+            assert (worker.end_of(number), callers.code("shipping", "PollTask", request=poll)) == (expected, expected)
+
+
+def test_only_workers_read_the_checkpoints_of_an_open_masked_task(callers: Callers) -> None:
+    """04/TW-61: also before any attempt has reported."""
+    returns = ReturnType(return_type=TypeDefinition(primitive_type="STR", masked=True))
+    callers.call(ADMIN, "PutTaskDef", PutTaskDefRequest(name="unlock", return_type=returns))
+    deploy(callers, "unlock", lambda thread: thread.execute("unlock") and None)
+    callers.put(ADMIN, "auditor", acls(("ACL_ALL_RESOURCES", "READ")))
+    start(callers, "unlock")
+    with PollStream(callers, ADMIN, "unlock") as polls:
+        id = polls.take().task_run_id
+        callers.call(ADMIN, "PutCheckpoint", PutCheckpointRequest(task_run_id=id, value={"str": "1234"}, logs="1234"))
+        read = [callers.call(caller, "GetCheckpoint", CheckpointId(task_run=id)) for caller in (ADMIN, "auditor")]
+    assert [(it.value.str, it.logs) for it in read] == [("1234", "1234"), ("*****", "*****")]
 
 
 @pytest.mark.parametrize("lost", ["token", "rights"])

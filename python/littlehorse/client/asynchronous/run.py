@@ -97,7 +97,7 @@ from littlehorse.worker.call_keys import key_of_plain_call
 T = TypeVar("T")
 
 _MASK = VariableValue(str="*****")
-_HOW_TO_READ = "Only tasks get its value: pass it to one that uses it, or that returns it without a mask"
+_HOW_TO_READ = "Only tasks get its value: pass it to one that uses it, or to one with reveals=True"
 
 
 class AsyncRun[R = Any]:
@@ -204,9 +204,9 @@ class AsyncRun[R = Any]:
         if variable is not None:
             return await self.variable(variable, annotation)
         output = next((thread.output for thread in run.thread_runs[:] if thread.number == 0), VariableValue())
-        if output.str == _MASK.str and output == _MASK:  # an output can also have this text
+        if output.str == _MASK.str:  # an output can also have this text
             history = await self._connection.fetch_with(partial(fetch_history, wf_run_id=self.wf_run_id))
-            if history.has_masked_output:
+            if history.has_masked_output or has_replaced_fields(output):
                 raise MaskedValue(f"Run {self.id} has completed, but its result is masked. {_HOW_TO_READ}")
         return await read_result(self._connection, run, output, annotation, self._result_type)
 
@@ -294,6 +294,7 @@ class AsyncRun[R = Any]:
 
         Raises RequestFailed for an exception of the handler, and Conflict if the run ends without replying or has
         closed its handlers. After TimedOut, the request remains, and the run may still handle it, even after a rescue.
+        Raises MaskedValue if the handler's result is masked.
 
         Args:
             name: Name of the request.

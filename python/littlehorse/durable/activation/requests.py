@@ -175,7 +175,16 @@ def _emit(call: Call, context: RequestContext) -> Request:
     is_masked = context.masks.hides_argument(name, "content", content)
     with converting(f"the event {call.target} cannot be stored", is_masked):
         value = send_from_workflow(content)
-    return name, Node(throw_event={"content": argument(value, is_masked)}).SerializeToString()
+    given = _content(value, is_masked, name, context.masks)
+    return name, Node(throw_event={"content": given}).SerializeToString()
+
+
+def _content(value: VariableValue, is_masked: bool, node: str, masks: Masks) -> VariableAssignment:
+    """Returns the content of an event, with a mask on only its secret fields if that is possible."""
+    if is_masked:
+        written, is_masked = masks.masked_argument(node, "content", value.SerializeToString())
+        value = VariableValue.FromString(written)
+    return argument(value, is_masked)
 
 
 def _send(call: Call, context: RequestContext) -> Request:
@@ -187,18 +196,20 @@ def _send(call: Call, context: RequestContext) -> Request:
         value = sent_by_workflow(written, content, scope.has_earlier_rules)
     id, text = recipient(run_id, run_key, key)
     address = VariableValue(str=text, wf_run_id=None if id is None else run_id_of(id))
-    return name, _addressed("to" if run_id is None else "to-id", address, value)
+    given = _content(value, is_masked, name, context.masks)
+    return name, _addressed("to" if run_id is None else "to-id", address, given)
 
 
 def _reply(call: Call, context: RequestContext) -> Request:
     name = _node_of(call, context)
     request_id, *outcome = _given(call)
     address = VariableValue(str=REPLY_PREFIX + id_of_key(request_id))
-    return name, _addressed("to", address, _reply_content(context.masks, *outcome))
+    is_masked = outcome[:1] == ["result"] and context.masks.hides_reply(call.target, outcome[1])
+    return name, _addressed("to", address, argument(_reply_content(context.masks, *outcome), is_masked))
 
 
-def _addressed(function: str, address: VariableValue, content: VariableValue) -> bytes:
-    return Node(throw_event={"content": server_call(function, literal(address), literal(content))}).SerializeToString()
+def _addressed(function: str, address: VariableValue, content: VariableAssignment) -> bytes:
+    return Node(throw_event={"content": server_call(function, literal(address), content)}).SerializeToString()
 
 
 def _reply_content(masks: Masks, kind: str = "", value: Any = None) -> VariableValue:

@@ -58,14 +58,13 @@ from littlehorse.durable.compiler.frozen_workflow import FrozenWorkflow, freeze,
 from littlehorse.durable.compiler.lowering.blocks import LoweringOptions
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lower_functions
 from littlehorse.durable.compiler.masking.budget import Derivation, declares_masks, derive
+from littlehorse.durable.compiler.masking.forecast import MaskForecast
 from littlehorse.durable.compiler.masking.masked_sources import (
     MaskedSources,
     find_masked_sources,
     handled_nodes,
     mark_returns,
-    masked_result_warnings,
     readable_events,
-    shown_masks,
 )
 from littlehorse.durable.compiler.shortcuts.annotations import executes_code
 from littlehorse.durable.compiler.shortcuts.expansion import Expansion, expand
@@ -175,6 +174,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     graph = Graph(definition, analysis.call_sites.all, interfaces)
     freezer.refusals.check()
     masks = find_masked_sources(definition, graph, analysis.derivation)
+    forecast = MaskForecast(definition, graph, masks, workflow.location)
     _require_masked_names(workflow, graph, analysis.derivation)
     shortcuts = _add_shortcuts(workflow, analysis, lowered, graph, masks, expansion)
     interface = _final_interface(workflow, analysis, shortcuts)
@@ -204,8 +204,8 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         untyped_events=interfaces.untyped,
         is_standalone=expansion is not None,
         forgotten_awaits=mistakes,
-        warnings=(*closings, *_mask_warnings(workflow, analysis, graph, masks)),
-        shown_masks=tuple(shown_masks(definition, graph, masks, workflow.location)),
+        warnings=(*closings, *_mask_warnings(workflow, analysis, graph, masks), *dict.fromkeys(forecast.warnings())),
+        shown_masks=tuple(forecast.errors()),
         has_exact_masks=analysis.derivation.is_exact,
         choices=choices,
     )
@@ -294,7 +294,6 @@ def _mask_warnings(
     workflow: FrozenWorkflow, analysis: _Analysis, graph: Graph, masks: MaskedSources
 ) -> tuple[str, ...]:
     warnings = list(dict.fromkeys(readable_events(graph, masks)))
-    warnings += dict.fromkeys(masked_result_warnings(workflow.definition, masks, workflow.location))
     if not analysis.derivation.is_exact and declares_masks(workflow, analysis.call_sites):
         warnings.append(
             "its helpers call each other in too many ways to follow each masked value, so further values may be "

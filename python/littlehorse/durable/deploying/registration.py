@@ -21,14 +21,13 @@ from littlehorse._definitions.spec_extensions import (
     is_resumable,
     needs_worker,
 )
-from littlehorse._definitions.spec_schemas import COMPILER_KEY, schemas_of, set_schemas
+from littlehorse._definitions.spec_schemas import COMPILER_KEY, REVEALING, schemas_of, set_schemas
 from littlehorse._definitions.workflow_release import set_release
 from littlehorse._definitions.workflow_source import shown_path
 from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse._text.class_names import class_name
 from littlehorse._values.raised.writer import attributes_of
 from littlehorse.config import LHConfig
-from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.applications import application_of
 from littlehorse.durable.compiler import CompiledWorkflow
@@ -124,6 +123,7 @@ class Registration(Workflow):
         if self.event_types is not None:
             schemas[EVENT_TYPES] = self.event_types
         schemas[COMPILER_KEY] = COMPILER
+        schemas[REVEALING] = sorted({task.name for task in self.compiled.tasks if task.reveals})
         if self.exceptions:
             schemas["exceptions"] = self.exceptions
         if self.caught:
@@ -223,7 +223,7 @@ class Registration(Workflow):
         if names := sorted(stored.union(self.compiled.stored_defaults)):
             why = "it has no Python worker" if self.compiled.is_standalone else "its deployment needs them"
             self.warn(f"Workflow {self.name} stores this machine's values of {', '.join(names)}, because {why}")
-        for text in (*shown_values(code.bundle, self.compiled.children), *self.compiled.warnings):
+        for text in self.compiled.warnings:
             self.warn(f"Workflow {self.name}: {text}")
         bundle = code.bundle.with_provenance(code.provenance)
         try:

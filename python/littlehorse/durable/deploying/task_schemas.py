@@ -12,7 +12,7 @@ from littlehorse._connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRe
 from littlehorse._connection.reads import ABSENT_CODES, Call, ignoring
 from littlehorse._connection.rpc import AnyRpc
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._definitions.spec_schemas import REFUSES_LOSSES
+from littlehorse._definitions.spec_schemas import REFUSES_LOSSES, REVEALING
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse._values.schemas.comparison import Kind, differences
 from littlehorse.config import LHConfig
@@ -112,7 +112,8 @@ def function_id(stored: Mapping[str, Any]) -> str:
 
 def _next_schemas(task: AnyTask, stored: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the schemas that replace the stored ones."""
-    return _with_earlier(task.task_def_schemas() | {REFUSES_LOSSES: True}, stored)
+    rules = {REFUSES_LOSSES: True, REVEALING: [task.name] if task.reveals else []}
+    return _with_earlier(task.task_def_schemas() | rules, stored)
 
 
 def _with_earlier(schemas: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:

@@ -29,6 +29,11 @@ OPTIONS = "*"
 """Stands for the options of a call among its parameters."""
 
 
+def reply_to(request: str) -> Source:
+    """Returns the operation under which `arguments` has the sources of the replies to a request, as its OPTIONS."""
+    return f"reply {request}"
+
+
 class Flows(TypedDict):
     """The sources of each value that leaves a run. A value is masked if one of its sources was masked in this run."""
 

@@ -28,13 +28,14 @@ from littlehorse._definitions.retry_policy import extension_of
 from littlehorse._text.run_ids import run_id_of
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.durable.machine import clock
+from littlehorse.durable.memory.calls import task_inputs_of
 from littlehorse.model import ReportTaskRun, TaskRunId, TaskStatus, VariableValue
 from littlehorse.testing import django_clock
 from littlehorse.testing.in_memory.agenda import Arrival, Attempt, Item, Rank, Timer
 from littlehorse.testing.in_memory.engine import Engine
 from littlehorse.testing.in_memory.execution import Execution
 from littlehorse.testing.in_memory.failures import Failure
-from littlehorse.testing.in_memory.masks import is_marked, mask_flags, note_masked_fields
+from littlehorse.testing.in_memory.masks import is_marked, is_masked_by_inputs, mask_flags, note_masked_fields
 from littlehorse.testing.in_memory.runs import ServedRun
 from littlehorse.testing.in_memory.sizes import failure_of_result
 from littlehorse.testing.in_memory.tasks import DirectCalls, Effect, TaskFunctions, TaskNotAllowed
@@ -279,11 +280,12 @@ class Director:
         self.engine.agenda.remove(attempt)
         if attempt.is_left:
             return
-        run = attempt.run
+        run, task_def = attempt.run, self.engine.catalog.executor.task_def(attempt.task)
+        has_secret = is_masked_by_inputs(attempt.task, task_inputs_of(attempt.call.node, task_def))
         if isinstance(outcome, VariableValue):
             outcome = failure_of_result(outcome) or outcome
         if isinstance(outcome, VariableValue):
-            is_masked = self.engine.catalog.executor.task_def(attempt.task).return_type.return_type.masked
+            is_masked = task_def.return_type.return_type.masked or has_secret
             is_masked |= is_marked(run.version.nodes[attempt.call.step.node_name])
             note_masked_fields(outcome, attempt.task, "return")
             run.finish(attempt.call, OperationOutcome.FINISHED, outcome, **mask_flags(outcome, is_masked))
@@ -295,7 +297,7 @@ class Director:
             advice = RetryAdvice.FromString(outcome.SerializeToString())
             retry_ms = self.retry_time(attempt, advice.retry_after_ms)
             if retry_ms is None or advice.is_final or outcome.status != TaskStatus.TASK_FAILED:
-                run.fail(attempt.call, Failure.from_report(outcome))
+                run.fail(attempt.call, replace(Failure.from_report(outcome), is_masked=has_secret))
             else:
                 self.retry(attempt, retry_ms)
 

@@ -37,7 +37,7 @@ from littlehorse.testing.in_memory.agenda import Agenda, Attempt, Rank, Timer
 from littlehorse.testing.in_memory.catalog import Catalog, Version
 from littlehorse.testing.in_memory.events import Event, Mailboxes
 from littlehorse.testing.in_memory.failures import CANCELLATION, Failure
-from littlehorse.testing.in_memory.masks import mask_flags, note_masked_fields
+from littlehorse.testing.in_memory.masks import mask_flags, note_masked_fields, sent_content, shown_content
 from littlehorse.testing.in_memory.runs import ServedRun
 from littlehorse.testing.in_memory.sizes import failure_of_step
 
@@ -253,7 +253,7 @@ class Engine:
             case kinds.START:
                 self._start_independent(run, call)
             case kinds.EMIT:
-                run.emitted.append(Event(call.target, value_of(call.node.throw_event.content)))
+                run.emitted.append(Event(call.target, shown_content(call.node.throw_event.content)))
                 run.finish(call, _FINISHED)
             case kinds.SEND | kinds.REPLY:
                 self._send(run, call)
@@ -309,9 +309,10 @@ class Engine:
             run.fail(call, Failure.of_server("CHILD_FAILURE", f"The key {key} has another workflow", ValueError))
 
     def _send(self, run: ServedRun, call: OpenCall) -> None:
-        address, content = map(value_of, call.node.throw_event.content.format_string.args)
+        recipient, given = call.node.throw_event.content.format_string.args
+        address, content = value_of(recipient), sent_content(given)
         if call.kind == kinds.REPLY:
-            run.replies[address.str] = content
+            run.replies[address.str] = shown_content(given)
         elif address.HasField("str"):
             event = Event(call.target, content, address.str)
             versions = {other.version for other in self.runs.values() if other.version.receives(event.name)}

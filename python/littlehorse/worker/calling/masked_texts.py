@@ -89,7 +89,7 @@ class MaskedTexts:
             return {name: each if name == "classes" else self.mask_data(each) for name, each in data.items()}
         if data is None or isinstance(data, bool) or len(text := str(data)) < _WORD_LENGTH_MAX:
             return data
-        masked = self.mask(text) if isinstance(data, str) or self.texts is None else self._without_quotations(text)
+        masked = self.mask(text)
         return masked if isinstance(data, str) else data if masked == text else MASK
 
 

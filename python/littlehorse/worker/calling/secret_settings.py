@@ -6,6 +6,7 @@ not before a last word such as FILE, so that `GIT_AUTHOR_NAME` and `TOKEN_URL` s
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from collections.abc import Iterator
@@ -33,3 +34,9 @@ def environment_secrets() -> Iterator[tuple[str, str]]:
         passwords = {form for it in _PASSWORD_IN_URL.findall(value) for form in (it, unquote(it))}
         secrets = {value.strip(), *passwords} if is_secret_name(name) else passwords
         yield from ((name, secret) for secret in sorted(secrets) if len(secret) >= LENGTH_MIN)
+
+
+def encoded_secrets() -> tuple[bytes, ...]:
+    """Returns the secrets as they appear in a serialized value: as a text, and inside JSON."""
+    forms = (form for _, it in environment_secrets() for form in (it, json.dumps(it, ensure_ascii=False)[1:-1]))
+    return tuple(set(map(os.fsencode, forms)))

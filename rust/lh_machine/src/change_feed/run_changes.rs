@@ -16,7 +16,12 @@ use crate::{
         events::{public_correlated_event, public_external_event, spec_of},
         public_variable, public_wf_run,
     },
-    run::{Run, TaskRunRef, scope::masking::public_user_task, task_run_ref, waits::events::workflow_event_def_name},
+    run::{
+        Run, TaskRunRef,
+        scope::masking::{self, public_user_task},
+        task_run_ref,
+        waits::events::workflow_event_def_name,
+    },
     value::mask,
 };
 
@@ -125,7 +130,7 @@ pub(super) fn masked_checkpoint(state: &State, tenant: &str, checkpoint: &pb::Ch
     let mut checkpoint = checkpoint.clone();
     // Without the task, it is unknown whether the value is masked: it is hidden.
     if is_masked().unwrap_or(true) {
-        checkpoint.value = checkpoint.value.map(|_| mask::mask_value());
+        masking::mask_checkpoint(&mut checkpoint);
     }
     checkpoint.value.iter_mut().filter(|value| mask::has_noted_secrets(value)).for_each(mask::mask_structs);
     checkpoint

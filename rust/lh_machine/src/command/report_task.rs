@@ -173,6 +173,9 @@ impl CommandBehavior for internal::DescribeFailure {
                 schemas.add_exception_aliases(name, &mut cause.classes);
             }
         }
+        cause.is_masked |= state.run(&run_key).is_some_and(|run| {
+            run.task(at).is_some_and(|task| masking::is_masked_by_inputs(run, task, &state.definitions, version))
+        });
         let awaited = state.run(&run_key).and_then(|run| late_reports::find(run, id, self.attempt_number));
         if let Some((index, _)) = awaited
             && let Some(mut run) = state.take_run(&run_key)
@@ -288,22 +291,18 @@ fn record_result(
     run: &mut Run,
     at: TaskRunRef,
     report: &pb::ReportTaskRun,
-    reported: ReportedOutcome,
+    mut reported: ReportedOutcome,
     context: &crate::state::Context<'_>,
 ) {
+    mask_outcome(run, at, &mut reported, context);
     let tenant = run.tenant.clone();
     let definitions = context.definitions.of(&tenant);
-    // The worker does not know that the node masks the output, so its error message may quote the output.
-    let hides_error = reported.status == TaskStatus::TaskOutputSerdeError && masking::is_marked(run, at.node_run);
     let spec = run.spec_of(at.node_run.thread).clone();
     let job_schemas = entrances::job_schemas(run);
     let Some((task_run, task_state)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     let return_type = task_state.return_type.as_ref();
     let masked = task::is_masked(task_state);
     let ReportedOutcome { mut status, mut result } = reported;
-    if hides_error && let Some(task_attempt::Result::Error(error)) = &mut result {
-        error.message = format!("The masked result cannot be converted: {}", value::mask::MASK);
-    }
     if status == TaskStatus::TaskSuccess
         && let Some(task_attempt::Result::Output(output)) = result.take()
     {
@@ -350,6 +349,26 @@ fn record_result(
     }
     task_run.set_status(status);
     size_limit::enforce(task_run, report.attempt_number as usize, context.machine_version);
+}
+
+/// Masks the parts of a failure that may have a secret, of which the worker does not know.
+fn mask_outcome(run: &Run, at: TaskRunRef, reported: &mut ReportedOutcome, context: &crate::state::Context<'_>) {
+    let has_secret_input = || {
+        let task_run = run.task(at);
+        task_run.is_some_and(|it| masking::is_masked_by_inputs(run, it, context.definitions, context.machine_version))
+    };
+    match &mut reported.result {
+        Some(task_attempt::Result::Error(error))
+            if reported.status == TaskStatus::TaskOutputSerdeError
+                && (masking::is_marked(run, at.node_run) || has_secret_input()) =>
+        {
+            error.message = format!("The masked result cannot be converted: {}", value::mask::MASK);
+        }
+        Some(task_attempt::Result::Exception(pb::LhTaskException { content: Some(content), .. })) => {
+            value::mask::fields::note_mask(content, has_secret_input());
+        }
+        _ => {}
+    }
 }
 
 fn error(kind: pb::LhErrorType, message: String) -> pb::LhTaskError {

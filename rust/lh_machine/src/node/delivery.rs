@@ -10,7 +10,12 @@ use crate::{
     pb::{self, variable_assignment::Source, variable_value::Value},
     placement,
     run::{
-        NodeRunRef, Run, activation::renewal, failure, history::signed_values, scope::RunScope, timestamp,
+        NodeRunRef, Run,
+        activation::renewal,
+        failure,
+        history::signed_values,
+        scope::{RunScope, masking},
+        timestamp,
         waits::events,
     },
     signatures::deployments,
@@ -160,7 +165,7 @@ fn evaluate(
     let [address, content] = call.args.as_slice() else { return Err(missing()) };
     let scope = RunScope::of(run, node_ref.thread, context);
     let address = value::resolve::resolve(address, &scope)?.value.ok_or_else(missing)?;
-    let content = value::resolve::resolve(content, &scope)?;
+    let content = masking::evaluate_outgoing(content, &scope, value::mask::fields::note_mask)?;
     if matches!(content.value, Some(Value::WfRunId(_) | Value::Struct(_) | Value::Array(_) | Value::Map(_))) {
         return Err(VarSubError::new("The content of the event must be a scalar or JSON."));
     }

@@ -45,7 +45,7 @@ use crate::{
     state::Context,
     step_queues,
     value::{self, VarSubError, mask, truncate::truncate_middle},
-    version::{DERIVED_INPUT_MASKS, HANDED_BACK_TASKS, OMITTED_INPUTS, RETRY_OPTIONS, STEP_QUEUES},
+    version::{DERIVED_INPUT_MASKS, FOLLOWED_MASKS, HANDED_BACK_TASKS, OMITTED_INPUTS, RETRY_OPTIONS, STEP_QUEUES},
 };
 
 /// Timeout of a TaskNode whose `timeout_seconds` is 0 (04/TW-53).
@@ -144,7 +144,9 @@ pub(super) fn new_task_run(
             .input_variables
             .iter()
             .any(|it| it.masked || it.value.as_ref().is_some_and(mask::has_masked_fields));
-    let masks_output = masks_output || masking::is_marked(run, at.node_run);
+    let masks_output = masks_output
+        || masking::is_marked(run, at.node_run)
+        || masking::is_masked_by_inputs(run, &task_run, context.definitions, context.machine_version);
     // The workflow's own code has no effects, and how often it is executed depends on timing.
     let call_key = match task_def_name(&task_run).ends_with(COMPUTING_TASK) {
         true => Vec::new(),
@@ -275,6 +277,8 @@ pub fn schedule_attempt_at(run: &mut Run, at: TaskRunRef, end: QueueEnd, context
         attempt.set_status(TaskStatus::TaskScheduled);
         attempt.schedule_time = Some(timestamp(context.now_ms));
         attempt.result = None;
+        // Readers learn from it that the checkpoints of the open attempt are masked.
+        attempt.masked_value |= is_masked(state) && context.machine_version.is_at_least(FOLLOWED_MASKS);
     }
     state.misfit_key.clear();
     task_run.set_status(TaskStatus::TaskScheduled);
@@ -535,6 +539,7 @@ pub fn masked_task_run(mut task_run: pb::TaskRun) -> pb::TaskRun {
         match &mut attempt.result {
             Some(task_attempt::Result::Output(output)) if attempt.masked_value => *output = mask::mask_value(),
             Some(task_attempt::Result::Output(output)) => mask::mask_structs(output),
+            Some(task_attempt::Result::Exception(raised)) => raised.content.iter_mut().for_each(mask::mask_structs),
             _ => {}
         }
     }

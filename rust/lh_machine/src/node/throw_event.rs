@@ -2,7 +2,11 @@
 
 use crate::{
     pb::{self, node_run::NodeType},
-    run::{NodeRunRef, Run, failure, scope::RunScope, waits::events},
+    run::{
+        NodeRunRef, Run, failure,
+        scope::{RunScope, masking},
+        waits::events,
+    },
     state::{Context, RECORD_BYTES_MAX},
     value::{self, VarSubError},
     version::LARGE_VALUES,
@@ -36,7 +40,9 @@ fn content(
     context: &Context<'_>,
 ) -> Result<pb::VariableValue, VarSubError> {
     let Some(assignment) = &node.content else { return Ok(pb::VariableValue::default()) };
-    let content = value::resolve::resolve(assignment, &RunScope::of(run, node_ref.thread, context))?;
+    // No worker reads a WorkflowEvent, so its secrets are not even stored.
+    let scope = RunScope::of(run, node_ref.thread, context);
+    let content = masking::evaluate_outgoing(assignment, &scope, value::mask::apply)?;
     let content = value::type_notes::accept(content);
     let bytes = prost::Message::encoded_len(&content);
     if bytes > RECORD_BYTES_MAX && context.machine_version.is_before(LARGE_VALUES) {

@@ -18,7 +18,7 @@ use crate::{
     internal, key,
     node::{task, user_task},
     pb,
-    run::scope::masking::public_user_task,
+    run::scope::masking::{self, public_user_task},
     run::{NodeRunRef, Run, TaskRunRef, encoding::record, task_run_ref},
     state::CorruptRecord,
     value::mask,
@@ -191,7 +191,7 @@ pub(super) fn checkpoint(
     let stored = record::payload(&stored).map_err(corrupt)?;
     let mut checkpoint = pb::Checkpoint::decode(stored).map_err(|error| corrupt(CorruptRecord(error.to_string())))?;
     if hides_checkpoints(state, tenant, task_run, fetched)? {
-        checkpoint.value = checkpoint.value.map(|_| mask::mask_value());
+        masking::mask_checkpoint(&mut checkpoint);
     }
     if let Some(value) = checkpoint.value.as_mut().filter(|value| crate::value::type_notes::have_secret(value))
         && !with_run(state, tenant, wf_run_id, fetched, |view| {
@@ -221,8 +221,8 @@ fn retries(node: &internal::NodeRecord, id: &pb::TaskRunId) -> bool {
 }
 
 /// Returns whether the value of a checkpoint is hidden. For a task with a masked output, it is hidden once the task has
-/// ended, unless the task of a rescue is open in its place. Until then, the next attempt reads its checkpoints, and the
-/// frontend hides them from other clients (04/TW-61, TW-68, E-1802).
+/// ended, unless the task of a rescue is open in its place, or an agent is executing its next task. Until then, a worker
+/// reads the checkpoints, and the frontend hides them from other clients (04/TW-61, TW-68, E-1802).
 fn hides_checkpoints(
     state: &State,
     tenant: &str,
@@ -239,7 +239,13 @@ fn hides_checkpoints(
         node.task_run.iter().any(|it| task_run_ref::is_open(it.status()))
             && node.task_state.iter().flat_map(|it| &it.replaced).any(|it| it.task_run.as_ref() == Some(id))
     };
-    with_run(state, tenant, wf_run_id, fetched, |view| Ok(!view.nodes.values().any(continues_it)))
+    let repeats_it = |node: &&internal::NodeRecord| {
+        has_running_task(node) && node.task_run.iter().any(|it| it.task_def_id == task_run.task_def_id)
+    };
+    with_run(state, tenant, wf_run_id, fetched, |view| {
+        let may_be_agent = task_state.masks_output && !view.has_activations();
+        Ok(!view.nodes.values().any(|node| continues_it(node) || may_be_agent && repeats_it(node)))
+    })
 }
 
 pub(super) fn user_task_run(

@@ -160,11 +160,12 @@ fn without_receipt(text: String) -> String {
     if data.and_then(|data| data.remove(value::type_notes::RECEIPT_KEY)).is_some() { fields.to_string() } else { text }
 }
 
-/// Reduces the fields of a masked exception to the lines of the workflow, which reveal no value (03/E-1141).
+/// Reduces the fields of a masked exception to the lines of the workflow and the task, which reveal no value
+/// (03/E-1141).
 fn frames_only(fields: &str) -> String {
-    let fields = value::json::parse_any(fields).unwrap_or_default();
-    let frames = fields.get(WORKFLOW_FRAMES);
-    frames.map(|frames| serde_json::json!({ WORKFLOW_FRAMES: frames }).to_string()).unwrap_or_default()
+    let Ok(serde_json::Value::Object(mut fields)) = value::json::parse_any(fields) else { return String::new() };
+    fields.retain(|name, _| name == WORKFLOW_FRAMES || name == crate::extensions::TASK_FRAMES);
+    if fields.is_empty() { String::new() } else { serde_json::Value::Object(fields).to_string() }
 }
 
 fn public_task(task: CorrectedTask) -> admin::CorrectedTask {

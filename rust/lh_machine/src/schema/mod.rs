@@ -55,6 +55,8 @@ pub struct Schemas {
     attributes: Json,
     masked_fields: MaskedFields,
     masked_task_fields: BTreeMap<String, MaskedFields>,
+    /// The tasks that reveal. `None` if masks do not follow values through any task (01/MSK-8).
+    pub(crate) revealing_tasks: Option<Vec<String>>,
     owner_options: Option<OwnerOptions>,
     /// The options that the version leaves to the owners of other applications' tasks, by the names of the tasks.
     delegated_options: BTreeMap<String, DelegatedOptions>,
@@ -118,6 +120,7 @@ impl Schemas {
                 .filter_map(|names| serde_json::from_value(names.clone()).ok())
                 .collect(),
             masked_fields: MaskedFields::parse(&json),
+            revealing_tasks: serde_json::from_value(json["revealing"].clone()).ok(),
             owner_options: OwnerOptions::parse(&json),
             delegated_options: members("tasks")
                 .filter_map(|(name, task)| Some((name.clone(), DelegatedOptions::parse(task)?)))

@@ -35,6 +35,10 @@ pub const SPECIAL_FLOATS: BehaviorChange = BehaviorChange::since(22);
 /// both names had no effect (11/E-6611, E-6610).
 pub const AGENT_SCHEMAS: BehaviorChange = BehaviorChange::since(22);
 
+/// Schemas can ask that masks follow values through tasks, events and forms. Before version 23, they stopped there
+/// (01/MSK-8).
+pub const FOLLOWED_MASKS: BehaviorChange = BehaviorChange::since(23);
+
 /// The inputs of a start and the content of an event cannot claim that their objects have been validated. Before
 /// version 23, no worker acted on that claim (03/E-7600).
 pub const VALIDATED_OBJECTS: BehaviorChange = BehaviorChange::since(23);

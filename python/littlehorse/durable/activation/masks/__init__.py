@@ -48,10 +48,8 @@ from littlehorse._values.notes.secrets import (
 from littlehorse._values.raised.writer import text_of
 from littlehorse.durable.activation.masks.fields import fields_read, partial_mask, without_columns
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.format.bundle import Bundle
-from littlehorse.durable.format.flows import FIELD_SEPARATOR, ITSELF, Flows, Source
+from littlehorse.durable.format.flows import FIELD_SEPARATOR, ITSELF, OPTIONS, Flows, Source, reply_to
 from littlehorse.durable.format.notes import Fingerprint, Notes
-from littlehorse.durable.machine.operations import CHILD
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.options import RESULT
 from littlehorse.durable.state import tracebacks
@@ -131,6 +129,10 @@ def _sources_of_lines(lines: list[str], flows: Flows) -> list[Source] | None:
 
 def _sources_of_result(flows: Flows) -> list[Source]:
     return flows["results"].get(str(scope.return_line), flows["results"][""])
+
+
+def _sources_of_reply(request: str, flows: Flows) -> list[Source] | None:
+    return flows["arguments"].get(reply_to(request), {}).get("", {}).get(OPTIONS)
 
 
 def _sources_of_variable(name: str, flows: Flows) -> list[Source] | None:
@@ -407,6 +409,10 @@ class Masks:
         """Returns whether the result of the run is masked."""
         return RESULT in self._declared or self._hides(_sources_of_result, value)
 
+    def hides_reply(self, request: str, value: object) -> bool:
+        """Returns whether the result of the handler of a request is masked."""
+        return self._hides(partial(_sources_of_reply, request), value)
+
     def hides_text(self, lines: Iterable[str], text: str) -> bool:
         """Returns whether a logged text is masked. `lines` is the call stack as FILE:LINE, the innermost first."""
         return self._hides(partial(_sources_of_lines, list(lines)), text)
@@ -432,18 +438,6 @@ class Masks:
         is_plain = MASKED_FAILURE in vars(error) or isinstance(error, Fault) or not (error.args or vars(error))
         said = [text_of(error), *(part for part in (*error.args, *vars(error).values()) if isinstance(part, str))]
         return bool(vars(error).get(MASKED_FAILURE)) or self._hides((lambda _: ()) if is_plain else sources, said)
-
-
-def shown_values(bundle: Bundle, children: Iterable[Any]) -> Iterator[str]:
-    """Yields a warning for each child run whose readable result goes into a masked variable (01/MSK-3)."""
-    showing = {child.name for child in children if RESULT not in child.options.masked}
-    for name, node in bundle.code["nodes"].items():
-        if node["kind"] != CHILD or node["target"] not in showing:
-            continue
-        for variable in bundle.code["masked"]:
-            if f"{node['target']}#{node['place']}" in bundle.lines["flows"]["variables"].get(variable, ()):
-                advice = f'give {node["target"]} the option masked="return"'
-                yield f"the value of the masked variable {variable} is shown in the child run of step {name}: {advice}"
 
 
 def _without_masked_text(record: logging.LogRecord) -> bool:

@@ -16,4 +16,5 @@ A run cannot tell where a text has come from, so the compiler lists for each val
 | `sources.py` | reads the sources from the result |
 | `library_effects.py` | what a call of code that is not frozen may do |
 | `masked_sources.py` | the reverse direction: masks the operations from which a masked variable derives |
+| `forecast.py` | tells a deployment where masks will hide a result, an event or a form |
 """

@@ -33,6 +33,7 @@ from dataclasses import replace
 
 from littlehorse._definitions.workflow_source import shown_path
 from littlehorse._text.class_names import has_library_folder
+from littlehorse.durable import primitives
 from littlehorse.durable.analysis.names import (
     Comprehension,
     Definition,
@@ -431,7 +432,10 @@ class Interpreter(Calls):
             self._note_retry_callbacks(arguments)
         call_site = self._call_sites.get(node)
         if call_site is not None and call_site.kind not in (SLEEP, DEADLINE) and inspect.isfunction(callee):
-            return self._result_of_primitive(node, self._operation(node, callee, arguments, options=set()))
+            outcome = self._result_of_primitive(node, self._operation(node, callee, arguments, options=set()))
+            if callee is primitives.on_request:
+                self._requests |= {datum: list(map(str, call_site.targets)) for datum in outcome}
+            return outcome
         if (callee is any or callee is all) and node.args and isinstance(node.args[0], ast.GeneratorExp):
             return set()  # like a loop with a condition
         if callee is super:

@@ -42,7 +42,7 @@ from littlehorse.durable.compiler.masking.derived_values import (
 from littlehorse.durable.compiler.masking.library_effects import Effect, effect_of_function
 from littlehorse.durable.compiler.spec.call_sites import CallSite
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition
-from littlehorse.durable.format.flows import Source
+from littlehorse.durable.format.flows import OPTIONS, Source, reply_to
 from littlehorse.durable.format.units import UNIT_PREFIX
 
 _CHAIN_START = 2
@@ -84,6 +84,8 @@ class Calls(Values):
         """The awaited calls whose result a statement directly assigns or ignores."""
         self._unnamed: set[Source] = set()
         """The other operations of the workflow function, whose results a shortcut may keep in hidden variables."""
+        self._requests: dict[Datum, list[str]] = {}
+        """The decorators that `on_request` returns, with the names of their events."""
         self._retry_callbacks = {self._units[id(code)].tree for unit in table.policies for code in self._code_in(unit)}
         """The functions in the options of a library's decorator."""
         self._retry_state = self._datum("retry state", is_opaque=True)
@@ -252,7 +254,10 @@ class Calls(Values):
         callbacks = (given | held) & self._callbacks
         others = (given | receiver | held) - callbacks
         for callback in in_order(callbacks):
-            items |= self._apply((at, "callback"), {callback}, [(ANY, others | self._parts_of(others))])
+            returned = self._apply((at, "callback"), {callback}, [(ANY, others | self._parts_of(others))])
+            items |= returned
+            for request in (name for datum in receiver for name in self._requests.get(datum, ())):
+                self._add(self._arguments[Argument(reply_to(request), "", OPTIONS)], returned)
         if effect.is_changing:
             changed = receiver if effect.is_method else next(iter(_values_of(arguments)), set())
             self._store(changed, (passed | self._parts_of(passed)) - changed, given - changed)

@@ -9,8 +9,6 @@
 Whatever derives from such an outcome is masked too. The exception is a workflow's result that is only computed from the
 outcome. Such a result is *spared*, because the caller must not lose `form.approved` just because `pin` is masked.
 
-The result of a task that gets a masked value is masked as well, unless the task has the option `reveals` (01/MSK-8).
-
 A *source* is where data enters a run, such as a parameter or the outcome of a task (`format/flows.py`).
 """
 
@@ -21,26 +19,19 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from littlehorse._definitions.spec_extensions import MASKED
-from littlehorse._definitions.workflow_source import shown_path
 from littlehorse._values.notes.annotations import has_secrets
 from littlehorse.durable.analysis.names import own_nodes
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.masking.budget import Derivation
-from littlehorse.durable.compiler.spec.graph import Graph, Step, is_void
+from littlehorse.durable.compiler.spec.graph import Graph, Step
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.compiler.syntax.templates import expression
-from littlehorse.durable.definitions import AnyWorkflow, TaskDefinition
-from littlehorse.durable.format.flows import OPTIONS, Flows, Source
-from littlehorse.durable.format.nodes import ASK, EMIT, HANDLE, RECEIVE, SEND, TASK
+from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyWorkflow
+from littlehorse.durable.format.flows import Flows, Source
+from littlehorse.durable.format.nodes import ASK, HANDLE, RECEIVE, TASK
 from littlehorse.durable.options import RESULT
-from littlehorse.durable.refusal import CompileError, Location
 
 _EVENTS = (RECEIVE, HANDLE)
-
-_READABLE = {EMIT: "event", SEND: "event", ASK: "user task"}
-"""The kinds of operations whose arguments people can read despite a mask."""
-_UNSHOWN_OPTIONS = ("prefill", "exclude", "distinct", "shows")
-"""The options of `ask` that do not reveal a masked value."""
 
 
 @dataclass(frozen=True)
@@ -50,8 +41,6 @@ class MaskedSources:
     nodes: frozenset[str]
     flows: Flows
     """The flows of the derivation. The sources of a spared result no longer include these operations."""
-    receivers: tuple[Step, ...] = ()
-    """The calls of tasks whose results are masked only because they get a masked value."""
 
     @property
     def spares_result(self) -> bool:
@@ -75,76 +64,16 @@ def find_masked_sources(workflow: AnyWorkflow, graph: Graph, derivation: Derivat
     steps = _steps_to_mask(masked, graph.steps, flows)
     steps.extend(filter(_asks_for_secret, graph.steps))
     nodes = frozenset(step.name for step in steps).union(*(handled_nodes(name, graph, derivation) for name in masked))
-    sources = set(map(_source_of, steps))
-    receivers = tuple(_receivers(graph.steps, flows, masked | sources))
-    nodes |= {step.name for step in receivers}
+    sources = set(map(source_of, steps))
     is_computed = any(masked.isdisjoint(used) and not sources.isdisjoint(used) for used in flows["results"].values())
     # A derivation that is not exact may list a source that is secret for another reason, so it spares no result.
     can_spare = is_computed and derivation.is_exact
     if RESULT in masked or not can_spare or not sources.isdisjoint(derivation.returned):
-        return MaskedSources(nodes, flows, receivers)
+        return MaskedSources(nodes, flows)
     holders = {name for name, used in flows["variables"].items() if not sources.isdisjoint(used)}
     spared = sources | (holders - masked - workflow.signature.parameters.keys())
     results = {line: sorted(set(used) - spared) for line, used in flows["results"].items()}
-    return MaskedSources(nodes, {**flows, "results": results, "partly_masked": sorted(sources)}, receivers)
-
-
-def _receivers(steps: list[Step], flows: Flows, masked: frozenset[Source]) -> Iterator[Step]:
-    """Yields the calls of tasks that get a masked value, also from each other, and may return it."""
-    secrets = {*masked, *(_source_of(step) for step in steps if _has_masked_result(step))}
-    pending = [step for step in steps if _passes_masks_on(step) and _source_of(step) not in secrets]
-    while found := [step for step in pending if _gets_secret(step, flows, secrets)]:
-        yield from found
-        secrets.update(map(_source_of, found))
-        pending = [step for step in pending if _source_of(step) not in secrets]
-
-
-def _passes_masks_on(step: Step) -> bool:
-    return step.kind == TASK and isinstance(task := step.target, TaskDefinition) and not (task.reveals or is_void(task))
-
-
-def _gets_secret(step: Step, flows: Flows, secrets: set[Source]) -> bool:
-    has_masked_parameter = any("." not in name for name in step.definition.options.masked)
-    return has_masked_parameter or not secrets.isdisjoint(_given_sources(step, flows, (OPTIONS,)))
-
-
-def _given_sources(step: Step, flows: Flows, ignored: tuple[str, ...]) -> set[Source]:
-    calls = flows["arguments"].get(_source_of(step), {}).values()
-    return {source for call in calls for name, sources in call.items() if name not in ignored for source in sources}
-
-
-def _location(step: Step, default: Location) -> Location:
-    return Location(step.call_site.unit.file, step.call_site.line) if step.call_site.unit else default
-
-
-def masked_result_warnings(workflow: AnyWorkflow, masks: MaskedSources, location: Location) -> Iterator[str]:
-    """Describes each call that masks the result of a workflow which has not asked for that."""
-    if RESULT in workflow.options.masked:
-        return
-    for step in masks.receivers:
-        if _source_of(step) in masks.flows["results"][""]:
-            place, task = _location(step, location), step.definition.name
-            yield (
-                f"its result is masked, because {task} gets a masked value at {shown_path(place.file)}:{place.line}. "
-                f'If the result of {task} is no secret, give that task reveals=True. Otherwise, add "return" to the '
-                "workflow's option masked"
-            )
-
-
-def shown_masks(
-    workflow: AnyWorkflow, graph: Graph, masks: MaskedSources, location: Location
-) -> Iterator[CompileError]:
-    """Yields an error for each masked value that goes into an event or a user task (01/MSK-3)."""
-    tasks = (*filter(_has_masked_result, graph.steps), *masks.receivers)
-    origins = {name: f"variable {name}" for name in workflow.options.masked}
-    origins |= {_source_of(step): f"result of task {step.definition.name}" for step in tasks}
-    for step in (step for step in graph.steps if step.kind in _READABLE):
-        if shown := origins.keys() & _given_sources(step, masks.flows, _UNSHOWN_OPTIONS):
-            reason = (
-                f"every reader of this {_READABLE[step.kind]} would see the masked {origins[min(shown)]}. "
-                "Leave it out, or let a task with reveals=True return the part that may be shown"
-            )
-            yield CompileError(reason, _location(step, location))
+    return MaskedSources(nodes, {**flows, "results": results, "partly_masked": sorted(sources)})
 
 
 def _asks_for_secret(step: Step) -> bool:
@@ -155,7 +84,7 @@ def _asks_for_secret(step: Step) -> bool:
 def handled_nodes(parameter: str, graph: Graph, derivation: Derivation) -> set[str]:
     """Returns the nodes of the events that handlers get in a parameter of this name (03/E-2241)."""
     sources = derivation.parameter_sources(parameter)
-    events = {step.target for step in graph.steps if step.kind == HANDLE and _source_of(step) in sources}
+    events = {step.target for step in graph.steps if step.kind == HANDLE and source_of(step) in sources}
     return {step.name for step in graph.steps if step.kind in _EVENTS and step.target in events}
 
 
@@ -163,9 +92,9 @@ def readable_events(graph: Graph, masks: MaskedSources) -> Iterator[str]:
     """Describes each event that is not masked, although its handler gives it to a masked parameter of a task."""
     handlers = [step for step in graph.steps if step.kind == HANDLE and step.name not in masks.nodes]
     for task in (step for step in graph.steps if step.kind == TASK):
-        for given in masks.flows["arguments"].get(_source_of(task), {}).values():
+        for given in masks.flows["arguments"].get(source_of(task), {}).values():
             for parameter in sorted(task.definition.options.masked & given.keys()):
-                for handler in (step for step in handlers if _source_of(step) in given[parameter]):
+                for handler in (step for step in handlers if source_of(step) in given[parameter]):
                     yield (
                         f"the event {handler.target} is readable, although it reaches the masked parameter "
                         f"{parameter} of {task.definition.name}: add the parameter of its handler to the option masked"
@@ -177,23 +106,25 @@ def _steps_to_mask(masked: frozenset[str], all_steps: list[Step], flows: Flows) 
     sources = {source for name in masked for source in flows["variables"].get(name, ())}
     if RESULT in masked:
         sources.update(flows["results"][""])
-    secrets = {*masked, *sources, *(_source_of(step) for step in steps if _has_masked_result(step))}
+    secrets = {*masked, *sources, *(source_of(step) for step in steps if has_masked_result(step))}
     for step in steps:
-        arguments = flows["arguments"].get(_source_of(step), {}).values()
+        arguments = flows["arguments"].get(source_of(step), {}).values()
         if step.kind == ASK and any(secrets.intersection(given.get("prefill", ())) for given in arguments):
-            sources.add(_source_of(step))  # the answers repeat the prefilled values
+            sources.add(source_of(step))  # the answers repeat the prefilled values
     # Any node that waits for an event may claim it, so all these nodes are masked.
-    events = {step.target for step in steps if step.kind in _EVENTS and _source_of(step) in sources}
-    steps = [step for step in steps if _source_of(step) in sources or (step.kind in _EVENTS and step.target in events)]
-    return [step for step in steps if not _has_masked_result(step)]
+    events = {step.target for step in steps if step.kind in _EVENTS and source_of(step) in sources}
+    steps = [step for step in steps if source_of(step) in sources or (step.kind in _EVENTS and step.target in events)]
+    return [step for step in steps if not has_masked_result(step)]
 
 
-def _has_masked_result(step: Step) -> bool:
+def has_masked_result(step: Step) -> bool:
+    """Returns whether a step calls a task that always masks its result."""
     return step.kind == TASK and RESULT in step.definition.options.masked
 
 
-def _source_of(step: Step) -> Source:
-    name = step.definition.name if step.kind == TASK else ""
+def source_of(step: Step) -> Source:
+    """Returns the source that stands for the outcome of a step."""
+    name = step.target.name if isinstance(step.target, DEFINITION_CLASSES) else ""
     return f"{name}#{step.call_site.number if step.call_site.unit else ''}"
 
 

@@ -76,6 +76,11 @@ impl NameFilter {
         self.check_name(&RequestedName::Exact(name))
     }
 
+    /// Refuses a poll that could get the tasks of any other TaskDef, or the steps of any other workflow.
+    pub fn check_poll(&self, poll: &lh_machine::pb::PollTaskRequest) -> Result<(), Status> {
+        self.check_name(&RequestedName::of_poll(poll))
+    }
+
     fn check_name(&self, requested: &RequestedName) -> Result<(), Status> {
         self.names.check(requested).map_err(|what| status::name_not_allowed(self.needed, &self.tenant, &what))
     }

@@ -33,6 +33,14 @@ pub enum RequestedName {
     Prefix(String),
 }
 
+impl RequestedName {
+    /// Returns the TaskDefs that a worker must have the right to run, to get the tasks of a poll.
+    pub fn of_poll(poll: &pb::PollTaskRequest) -> Self {
+        let guarding = lh_machine::step_queues::guarding_task_def(poll);
+        if guarding == COMPUTING_TASK { Self::Prefix(String::new()) } else { Self::Exact(guarding.into_owned()) }
+    }
+}
+
 /// Extracts the name from a serialized request.
 pub type NameExtractor = fn(Bytes) -> Result<RequestedName, DecodeError>;
 
@@ -101,7 +109,6 @@ const NAME_FIELDS: &[NameField] = name_fields! {
     AclWorkflow admin ListSchedulesRequest wf_spec;
     AclWorkflow pb ListWfMetricsRequest wf_spec.name;
     AclWorkflow admin ListWfSpecCodeRequest name;
-    AclTask pb PollTaskRequest task_def_id.name;
     AclPrincipal pb PrincipalId id;
     AclExternalEvent pb PutCorrelatedEventRequest external_event_def_id.name;
     AclExternalEvent pb PutExternalEventDefRequest name;
@@ -191,6 +198,7 @@ fn computed_name(request: &str, resource: AclResource) -> Option<NameExtractor> 
             let workflow = nesting::decode::<admin::ListWfSpecCodeRequest>(request)?.name;
             Ok(RequestedName::Exact(format!("{workflow}-{COMPUTING_TASK}")))
         },
+        ("PollTaskRequest", AclTask) => |request| Ok(RequestedName::of_poll(&nesting::decode(request)?)),
         // It tells workers which queues of this TaskDef to poll (04/TW-82).
         ("ListChildWorkflowsRequest", AclTask) => |_| Ok(RequestedName::Exact(COMPUTING_TASK.to_owned())),
         // The rights for an application cover its schedules (08/E-4220). Both requests begin with the id.

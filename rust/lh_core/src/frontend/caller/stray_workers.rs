@@ -5,7 +5,7 @@
 //! stray workers, and lists them in a worker group if it has a key. A *closed* application refuses them.
 
 use http::HeaderMap;
-use lh_machine::{admin::Application, pb::Principal};
+use lh_machine::{admin::Application, extensions::COMPUTING_TASK, pb::Principal};
 use ring::digest::{SHA256, digest};
 use tonic::Status;
 
@@ -32,7 +32,20 @@ impl IdentitySnapshot {
     /// Checks a worker of a TaskDef. For a stray worker of an open application, returns the name of the worker group
     /// that lists it. Errors: the application is closed to the worker.
     pub fn admit_worker(&self, caller: &Caller, task_def: &str) -> Result<Option<String>, Status> {
-        let Some(application) = self.application_of_task(&caller.tenant, task_def) else { return Ok(None) };
+        let application = self.application_of_task(&caller.tenant, task_def);
+        application.map_or(Ok(None), |application| self.admit_to(application, caller, task_def))
+    }
+
+    /// Checks a poll by its [guarding TaskDef](lh_machine::step_queues::guarding_task_def). Errors: an application
+    /// whose tasks it could get is closed to the worker.
+    pub fn admit_poll(&self, caller: &Caller, guarding: &str) -> Result<(), Status> {
+        if guarding != COMPUTING_TASK {
+            return self.admit_worker(caller, guarding).map(drop);
+        }
+        self.applications_of(&caller.tenant).try_for_each(|it| self.admit_to(it, caller, guarding).map(drop))
+    }
+
+    fn admit_to(&self, application: &Application, caller: &Caller, task_def: &str) -> Result<Option<String>, Status> {
         let name = &application.name;
         let (principal, _) = self.principal(caller.authenticated_identity().as_ref())?;
         let has_key = caller.key_digests.iter().any(|key| application.key_digests.contains(key));
@@ -49,9 +62,12 @@ impl IdentitySnapshot {
     }
 
     fn application_of_task(&self, tenant: &str, task_def: &str) -> Option<&Application> {
+        self.applications_of(tenant).find(|application| self.owners.owns_task(tenant, &application.name, task_def))
+    }
+
+    fn applications_of<'a>(&'a self, tenant: &str) -> impl Iterator<Item = &'a Application> {
         let from_tenant = self.applications.range((tenant.to_owned(), String::new())..);
-        let mut of_tenant = from_tenant.take_while(|(key, _)| key.0 == tenant).map(|(_, application)| application);
-        of_tenant.find(|application| self.owners.owns_task(tenant, &application.name, task_def))
+        from_tenant.take_while(move |(key, _)| key.0 == tenant).map(|(_, application)| application)
     }
 }
 

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use http::{HeaderMap, header};
 use http_body::Frame;
 use hyper::body::Incoming;
-use lh_machine::pb;
+use lh_machine::{pb, step_queues};
 use tokio::{
     sync::mpsc::UnboundedReceiver,
     time::{Sleep, sleep},
@@ -202,7 +202,7 @@ impl PollBody {
                 self.identities.recheck_permission(&self.caller, route)?;
             }
             for task_def in &self.task_defs {
-                self.identities.snapshot().admit_worker(&self.caller, task_def)?;
+                self.identities.snapshot().admit_poll(&self.caller, task_def)?;
             }
         }
         Ok(())
@@ -227,10 +227,11 @@ impl PollBody {
                     let request = pb::PollTaskRequest { takes_preview: false, ..decode("PollTask", message)? };
                     // A poll for an unknown TaskDef waits like any other (TW-34e); one with an empty name could never
                     // be served.
-                    let task_def = required_task_def(request.task_def_id.as_ref(), "task_def_id")?;
-                    if !self.task_defs.contains(task_def) {
-                        self.identities.snapshot().admit_worker(&self.caller, task_def)?;
-                        self.task_defs.insert(task_def.to_owned());
+                    required_task_def(request.task_def_id.as_ref(), "task_def_id")?;
+                    let guarding = step_queues::guarding_task_def(&request);
+                    if !self.task_defs.contains(&*guarding) {
+                        self.identities.snapshot().admit_poll(&self.caller, &guarding)?;
+                        self.task_defs.insert(guarding.into_owned());
                     }
                     self.outstanding_tasks.on_polled(&request);
                     self.polls.enqueue(self.stream, request).map_err(|error| status::from_shard_error(&error))?;

@@ -2,7 +2,7 @@
 //! (08/E-4), bad limits and bookmarks (07/S-2, S-3); `NOT_FOUND`.
 
 use bytes::Bytes;
-use lh_machine::{Read, nesting, pb, value::mask};
+use lh_machine::{Read, nesting, pb, run::scope::masking, value::mask};
 use prost::Message;
 use tonic::Status;
 
@@ -71,8 +71,10 @@ async fn read_checkpoint(
         return Ok(whole);
     }
     let mut checkpoint = pb::Checkpoint::decode(&*whole).map_err(|_| status::unexpected_reply())?;
-    let has_masked_output = task_run.attempts.iter().any(|attempt| attempt.masked_value);
-    checkpoint.value.iter_mut().for_each(|value| mask::apply(value, has_masked_output));
+    if task_run.attempts.iter().any(|attempt| attempt.masked_value) {
+        masking::mask_checkpoint(&mut checkpoint);
+    }
+    checkpoint.value.iter_mut().for_each(mask::mask_structs);
     Ok(checkpoint.encode_to_vec())
 }
 

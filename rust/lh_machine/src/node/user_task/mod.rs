@@ -50,7 +50,7 @@ pub(super) fn arrive(
             failure::technical("TASK_ERROR", format!("Appears that UserTaskDef was deleted! (UserTaskDef {name})"))
         })?;
     let unresolved = |error| failure::value_failure("VAR_SUB_ERROR", error);
-    let notes = text(run, node_ref, node.notes.as_ref(), context).map_err(unresolved)?;
+    let notes = notes(run, node_ref, node, context).map_err(unresolved)?;
     let owner = assign::Assignee {
         user_id: text(run, node_ref, node.user_id.as_ref(), context).map_err(unresolved)?,
         user_group: text(run, node_ref, node.user_group.as_ref(), context).map_err(unresolved)?,
@@ -311,4 +311,17 @@ fn text(
         None => Ok(None),
         Some(_) => value::convert::to_text(&value).map(Some),
     }
+}
+
+/// Evaluates the notes, without their masked values.
+fn notes(
+    run: &Run,
+    node_ref: NodeRunRef,
+    node: &pb::UserTaskNode,
+    context: &Context<'_>,
+) -> Result<Option<String>, VarSubError> {
+    let Some(assignment) = node.notes.as_ref().filter(|it| it.source.is_some()) else { return Ok(None) };
+    let scope = RunScope::of(run, node_ref.thread, context);
+    let notes = masking::evaluate_outgoing(assignment, &scope, value::mask::apply)?;
+    notes.value.is_some().then(|| value::convert::to_text(&notes)).transpose()
 }

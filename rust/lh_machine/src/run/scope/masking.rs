@@ -1,18 +1,67 @@
 //! Marks the variables and node outputs of a run that have got a masked value (01/MSK-4).
 //!
 //! A mark stays for the rest of the run, because earlier values remain readable in its history.
+//!
+//! The schemas of Python workflows, tasks and agents also ask that masks follow values out of the run (01/MSK-8):
+//! [`is_masked_by_inputs`] decides for tasks, and [`evaluate_outgoing`] for events, replies and the notes of forms.
 
 use crate::{
     MachineVersion, extensions,
     internal::{FailureCause, NodeRecord},
-    node::user_task,
+    node::{task::task_def_name, user_task},
     pb::{self, node_run::NodeType, task_attempt, user_task_event::Event, variable_value::Value},
-    run::{NodeRunRef, Run, VariableRef, history},
+    run::{
+        NodeRunRef, Run, VariableRef, history,
+        scope::{ComputedValue, RunScope},
+    },
     state::{Context, Definitions},
-    value::json,
-    value::mask::{Secrets, has_masked_fields, mask_value},
-    version::{DERIVED_MASKS, MASKED_REPORTS},
+    value::{
+        VarSubError, json,
+        mask::{self, Secrets, has_masked_fields, mask_value},
+        resolve::resolve,
+    },
+    version::{DERIVED_MASKS, FOLLOWED_MASKS, MASKED_REPORTS},
 };
+
+/// Returns whether a task has got a secret, and does not reveal. Clients then see neither its result, checkpoints and
+/// progress, nor the content of its exceptions.
+///
+/// The run's version says which tasks reveal. A job or a builder workflow has no schemas, so the task's own decide.
+pub fn is_masked_by_inputs(
+    run: &Run,
+    task_run: &pb::TaskRun,
+    definitions: &Definitions,
+    version: MachineVersion,
+) -> bool {
+    let is_secret = |input: &pb::VarNameAndVal| input.masked || input.value.iter().any(mask::has_declared_secrets);
+    if !task_run.input_variables.iter().any(is_secret) || version.is_before(FOLLOWED_MASKS) {
+        return false;
+    }
+    let name = task_def_name(task_run);
+    let of_task =
+        || run.first_version().is_at_least(FOLLOWED_MASKS).then(|| definitions.task_schemas(&run.tenant, name))?;
+    let revealing = run.spec.input_schemas(version).or_else(of_task).and_then(|it| it.revealing_tasks.as_ref());
+    revealing.is_some_and(|tasks| !tasks.iter().any(|task| task == name))
+}
+
+/// Evaluates what a run sends out. If the run's version follows masks, it applies `hide` to the value, together with
+/// whether that is masked as a whole.
+///
+/// # Errors
+/// The assignment cannot be evaluated.
+pub fn evaluate_outgoing(
+    assignment: &pb::VariableAssignment,
+    scope: &RunScope<'_>,
+    hide: fn(&mut pb::VariableValue, bool),
+) -> Result<pb::VariableValue, VarSubError> {
+    let ComputedValue { mut value, is_masked } = scope.track(|| resolve(assignment, scope))?;
+    let follows_masks = scope.machine_version.is_at_least(FOLLOWED_MASKS)
+        && scope.run.spec.schemas().is_some_and(|schemas| schemas.revealing_tasks.is_some());
+    if follows_masks && value.value.is_some() {
+        hide(&mut value, is_masked);
+    }
+    Ok(value)
+}
 
 /// Masks variables of a thread that has just been started or queued.
 pub fn mask_inputs(run: &mut Run, thread: i32, names: &[String], context: &Context<'_>) {
@@ -60,6 +109,12 @@ pub fn public_user_task(mut task: pb::UserTaskRun, is_masked: bool) -> pb::UserT
         drafts.chain([&mut task.results]).flat_map(|it| it.values_mut()).for_each(|value| *value = mask_value());
     }
     task
+}
+
+/// Masks the value and the log of a checkpoint.
+pub fn mask_checkpoint(checkpoint: &mut pb::Checkpoint) {
+    checkpoint.value.iter_mut().for_each(|value| *value = mask_value());
+    checkpoint.logs.iter_mut().filter(|log| !log.is_empty()).for_each(|log| mask::MASK.clone_into(log));
 }
 
 /// Returns whether the output of a finished NodeRun is masked: a task's result, an event, an answer or the result of a

@@ -31,6 +31,18 @@ fn paths_of(value: &VariableValue) -> Vec<FieldPath> {
     lists.flat_map(|list| serde_json::from_slice(list).unwrap_or_else(|_| vec![FieldPath::new()])).collect()
 }
 
+/// Returns whether the notes of a value mask any path.
+pub(super) fn has_paths(value: &VariableValue) -> bool {
+    !paths_of(value).is_empty()
+}
+
+/// Records in the notes of a value that it is masked as a whole, for a place that has no flag for that.
+pub fn note_mask(value: &mut VariableValue, is_masked: bool) {
+    if is_masked {
+        add(value, &[FieldPath::new()]);
+    }
+}
+
 /// Masks further fields of a value.
 pub fn add(value: &mut VariableValue, paths: &[FieldPath]) {
     if paths.is_empty() || value.value.is_none() {

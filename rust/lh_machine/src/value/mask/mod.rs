@@ -178,6 +178,13 @@ pub fn has_masked_fields(value: &VariableValue) -> bool {
     type_notes::have_secret(value) || has_masked_struct(value)
 }
 
+/// Returns whether a value has a secret type or a masked field. Unlike [`has_masked_fields`], it ignores the private
+/// attributes of models.
+pub fn has_declared_secrets(value: &VariableValue) -> bool {
+    has_masked_struct(value)
+        || type_notes::have_secret(value) && (fields::has_paths(value) || !type_notes::secrets_of(value).is_empty())
+}
+
 fn has_masked_struct(value: &VariableValue) -> bool {
     match &value.value {
         Some(Value::Struct(structure)) => {

@@ -12,7 +12,7 @@
 //! * After an error, such as a `refusal`, the next response ends it with that status, and the session continues.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     pin::Pin,
     sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll, ready},
@@ -24,7 +24,7 @@ use lh_machine::{
         poll_stream_request::End,
     },
     extensions::COMPUTING_TASK,
-    pb,
+    pb, step_queues,
 };
 use prost::Message;
 use tokio::{
@@ -53,9 +53,9 @@ pub struct SessionStreams {
     last_served: u64,
     /// No credits become polls before it ends, because task reports have overdrawn a quota.
     quota_pause: Option<Pin<Box<Sleep>>>,
-    /// Whether the session has opened a stream for activations. Its tasks then get previews for early activations
-    /// (03/E-1180).
-    serves_workflows: bool,
+    /// The workflows whose activations the session was allowed to poll. Only the tasks of these workflows get previews
+    /// for early activations (03/E-1180).
+    workflows: BTreeSet<String>,
     /// The random number that identifies the worker, if the worker reconciles claims.
     worker: Option<u64>,
     /// When its heartbeats were found to have stopped.
@@ -86,7 +86,7 @@ impl SessionStreams {
             streams: BTreeMap::new(),
             last_served: 0,
             quota_pause: None,
-            serves_workflows: false,
+            workflows: BTreeSet::new(),
             worker: None,
             silent_since: None,
         }
@@ -108,7 +108,6 @@ impl SessionStreams {
                 let most = limits::MAX_SESSION_STREAMS;
                 return Err(Status::resource_exhausted(format!("A session has {most} poll streams at most")));
             }
-            self.serves_workflows |= poll.task_def_id.as_ref().is_some_and(|id| id.name.ends_with(COMPUTING_TASK));
             let absence_timeout_ms = request.origin.map_or(0, |poll_origin| poll_origin.absence_timeout_ms);
             let timeout_ms = request.heartbeat_timeout_ms.max(absence_timeout_ms);
             let stream = SessionStream::open(self.origin.clone(), poll, timeout_ms);
@@ -121,6 +120,7 @@ impl SessionStreams {
                 self.origin.frontend.parts.polls.set_origin(stream.dispatcher_stream, poll_origin);
                 self.worker = Some(poll_origin.worker);
             }
+            self.workflows.extend(stream.workflow().filter(|_| stream.refusal.is_none()).map(str::to_owned));
             self.streams.insert(number, stream);
         }
         if request.end() == End::Cancel {
@@ -140,6 +140,9 @@ impl SessionStreams {
     pub fn recheck_admission(&mut self) {
         for stream in self.streams.values_mut().filter(|stream| stream.refusal.is_none()) {
             stream.refusal = check(&stream.origin, &stream.poll, stream.heartbeat_timeout_ms).err();
+            if let Some(workflow) = stream.workflow().filter(|_| stream.refusal.is_some()) {
+                self.workflows.remove(workflow);
+            }
         }
     }
 
@@ -184,7 +187,7 @@ impl SessionStreams {
         response: &mut WorkerSessionResponse,
     ) {
         if self.streams.values().any(|stream| stream.credits > 0) && self.poll_quota_pause(context).is_ready() {
-            let serves_workflows = self.serves_workflows;
+            let serves_workflows = !self.workflows.is_empty();
             self.streams.values_mut().for_each(|stream| stream.enqueue_polls(serves_workflows));
         }
         let has_news = |stream: &SessionStream| stream.held_delivery.is_some() || stream.refusal.is_some();
@@ -194,7 +197,7 @@ impl SessionStreams {
         let mut space = limits::SESSION_RESPONSE_BYTES;
         for number in numbers {
             let Some(stream) = self.streams.get_mut(&number).filter(|_| space > 0) else { break };
-            let news = stream.take_news(number, &mut space, attempts);
+            let news = stream.take_news(number, &mut space, attempts, &self.workflows);
             if news.end.is_some() {
                 self.streams.remove(&number);
             }
@@ -252,6 +255,11 @@ impl SessionStream {
         }
     }
 
+    /// Returns the workflow whose activations it polls.
+    fn workflow(&self) -> Option<&str> {
+        self.poll.task_def_id.as_ref()?.name.strip_suffix(COMPUTING_TASK)?.strip_suffix('-')
+    }
+
     fn half_close(&mut self) {
         self.credits = 0;
         if !std::mem::replace(&mut self.is_half_closed, true) {
@@ -272,13 +280,19 @@ impl SessionStream {
     }
 
     /// Takes the delivered tasks, as long as there is space, and the end of the stream.
-    fn take_news(&mut self, number: u64, space: &mut usize, attempts: &mut HeldAttempts) -> PollStreamResponse {
+    fn take_news(
+        &mut self,
+        number: u64,
+        space: &mut usize,
+        attempts: &mut HeldAttempts,
+        workflows: &BTreeSet<String>,
+    ) -> PollStreamResponse {
         let frontend = &self.origin.frontend;
         let (mut responses, mut end) = (Vec::new(), self.refusal.take().map(Err));
         while end.is_none() && *space > 0 {
             match self.held_delivery.take().or_else(|| self.deliveries.try_recv().ok()) {
                 Some(Delivery::Task { mut task, .. }) => {
-                    remove_forbidden_preview(&self.origin, &mut task);
+                    remove_foreign_preview(workflows, &mut task);
                     let (id, outstanding) = (task.task_run_id.as_ref(), &frontend.outstanding_tasks);
                     outstanding.on_delivered(outstanding.attempt_id(id, task.attempt_number));
                     // A worker may defer an attempt that is quarantined. So heartbeats count for such an attempt only
@@ -311,8 +325,9 @@ fn check(origin: &SessionOrigin, poll: &pb::PollTaskRequest, heartbeat_timeout_m
     let name = required_task_def(poll.task_def_id.as_ref(), "task_def_id")?;
     if let Some(filter) = &origin.caller.task_run_filter {
         filter.check_task_def(name.to_owned())?;
+        filter.check_poll(poll)?;
     }
-    origin.frontend.parts.identities.snapshot().admit_worker(&origin.caller, name)?;
+    origin.frontend.parts.identities.snapshot().admit_poll(&origin.caller, &step_queues::guarding_task_def(poll))?;
     let valid = limits::HEARTBEAT_TIMEOUT_MS;
     if heartbeat_timeout_ms != 0 && !valid.contains(&heartbeat_timeout_ms) {
         let (least, most) = valid.into_inner();
@@ -321,13 +336,11 @@ fn check(origin: &SessionOrigin, poll: &pb::PollTaskRequest, heartbeat_timeout_m
     Ok(())
 }
 
-/// Removes the preview of an activation whose TaskDef the caller may not run, because it has the run's state.
-fn remove_forbidden_preview(origin: &SessionOrigin, task: &mut pb::ScheduledTask) {
-    if let Some(filter) = origin.caller.task_run_filter.as_ref().filter(|_| !task.activation_preview.is_empty()) {
-        let task_def = pb::ScheduledTask::decode(task.activation_preview.as_slice()).ok().and_then(|it| it.task_def_id);
-        if task_def.is_none_or(|id| filter.check_task_def(id.name).is_err()) {
-            task.activation_preview.clear();
-        }
+/// Removes the preview of an activation that the session does not poll, because it has the run's state (04/TW-83).
+fn remove_foreign_preview(workflows: &BTreeSet<String>, task: &mut pb::ScheduledTask) {
+    let wf_spec = task.source.as_ref().and_then(|source| source.wf_spec_id.as_ref());
+    if !task.activation_preview.is_empty() && wf_spec.is_none_or(|id| !workflows.contains(&id.name)) {
+        task.activation_preview.clear();
     }
 }
 
