@@ -43,7 +43,9 @@ async def test_masked_inputs_stay_hidden_in_the_state() -> None:
         return {"is_paid": interrupt("Pay?", response_schema=bool)}
 
     graph = StateGraph(Payment, output_schema=Receipt).add_node(pay).set_entry_point("pay").compile(name="payer")
-    payer = DurableGraph(graph, input=lambda prompt, deps: {"texts": [f"Please {prompt}!", *deps["keys"]]})
+    payer = DurableGraph(
+        graph, input=lambda prompt, deps: {"texts": [f"Please {prompt}!", *deps["keys"]]}, reveals=True
+    )
 
     @workflow(masked=["text", "token"])
     async def payment(text: str, token: str) -> Receipt:

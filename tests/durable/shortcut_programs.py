@@ -306,8 +306,8 @@ async def knowing() -> str:
 
 @workflow(masked=["secret", "copy"])
 async def hiding(secret: str, number: int) -> int:
-    copy = number
-    further = copy + 1
+    copy = 1
+    further = copy + number
     await say(f"<{secret}>")
     return await echo(further)
 

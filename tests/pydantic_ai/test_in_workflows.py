@@ -59,7 +59,8 @@ greeter = DurableAgent(
 shouter = DurableAgent(Agent(FunctionModel(echo), name="shouter"), streams=False)
 WORLD = World()
 payer = DurableAgent(
-    Agent(WORLD.model(calls("pay"), "paid"), name="payer", tools=[Tool(WORLD.tool("pay"), requires_approval=True)])
+    Agent(WORLD.model(calls("pay"), "paid"), name="payer", tools=[Tool(WORLD.tool("pay"), requires_approval=True)]),
+    reveals=True,
 )
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse._definitions.spec_schemas import COMPILER_KEY, set_schemas
+from littlehorse._definitions.spec_schemas import COMPILER_KEY, REVEALING, set_schemas
 from littlehorse._values.converter.json_schema import BASE64, FORMAT_BOUNDS
 from littlehorse.durable.compiler.freezing.settings import provenance
 from littlehorse.durable.deploying import registration, task_schemas
@@ -26,7 +26,7 @@ def _with_zone(event: dict[str, Any]) -> dict[str, Any]:
 
 
 def _set_earlier_schemas(request: PutWfSpecRequest, schemas: dict[str, Any]) -> None:
-    del schemas[COMPILER_KEY]
+    del schemas[COMPILER_KEY], schemas[REVEALING]
     schemas["events"] = {name: _with_zone(event) for name, event in schemas.get("events", {}).items()}
     set_schemas(request, {part: it if part == "forms" else _without_files(it) for part, it in schemas.items()})
 

@@ -125,7 +125,7 @@ async def calls(secret: str, plain: str) -> str:
 
 @workflow(masked="hidden_local")
 async def sources(secret: str, plain: str) -> str:
-    hidden_local = plain + "!"
+    hidden_local = "a constant"
     await look("hidden", hidden_local * 2)
     hidden_token = await token()
     await look("hidden", hidden_token.title())

@@ -111,16 +111,14 @@ def test_a_long_masked_text_is_recognised_anywhere(client: Client) -> None:
 
 def test_a_deployment_refuses_a_masked_value_in_an_event(client: Client) -> None:
     """01/MSK-3."""
-    with pytest.raises(CompileError, match=r"masked_programs.py:\d+: every reader of this event .* variable secret"):
+    with pytest.raises(CompileError, match=r"masked_programs.py:\d+: this event is there to be read, .* of token"):
         deploy(programs.announcing)
 
 
-def test_a_deployment_warns_of_a_child_that_shows_a_masked_variable(
-    client: Client, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_deployment_refuses_a_child_that_shows_a_masked_variable(client: Client) -> None:
     """01/MSK-3."""
-    deploy(programs.delegating)
-    assert 'give echo the option masked="return"' in caplog.text
+    with pytest.raises(CompileError, match='give echo the option masked="return"'):
+        deploy(programs.delegating)
 
 
 def test_a_result_that_is_only_computed_from_a_masked_source_stays_readable(client: Client) -> None:

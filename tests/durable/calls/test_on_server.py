@@ -254,7 +254,7 @@ def test_a_mask_holds_if_a_decorator_adds_an_argument(lh_server: Server) -> None
     def log_in(session: str, user: str = "", password: str = "") -> int:
         return len(password)
 
-    @task(masked="password")
+    @task(masked="password", reveals=True)
     @functools.wraps(log_in)
     def in_session(*args: str) -> int:
         return log_in("session", *args)

@@ -168,7 +168,8 @@ async def test_the_secret_field_of_an_event_is_masked(way: str, is_python: bool,
 
 async def test_the_input_of_a_job_is_masked_by_its_task(tmp_path: Path) -> None:
     flows = module_of(
-        SOURCE + "@task(masked='card.number')\ndef check(card: Card) -> int: return len(card.number)", tmp_path
+        SOURCE + "@task(masked='card.number', reveals=True)\ndef check(card: Card) -> int: return len(card.number)",
+        tmp_path,
     )
     async with serving(flows.check) as client:
         job = await client.run_task(flows.check, flows.Card(brand="shown", number="hush"))
@@ -235,7 +236,7 @@ class Person(Base):
 got = []
 @task
 def create() -> Person: return Person(name="shown", iban="hu" + "sh")
-@task
+@task(reveals=True)
 def save(url: str, person: Person) -> list[Person]:
     engine = sa.create_engine(url, poolclass=sa.NullPool)
     Base.metadata.create_all(engine)

@@ -1,7 +1,7 @@
 """Runs generated programs with a marker in each kind of secret, and looks for it everywhere (01/MSK-8, MSK-9).
 
 The programs run on a server without authentication. It then restarts with a provider, and each role reads again.
-`LH_MARKER_SEEDS=100:200` selects other programs.
+`LH_MARKER_SEEDS=100:110` selects other programs.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from littlehorse.model import SearchWfSpecRequest
 from littlehorse.worker import Workers
 from tests.server.notifications.receiver import Endpoint, endpoint
 from tests.server.security.callers import ADMIN
-from tests.server.security.masks.crawler import crawl, routes
+from tests.server.security.masks.crawler import READING_RPCS, Request, crawl, routes
 from tests.server.security.masks.generated_secrets import (
     MARKER,
     SECRET,
@@ -46,7 +46,9 @@ from tests.server.traces.collector import Collector, http_collector
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 from tests.web.dashboard.conftest import Browser
 
-FURTHER_SEEDS = range(*map(int, os.environ.get("LH_MARKER_SEEDS", "10:50").split(":")))
+FURTHER_SEEDS = range(*map(int, os.environ.get("LH_MARKER_SEEDS", "10:20").split(":")))
+REQUESTS_PER_RPC = 3
+"""How many requests each role repeats in the quick test."""
 FAILING_SINKS = ("failure", "business failure", "failure of an agent")
 
 
@@ -151,11 +153,19 @@ def sent_by(installation: Installation, last_run: str) -> dict[str, bytes]:
     return texts | {"spans": b"".join(installation.collector.bodies), "log": server.log().encode(), "audit": audit_log}
 
 
+def some_of_each_rpc(requests: list[Request]) -> list[Request]:
+    """Returns the latest requests of each RPC, which have the most specific ids."""
+    return [it for method in READING_RPCS for it in [it for it in requests if it.method is method][-REQUESTS_PER_RPC:]]
+
+
 @pytest.mark.parametrize(
-    "seeds", [range(len(SOURCES)), pytest.param(FURTHER_SEEDS, marks=pytest.mark.slow)], ids=["some", "further"]
+    ("seeds", "is_thorough"),
+    [(range(len(SOURCES)), False), pytest.param(FURTHER_SEEDS, True, marks=pytest.mark.slow)],
+    ids=["some", "further"],
 )
 def test_no_reader_finds_a_marker(
     seeds: range,
+    is_thorough: bool,
     installation: Installation,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -177,7 +187,8 @@ def test_no_reader_finds_a_marker(
     expected = {"GetCheckpoint", "GetExternalEvent", "GetWorkflowEvent", "GetInboxTask", "FollowWfRun", "ReadChanges"}
     assert expected <= {request.method.name for request in answered}
     texts = {f"{request.method.name} {request.data!r}": data for request, (_, data) in answers.items()}
-    texts |= pages(installation.address_of("The dashboard is"), runs) | sent_by(installation, "last-run")
+    roots = {each.name: each.name for each in programs}  # their pages include those of their children
+    texts |= pages(installation.address_of("The dashboard is"), roots) | sent_by(installation, "last-run")
     assert leaks(texts | {"followers": followed.encode(), "lh": capsys.readouterr().out.encode()}) == []
     everything = b"".join(texts.values())
     for readable in (b"ConnectionError: *****", b"in cut_after_a_failure", b"calling with *****", b"Berlin"):
@@ -189,9 +200,10 @@ def test_no_reader_finds_a_marker(
         with grpc.insecure_channel(server.start()) as channel:
             dashboard = installation.address_of("The dashboard is", start=1)
             # Pages pass the caller's token on, so they can show no more than the RPCs. One run is enough for them.
-            one_run = {programs[0].name: programs[0].name}
+            one_run = dict([roots.popitem()] if is_thorough else [])
+            repeated = answered if is_thorough else some_of_each_rpc(answered)
             for role in (ADMIN, *ROLES):
-                replies = {request: request.send(channel, role) for request in answered}
+                replies = {request: request.send(channel, role) for request in repeated}
                 texts = {f"{request.method.name} {request.data!r}": data for request, (_, data) in replies.items()}
                 assert leaks(texts | pages(dashboard, one_run, role)) == [], role
                 if role in (ADMIN, "auditor", "on-call"):

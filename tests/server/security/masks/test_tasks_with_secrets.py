@@ -19,6 +19,7 @@ from littlehorse.testing import Server, World
 from littlehorse.worker.calling.secret_settings import environment_secrets, is_secret_name
 from tests.durable.background_workers import served
 from tests.support.driver import DEADLINE_SECONDS
+from tests.support.earlier_rules import deploying_as_0_4_0
 
 CARD = "4242424242424242"
 
@@ -210,6 +211,13 @@ def test_a_deployment_names_the_call_that_masks_a_result(definition: Any) -> Non
     assert re.search(rf'secrets.py:{first + len(lines) - 1}\. .* reveals=True\. Otherwise, add "return"', warning)
 
 
+def test_a_version_of_an_earlier_release_keeps_its_readable_result(lh_server: Server) -> None:
+    with deploying_as_0_4_0(), lh_server.workers(through_task), Client() as client:
+        assert client.start(through_task, CARD).result(timeout=DEADLINE_SECONDS) == CARD
+    with lh_server.workers(through_task), Client() as client, pytest.raises(MaskedValue):
+        client.start(through_task, CARD).result(timeout=DEADLINE_SECONDS)
+
+
 def test_a_deployment_says_nothing_about_readable_results() -> None:
     for definition in (greeting, recover, deliver, serve, counted):
         assert (definition.compile().warnings, definition.compile().shown_masks) == ((), ()), definition.name
@@ -250,7 +258,7 @@ REFUSALS = [
     (emits_field, "event .* gets the masked field card of order"),
     (quotes_error, "user task .* gets the masked error of charge"),
     (quotes_answer, "event .* gets the masked answer of"),
-    (from_input, "pin comes from the readable input text: add text to the option masked"),
+    (from_input, "pin comes from the readable input text: add text or text.FIELD to the option masked"),
     (from_child, 'token comes from the readable result of greeting: give greeting the option masked="return"'),
 ]
 

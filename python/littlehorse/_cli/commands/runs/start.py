@@ -306,7 +306,7 @@ def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: 
         else:
             inputs.update([parse_assignment(text, wf_spec, connection.struct_def)])
     # Only the server checks the dependencies of an agent (11/E-6611).
-    of_agent = inputs_schema_of(wf_spec)["properties"] if INPUT_SCHEMAS in wf_spec.thread_specs else {}
+    of_agent = inputs_schema_of(wf_spec).get("properties", {}) if INPUT_SCHEMAS in wf_spec.thread_specs else {}
     return {name: typed_by_person(value) if name in of_agent else value for name, value in inputs.items()}
 
 
