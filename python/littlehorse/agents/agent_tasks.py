@@ -36,7 +36,7 @@ from littlehorse.agents.steps import JournalUnavailable, Steps, Suspended
 from littlehorse.exceptions import LHTaskException
 from littlehorse.utils import sendable
 from littlehorse.worker import WorkerContext
-from littlehorse.worker.calling.masked_texts import MaskedTexts
+from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES
 
@@ -115,8 +115,8 @@ class AgentTasks:
             journal.tasks[-1]["kept"] = self._kept.keep(loop, inputs, decisions)
         for review in outcome.get("approvals", ()):  # approvers must see the call, but not the secrets in it
             review["text"] = MaskedTexts(context._scheduled_task.variables[:2]).mask(review["text"])
-        conversation = _without_masked(loop.conversation(), context)
-        return {"conversation": conversation, "state": _state(list(journal.tasks), failure=journal.failure, **outcome)}
+        conversation, failure = _without_masked(loop.conversation(), context), _with_frames(journal.failure, context)
+        return {"conversation": conversation, "state": _state(list(journal.tasks), failure=failure, **outcome)}
 
     def without_kept_passes(self) -> AgentTasks:
         """Returns the same functions for a test world, whose faults must find each pass in its beginning."""
@@ -147,7 +147,8 @@ class AgentTasks:
         if not await replaced_tasks(context, context.node_run_id.position - 1):
             # This checkpoint has no entries. It only lets the task after a rescue see that the failure was reported.
             await context.execute_and_checkpoint(lambda _: "[]")
-            raise RuntimeError from RemoteTraceback(failure["traceback"], bytes.fromhex(failure["details"]))
+            text = bytes.fromhex(failure.get("frames", "")).decode() or failure["traceback"]
+            raise RuntimeError from RemoteTraceback(text, bytes.fromhex(failure["details"]))
 
 
 class LoopPass(ABC):
@@ -260,6 +261,17 @@ class LoopPass(ABC):
     def _fits(self, size: int) -> bool:
         """Returns whether a result of this size can be stored. The server stores it together with the history."""
         return self._history_size + size <= STORED_VALUE_MAX_BYTES - _STATE_BYTES_MAX
+
+
+def _with_frames(failure: dict[str, str], context: WorkerContext) -> dict[str, str]:
+    """Reduces the traceback of a masked agent to its class and frames (01/MSK-8).
+
+    They are encoded, because the failure becomes a masked input, whose texts the server replaces in errors.
+    """
+    masked = MaskedTexts(context._scheduled_task.variables, context._log.follows_inputs)
+    if not (failure and masked.hides_all):
+        return failure
+    return failure | {"traceback": MASK, "frames": masked.mask(failure["traceback"]).encode().hex()}
 
 
 def _without_masked(conversation: dict[str, Any], context: WorkerContext) -> dict[str, Any]:

@@ -45,8 +45,8 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
         self._settings = settings
         self._approvers = approvers
         self.reveals = reveals
-        self._run_agent = update_wrapper(partial(tasks.run_agent), tasks.run_agent)
-        set_traits(self._run_agent, TaskTraits(follows_masks=not reveals))
+        self._agent_task = update_wrapper(partial(tasks.run_agent), tasks.run_agent)
+        set_traits(self._agent_task, TaskTraits(follows_masks=not reveals))
         self._tasks = self._tasks_in_memory = tasks
         self._forms = [approval_form(name), question_form(name)] if self._asks_questions else [approval_form(name)]
         deps_type = settings.dependencies.variable_type
@@ -82,7 +82,7 @@ class AgentDefinition(WorkflowDefinition[..., Any]):
         """The task functions by the names of their TaskDefs, for `Workers`, and for `TASKS` of `lh work`."""
         name = self._settings.name
         return {
-            f"{name}-agent": self._run_agent,
+            f"{name}-agent": self._agent_task,
             f"{name}-failure": self._tasks.report_failure,
             **self._file_tasks,
         }

@@ -191,7 +191,13 @@ def test_no_reader_finds_a_marker(
     texts |= pages(installation.address_of("The dashboard is"), roots) | sent_by(installation, "last-run")
     assert leaks(texts | {"followers": followed.encode(), "lh": capsys.readouterr().out.encode()}) == []
     everything = b"".join(texts.values())
-    for readable in (b"ConnectionError: *****", b"in cut_after_a_failure", b"calling with *****", b"Berlin"):
+    for readable in (
+        b"ConnectionError: *****",
+        b"in cut_after_a_failure",
+        b"in give_up",
+        b"calling with *****",
+        b"Berlin",
+    ):
         assert readable in everything
 
     server.terminate()

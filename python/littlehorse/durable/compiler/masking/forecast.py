@@ -114,9 +114,7 @@ class MaskForecast:
         if has_secret or any(map(self._gets_secret, children)):
             return
         for name in sorted(origins & self._workflow.signature.parameters.keys()):
-            advice = (
-                f"add {name} or {name}.FIELD to the option masked, or compute {variable} in a task"
-            )
+            advice = f"add {name} or {name}.FIELD to the option masked, or compute {variable} in a task"
             yield CompileError(
                 f"the masked variable {variable} comes from the readable input {name}: {advice}", self._location
             )
