@@ -221,7 +221,7 @@ fn retries(node: &internal::NodeRecord, id: &pb::TaskRunId) -> bool {
 }
 
 /// Returns whether the value of a checkpoint is hidden. For a task with a masked output, it is hidden once the task has
-/// ended, unless the task of a rescue is open in its place, or an agent is executing its next task. Until then, a worker
+/// ended, unless the task of a rescue is open in its place, or an agent runs its next task. Until then, a worker
 /// reads the checkpoints, and the frontend hides them from other clients (04/TW-61, TW-68, E-1802).
 fn hides_checkpoints(
     state: &State,
