@@ -90,7 +90,8 @@ class DashboardRoutes:
         address = request.client.host if request.client else "an unknown address"
         is_form = path.startswith(FORMS)
         rpc = path.removeprefix(FORMS if is_form else WRITES)
-        return to_asgi(self._pages.write(viewer, rpc, body, address, is_form=is_form))
+        attempt = request.headers.get("X-Littlehorse-Attempt", "")
+        return to_asgi(self._pages.write(viewer, rpc, body, address, is_form=is_form, attempt=attempt))
 
     def _viewer(self, request: Request, query: dict[str, list[str]]) -> Viewer:
         """Returns the viewer of this session, in the tenant of the URL. The body can never change the tenant."""

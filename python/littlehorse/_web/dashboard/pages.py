@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import itertools
+import re
 
 from littlehorse._web.dashboard.query import Query
+from littlehorse._web.dashboard.repeated_writes import RepeatedWrites
 from littlehorse._web.dashboard.response import RequestError, Response, as_json
 from littlehorse._web.dashboard.response_cache import ExpiringCache, ResponseCache
 from littlehorse._web.dashboard.server_client import ServerClient
 
 # Maximum number of tenants per user. The least recently used one is discarded first.
 _TENANTS_CACHED = 50
+_ATTEMPT = re.compile("[0-9a-f]{32}")
 
 
 class Viewer:
@@ -39,6 +42,7 @@ class DashboardApi:
 
     def __init__(self) -> None:
         self._cache = ResponseCache()
+        self._writes = RepeatedWrites()
 
     def view(self, viewer: Viewer, name: str, fields: dict[str, list[str]], known_tag: str | None) -> Response:
         """Returns the data of a page; 304 if the page has the current version already, which `known_tag` identifies."""
@@ -68,12 +72,24 @@ class DashboardApi:
             raise RequestError(404, "not found", f"There is no file {name[:50]!r}.")
         return self._cache.run_limited(lambda: make(viewer.client, Query(fields)))
 
-    def write(self, viewer: Viewer, rpc: str, body: bytes, address: str, *, is_form: bool = False) -> Response:
-        """Executes a change, or submits a form. Afterwards no cached response with the previous state is returned."""
+    def write(
+        self, viewer: Viewer, rpc: str, body: bytes, address: str, *, is_form: bool = False, attempt: str = ""
+    ) -> Response:
+        """Executes a change, or submits a form. Afterwards no cached response with the previous state is returned.
+
+        Requests with the same `attempt` count once.
+        """
         from littlehorse._web.dashboard.writes import submit, write
 
         user = f"{viewer.name or 'an anonymous user'} at {address}"
+        if attempt and not _ATTEMPT.fullmatch(attempt):
+            raise RequestError(400, "bad request", "The id of an attempt must have 32 hexadecimal digits.")
+
+        def execute() -> bytes:
+            return submit(viewer.client, rpc, body, user, attempt) if is_form else write(viewer.client, rpc, body, user)
+
         try:
-            return Response(200, "application/json", (submit if is_form else write)(viewer.client, rpc, body, user))
+            key = (viewer.name, viewer.client.tenant, rpc, attempt)
+            return Response(200, "application/json", self._writes.once(key, execute) if attempt else execute())
         finally:
             self._cache.invalidate()

@@ -142,7 +142,7 @@ def _preview(client: ServerClient, request: RescueThreadRunRequest) -> Struct:
     return preview
 
 
-def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
+def submit(client: ServerClient, rpc: str, body: bytes, user: str, attempt: str = "") -> bytes:
     """Submits a form: `request` in protobuf's JSON format, with the fields of `FormInput`. Raises like `write`.
 
     `switch` changes nothing. Its `request` has the parameters of `switch_view`.
@@ -151,7 +151,7 @@ def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
         raise RequestError(404, "not found", f"There is no form for {rpc[:50]!r}.")
     try:
         content = json.loads(body)
-        form = FormInput.from_json(content)
+        form = replace(FormInput.from_json(content), attempt=attempt)
         request = Struct() if rpc == "switch" else request_class(rpc)()
         json_format.ParseDict(content["request"], request)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError, json_format.ParseError) as error:

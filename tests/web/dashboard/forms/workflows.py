@@ -118,6 +118,26 @@ async def review(group: str) -> str:
     return repr(await ask(Review, group=group, notes="Claim 4711", prefill=prefill))
 
 
+@dataclass
+class Delivery:
+    """A form whose lines differ only by their content."""
+
+    lines: list[Line]
+    remark: str = ""
+
+
+@workflow
+async def count_delivery(group: str) -> str:
+    lines = [Line(item, Decimal(1), quantity) for quantity, item in enumerate("ABCD", 1)]
+    answer = await ask(Delivery, group=group, prefill={"lines": lines})
+    return " ".join([*(f"{line.item}={line.quantity}" for line in answer.lines), answer.remark]).strip()
+
+
+@workflow
+async def approve_twice() -> list[str]:
+    return [await receive("opinion", str), await receive("opinion", str)]
+
+
 @workflow
 async def release(group: str, number: int) -> None:
     await ask(Release, group=group, notes=f"Payment {number}")
@@ -152,4 +172,4 @@ async def visit() -> str:
     return (await ask(Visit, group="visitors")).day.isoformat()
 
 
-ALL = [ship, amend, review, release, sign, remind, visit]
+ALL = [ship, amend, review, release, sign, remind, visit, count_delivery, approve_twice]

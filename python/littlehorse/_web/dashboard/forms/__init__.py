@@ -9,6 +9,7 @@ that the page shortened or formatted is never written back.
 | `fields.py` | the fields for a schema |
 | `display.py` | these fields and their values for the page |
 | `reading.py` | values from the texts of the page, or the problem of each field |
+| `answers.py` | the answer to a user task, from what the page has shown |
 | `switching.py` | the same input as JSON, or in fields |
 | `files.py` | the files in a form |
 | `markdown.py` | the notes of a user task |
@@ -24,22 +25,20 @@ from typing import Any
 
 import grpc
 
-from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
 from littlehorse._connection.admin.schedules import find_schedule_id, is_problem, start_now
+from littlehorse._connection.reads import ignoring
 from littlehorse._connection.rpc import AnyRpc
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import correct, rerun, schedules
-from littlehorse._operations.forms import change_in_inbox
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._runs.declared.schemas import fetch_version
 from littlehorse._runs.declared.variables import declared_variables
 from littlehorse._text.run_ids import is_run_name, run_id_of
 from littlehorse._values.notes.senders import typed_by_person
 from littlehorse._values.readers.durations import interval_ms
-from littlehorse._web.dashboard.forms.agent_forms import UNCHANGED, shown_task
+from littlehorse._web.dashboard.forms.answers import answer
 from littlehorse._web.dashboard.forms.display import describe_fields
 from littlehorse._web.dashboard.forms.fields import FormField
-from littlehorse._web.dashboard.forms.files import check_file_sizes
 from littlehorse._web.dashboard.forms.reading import FormInput, Reading
 from littlehorse._web.dashboard.forms.sources import (
     CONTENT,
@@ -57,14 +56,13 @@ from littlehorse._web.dashboard.run_inputs import RunInputs, inputs_of_run
 from littlehorse._web.dashboard.run_pages import version_named
 from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse.model import (
-    ASSIGNED,
-    CANCELLED,
-    DONE,
-    UNASSIGNED,
+    ExternalEvent,
     GetLatestWfSpecRequest,
-    UserTaskRun,
+    NodeRunId,
+    PutExternalEventRequest,
     VariableDef,
     VariableValue,
+    WfRun,
     WfRunId,
     WfSpec,
     WfSpecId,
@@ -123,8 +121,15 @@ def _earlier_inputs(client: ServerClient, like: str) -> RunInputs:
 
 def _start(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
     """Starts a run. The inputs of the run `like` apply to all unchanged fields."""
+    has_own_id = bool(request.id)
+    if given.attempt and not has_own_id:
+        request.id = given.attempt
     with _add_inputs(client, request, given).refusals():
-        return client.call(rpc, request)
+        if has_own_id:
+            return client.call(rpc, request)
+        with ignoring(grpc.StatusCode.ALREADY_EXISTS):
+            return client.call(rpc, request)
+        return WfRun(id=WfRunId(id=request.id))
 
 
 def _schedule(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
@@ -182,7 +187,27 @@ def _post_event(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInpu
     request.content.CopyFrom(typed_by_person(reading.values.get(CONTENT, VariableValue())))
     request.content.SetInParent()
     with reading.refusals():
-        return client.call(rpc, request)
+        if rpc == "PutCorrelatedEvent":
+            return client.call(rpc, request)
+        if request.HasField("node_run_position"):
+            return _answer_wait(client, request, given.since)
+        request.guid = given.attempt
+        with ignoring(grpc.StatusCode.ALREADY_EXISTS):
+            return client.call(rpc, request)
+        return ExternalEvent()
+
+
+def _answer_wait(client: ServerClient, request: PutExternalEventRequest, since_ms: int) -> ExternalEvent:
+    """Posts an event only while the wait that the page has shown is open, so that it cannot answer the next one."""
+    thread, position = request.thread_run_number, request.node_run_position
+    wait = client.find(
+        RPC.GetNodeRun, NodeRunId(wf_run_id=request.wf_run_id, thread_run_number=thread, position=position)
+    )
+    if wait is not None and wait.arrival_time.ToMilliseconds() == since_ms and not wait.HasField("end_time"):
+        request.guid = f"wait-{thread}-{position}-{since_ms}"  # of two senders at the same time, one is refused
+        with ignoring(grpc.StatusCode.ALREADY_EXISTS):
+            return client.call(RPC.PutExternalEvent, request)
+    raise RequestError(409, "FAILED_PRECONDITION", "This wait has ended meanwhile, so your event was not sent.")
 
 
 def _set_variable(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
@@ -226,51 +251,6 @@ def bulk_corrections(
     return {name: values.get(name, VariableValue()) for name in given.texts}
 
 
-def _answer(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
-    """Saves or completes a user task with its saved results and the changes of the user. Both claim the task."""
-    found: InboxTask = client.call_admin(RPC.GetInboxTask, request.user_task_run_id)
-    if given.since not in (0, found.task.scheduled_time.ToMilliseconds()):  # 06/E-1801
-        raise RequestError(
-            404, "NOT_FOUND", "This task was deleted, and its run started again. Your input was not accepted."
-        )
-    is_complete = rpc == "CompleteUserTaskRun"
-    is_open = found.task.status in (ASSIGNED, UNASSIGNED)
-    _, form, saved = shown_task(found)
-    if not is_open:  # a repeated answer must not change the items of a list a second time
-        given = replace(given, texts={path: it for path, it in given.texts.items() if path in form.fields})
-    reading = Reading(form, given, saved, is_complete and is_open)
-    check_file_sizes(form.fields, reading.contents, given.texts)
-    answers = {name: value for name, value in reading.values.items() if value is not UNCHANGED}
-    change = ChangeInboxTaskRequest(
-        id=request.user_task_run_id,
-        action=ChangeInboxTaskRequest.COMPLETE if is_complete else ChangeInboxTaskRequest.SAVE,
-        user_id=request.user_id,
-        results={name: it for name, it in answers.items() if it.WhichOneof("value") or found.form_schema},
-    )
-    try:
-        with reading.refusals():
-            reply = change_in_inbox(client.call_admin, change)
-    except grpc.RpcError as error:
-        if error.code() is grpc.StatusCode.FAILED_PRECONDITION:
-            _require_available(client.call_admin(RPC.GetInboxTask, change.id).task, request.user_id)
-        raise
-    # The response is that of the RPC in the contract.
-    return reply if is_complete else client.call_admin(RPC.GetInboxTask, change.id).task
-
-
-def _require_available(task: UserTaskRun, user: str) -> None:
-    """Raises RequestError, in the words of the inbox, if a task has ended or another user has it."""
-    if task.status == CANCELLED:
-        state = "was cancelled"
-    elif task.status == DONE:
-        state = f"was already done by {task.user_id or 'another user'}"
-    elif task.status == ASSIGNED and user not in ("", task.user_id):
-        state = f"was taken by {task.user_id}"
-    else:
-        return
-    raise RequestError(409, "FAILED_PRECONDITION", f"This task {state}. Your input was not accepted.")
-
-
 FORMS: dict[str, Callable[[ServerClient, AnyRpc, Any, FormInput], Any]] = {
     "RunWf": _start,
     "ScheduleWf": _schedule,
@@ -279,6 +259,6 @@ FORMS: dict[str, Callable[[ServerClient, AnyRpc, Any, FormInput], Any]] = {
     "PutCorrelatedEvent": _post_event,
     "SetVariable": _set_variable,
     "RerunWfRun": _rerun,
-    "SaveUserTaskRunProgress": _answer,
-    "CompleteUserTaskRun": _answer,
+    "SaveUserTaskRunProgress": answer,
+    "CompleteUserTaskRun": answer,
 }

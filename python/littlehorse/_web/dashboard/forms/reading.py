@@ -57,8 +57,12 @@ class FormInput:
     has the names of its parts, joined by commas, or None for null: `order/lines/` may have `0,1`.
 
     `zone` and `mark` are the time zone and the decimal mark of the page. `like` is the id of a run that the form was
-    made from. `since` is the time in ms at which its user task was opened, or 0. `first_in_date` is "day" or "month" if
-    the language of the browser begins a date with that part.
+    made from. `since` is the time in ms at which its user task or its wait was opened, or 0. `first_in_date` is "day"
+    or "month" if the language of the browser begins a date with that part.
+
+    `basis` has the saved answers that the page has shown, and `replaces` is the digest of those that it may overwrite;
+    see `answers.py`. Without a basis, the changes apply to whatever is saved. `attempt` is the same when the page
+    repeats a request whose response was lost.
     """
 
     texts: Mapping[str, str | None]
@@ -67,6 +71,9 @@ class FormInput:
     mark: str = "."
     since: int = 0
     first_in_date: str = ""
+    basis: Mapping[str, str] | None = None
+    replaces: str = ""
+    attempt: str = ""
 
     @classmethod
     def from_json(cls, content: Mapping[str, Any]) -> FormInput:
@@ -78,7 +85,19 @@ class FormInput:
             is_valid and all(isinstance(it, str | None) and len(at) < _PATH_LENGTH_MAX for at, it in texts.items())
         ):
             raise RequestError(400, "bad request", "This is not a form: texts must have the text of each field.")
-        return cls(texts, zone, like, mark, content.get("since") or 0, str(content.get("firstInDate", "")))
+        basis: Any = content.get("basis")
+        if basis is not None and not (isinstance(basis, dict) and all(isinstance(it, str) for it in basis.values())):
+            raise RequestError(400, "bad request", "This is not a form: basis must have the text of each saved value.")
+        return cls(
+            texts,
+            zone,
+            like,
+            mark,
+            since=content.get("since") or 0,
+            first_in_date=str(content.get("firstInDate", "")),
+            basis=basis,
+            replaces=str(content.get("replaces", "")),
+        )
 
 
 class Reading:

@@ -19,6 +19,7 @@ from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.forms import handed_over_fields
 from littlehorse._text.run_ids import run_name
 from littlehorse._web.dashboard.forms.agent_forms import has_literal_notes, shown_task
+from littlehorse._web.dashboard.forms.answers import basis_of
 from littlehorse._web.dashboard.forms.display import describe_fields
 from littlehorse._web.dashboard.forms.markdown import Element, parse_markdown, plain_text
 from littlehorse._web.dashboard.forms.signatures import (
@@ -107,6 +108,7 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
         "markdown": [Element(tag="p", parts=[notes])] if has_literal_notes(task) else parse_markdown(notes),
         "reason": reason,
         "fields": fields,
+        "basis": basis_of(task.results),
         "comments": comments_of(task),
         "signedAt": found.signature.time_ms or None,
         "startedBy": found.started_by,

@@ -7,9 +7,18 @@ import { read } from "./address";
 /** Texts of changed fields by path, such as `order/items/0`. null = the field has no value, which differs from an empty text. */
 export type Texts = Record<string, string | null>;
 
-export interface Draft {
+/** The input of a form, and its `basis`: what the form showed when the input began. Changes have no meaning without it. */
+interface Entered<Basis = unknown> { texts: Texts; basis?: Basis | undefined; isUnstored?: boolean }
+
+export interface Draft<Basis = unknown> {
   id: string;
   texts: Texts;
+  /** What the form shows beneath the input. It follows the server only while there is no input. */
+  basis: Basis | undefined;
+  /** Whether the input outlasts this page. */
+  isStored: boolean;
+  /** Replaces the basis of the input, if there is any. */
+  rebase(basis: Basis): void;
   /** Why fields were refused, by path, until the user changes them. */
   problems: Record<string, string>;
   /** Sets the text of a field. undefined = the field is as it was saved. */
@@ -20,7 +29,7 @@ export interface Draft {
   convert(path: string, conversion: (texts: Texts) => Promise<Texts>): Promise<void>;
   /** Returns the result of a request that has the input. If it is refused, the fields show why, and the first one gets the focus. */
   check<T>(request: Promise<T>): Promise<T>;
-  /** Deletes the input, or only the part that has been sent and not been changed since. */
+  /** Deletes the input. With the texts that were `sent`, it does so only if the user has not continued since. */
   discard(sent?: Texts): void;
 }
 
@@ -29,7 +38,7 @@ const LASTING = "lasting ";
 // Another user may have completed the task, and then its draft is never opened again.
 const LASTING_MS = 30 * 24 * 3_600_000;
 const OWNER = "draft-owner";
-const drafts = new Map<string, Texts>();
+const drafts = new Map<string, Entered>();
 // Drafts with input whose forms are on the page.
 const visibleDrafts = new Set<string>();
 
@@ -77,18 +86,22 @@ export function claimDrafts(user: string): boolean {
   return true;
 }
 
-function load(key: string): Texts {
-  let texts = drafts.get(key);
-  if (!texts) {
+function loadEntered(key: string): Entered {
+  let entered = drafts.get(key);
+  if (!entered) {
     try {
-      const content = JSON.parse(storageOf(key).getItem(key) ?? "{}") as Texts | { texts?: Texts };
-      texts = (key.startsWith(LASTING) ? content.texts ?? {} : content) as Texts;
+      const content = JSON.parse(storageOf(key).getItem(key) ?? "{}") as object;
+      entered = key.startsWith(LASTING) ? { texts: {}, ...content } : { texts: content as Texts };
     } catch {
-      texts = {};
+      entered = { texts: {} };
     }
-    drafts.set(key, texts);
+    drafts.set(key, entered);
   }
-  return texts;
+  return entered;
+}
+
+function load(key: string): Texts {
+  return loadEntered(key).texts;
 }
 
 function isWithin(path: string, container: string): boolean {
@@ -99,14 +112,15 @@ function without<T>(byPath: Record<string, T>, isRemoved: (path: string) => bool
   return Object.fromEntries(Object.entries(byPath).filter(([path]) => !isRemoved(path)));
 }
 
-function store(key: string, texts: Texts, hidden: string[]): void {
-  drafts.set(key, texts);
+function store(key: string, texts: Texts, hidden: string[], basis: unknown): void {
+  const entered: Entered = Object.keys(texts).length ? { texts, basis } : { texts };
+  drafts.set(key, entered);
   const kept = without(texts, (path) => hidden.some((name) => isWithin(path, name)));
   try {
-    if (Object.keys(kept).length) storageOf(key).setItem(key, JSON.stringify(key.startsWith(LASTING) ? { at: Date.now(), texts: kept } : kept));
+    if (Object.keys(kept).length) storageOf(key).setItem(key, JSON.stringify(key.startsWith(LASTING) ? { at: Date.now(), texts: kept, basis } : kept));
     else storageOf(key).removeItem(key);
   } catch {
-    // Without storage, or if it is full, a draft lasts until the page is closed or reloaded.
+    entered.isUnstored = Object.keys(kept).length > 0;
   }
 }
 
@@ -119,8 +133,8 @@ export function lastingKey(login: string, tenant: string, form: string): string 
 }
 
 /** Replaces the input of a form that is not on the page. */
-export function replaceDraft(key: string, texts: Texts): void {
-  store(key, texts, []);
+export function replaceDraft(key: string, texts: Texts, basis?: unknown): void {
+  store(key, texts, [], basis);
 }
 
 /** Marks a form as one with input while it is on the page. */
@@ -137,12 +151,13 @@ export function useDraft(form: string, hidden: string[] = []): Draft {
   return useDraftAt(`${PREFIX}${read().tenant} ${form}`, hidden);
 }
 
-export function useDraftAt(key: string, hidden: string[] = []): Draft {
+/** Returns the draft with this key. `latest` is the basis that the server has now. */
+export function useDraftAt<Basis>(key: string, hidden: string[] = [], latest?: Basis): Draft<Basis> {
   const [, draw] = useState(0);
-  const texts = load(key);
+  const { texts, basis = latest, isUnstored } = loadEntered(key) as Entered<Basis>;
   useEntering(key, Object.keys(texts).length > 0);
-  const set = (next: Texts) => {
-    store(key, next, hidden);
+  const set = (next: Texts, nextBasis = loadEntered(key).basis ?? basis) => {
+    store(key, next, hidden, nextBasis);
     draw((times) => times + 1);
   };
   const id = useId();
@@ -156,7 +171,10 @@ export function useDraftAt(key: string, hidden: string[] = []): Draft {
   return {
     id,
     texts,
+    basis,
+    isStored: !isUnstored,
     problems,
+    rebase: (next) => set(load(key), next),
     enter(path, text) {
       const { [path]: _, ...others } = load(key);
       set(text === undefined ? others : { ...others, [path]: text });
@@ -180,7 +198,7 @@ export function useDraftAt(key: string, hidden: string[] = []): Draft {
       });
     },
     discard(sent) {
-      set(sent ? without(load(key), (path) => sent[path] === load(key)[path]) : {});
+      if (!sent || JSON.stringify(sent) === JSON.stringify(load(key))) set({});
       setProblems({});
     },
   };

@@ -103,6 +103,11 @@ export function Problem({ draft, path }: { draft: Draft; path: string }) {
   return path in draft.problems ? <span class="bad" data-problem={draft.id}><bdi>{draft.problems[path]}</bdi></span> : null;
 }
 
+/** Warns that a draft would not outlast its page. */
+export function Unstored({ draft }: { draft: Draft }) {
+  return draft.isStored ? null : <p class="gaps" role="status">This browser cannot store what you have entered. Send or save it before you close or reload this page.</p>;
+}
+
 export function Title({ field }: { field: FieldSpec }) {
   return <><bdi>{field.title}</bdi>{!field.isRequired && <span class="soft"> (optional)</span>}</>;
 }

@@ -255,9 +255,12 @@ export function write<T = Record<string, unknown>>(rpc: string, request: object)
   return change<T>(`rpc/${rpc}`, request);
 }
 
-/** Submits a form: the texts of the fields that the user has changed. `like` is a run whose inputs apply to the others. */
-export async function submit<T = Record<string, unknown>>(rpc: string, request: object, texts: Texts, like = "", since = 0): Promise<T> {
-  return change<T>(`form/${rpc}`, { request, texts, zone: zoneName(), mark: decimalMark(), firstInDate: firstInDate(), like, since });
+/** What a form was based on: a run whose inputs apply to its unchanged fields, or the task or the wait that it answers. */
+export interface Origin { like?: string; since?: number | null | undefined; basis?: Record<string, string> | undefined; replaces?: string | undefined }
+
+/** Submits a form: the texts of the fields that the user has changed. */
+export async function submit<T = Record<string, unknown>>(rpc: string, request: object, texts: Texts, origin: Origin = {}): Promise<T> {
+  return change<T>(`form/${rpc}`, { request, texts, zone: zoneName(), mark: decimalMark(), firstInDate: firstInDate(), ...origin });
 }
 
 /** Returns the texts of a container as JSON, or those of its JSON as fields. `form` has the parameters of the form's view. */
@@ -265,9 +268,20 @@ export function switchView(form: QueryFields, field: string, texts: Texts): Prom
   return post(apiAddress("form/switch"), { request: { ...form, field }, texts, zone: zoneName(), mark: decimalMark(), firstInDate: firstInDate() });
 }
 
+// The latest change, until the server has confirmed it. The same change keeps its id, so that it counts once.
+let unconfirmed: { request: string; attempt: string } | undefined;
+
 async function change<T>(address: string, content: object): Promise<T> {
+  const request = JSON.stringify([apiAddress(address), content]);
+  if (unconfirmed?.request !== request) {
+    // `randomUUID` is missing on a page without TLS.
+    unconfirmed = { request, attempt: Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("") };
+  }
+  const sent = unconfirmed;
   try {
-    return await post<T>(apiAddress(address), content);
+    const response = await post<T>(apiAddress(address), content, { "X-Littlehorse-Attempt": sent.attempt });
+    if (unconfirmed === sent) unconfirmed = undefined;
+    return response;
   } finally {
     changedAt = Date.now();
     changed.dispatchEvent(new Event("write"));
@@ -275,8 +289,8 @@ async function change<T>(address: string, content: object): Promise<T> {
 }
 
 /** Sends a POST request with the header that only pages of the dashboard can set. */
-export async function post<T>(address: string, content: object): Promise<T> {
-  const headers = { "Content-Type": "application/json", "X-Littlehorse-Dashboard": "1" };
+export async function post<T>(address: string, content: object, more: Record<string, string> = {}): Promise<T> {
+  const headers = { "Content-Type": "application/json", "X-Littlehorse-Dashboard": "1", ...more };
   const reply = await send(address, { method: "POST", headers, body: JSON.stringify(content) });
   return readContent<T>(reply, MAYBE_CHANGED);
 }

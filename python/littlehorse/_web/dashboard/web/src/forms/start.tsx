@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { go } from "../address";
 import { useDraft } from "../drafts";
-import { Fields, type FieldSpec } from "../fields";
+import { Fields, type FieldSpec, Unstored } from "../fields";
 import { useProfile } from "../inbox/user";
 import { Action, Waiting } from "../parts";
 import { enteredOptions, optionFields, type Schedule, WHEN_HELP } from "./schedules";
@@ -38,6 +38,7 @@ export function Start({ workflow, isLatest, like, schedules }: { workflow: Workf
   const keepsExisting = options.texts.replaces !== "true";
   const replaced = keepsExisting ? undefined : schedules.find((one) => one.id === id);
   const start = async () => {
+    setStarted("");
     const [majorVersion, revision] = workflow.version.split(".").map(Number);
     // Without a version, a schedule always uses the latest one.
     const request = { wfSpecName: workflow.name, ...(isLatest ? {} : { majorVersion, revision }), ...(id && { id }), ...(cron && { cronExpression: cron }) };
@@ -48,7 +49,7 @@ export function Start({ workflow, isLatest, like, schedules }: { workflow: Workf
     const defaults = keepsExisting && { time_zone: "", overlap: "WAIT", catch_up: "ALL" };
     const change = { id, target: request, cron, ...defaults, ...chosen, keeps_existing: keepsExisting };
     const [rpc, sent] = needsOptions ? ["ChangeSchedule", change] : [cron ? "ScheduleWf" : "RunWf", request];
-    const run = await inputs.check(submit<{ id: { id: string } }>(rpc, sent, inputs.texts, like));
+    const run = await inputs.check(submit<{ id: { id: string } }>(rpc, sent, inputs.texts, { like }));
     inputs.discard();
     options.discard();
     if (cron) return;
@@ -70,6 +71,7 @@ export function Start({ workflow, isLatest, like, schedules }: { workflow: Workf
         }]} />
         {cron && <Fields draft={options} fields={[...optionFields(replaced), ...(id ? [REPLACES] : [])]} />}
       </details>
+      <Unstored draft={inputs} />
       <Action isMain act={start}>{cron ? "Schedule" : "Start"}</Action>
       {started && <p role="status">The run <bdi>{started}</bdi> has started.</p>}
     </form>

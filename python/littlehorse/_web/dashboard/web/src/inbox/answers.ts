@@ -2,10 +2,10 @@
 
 import { read } from "../address";
 import { lastingKey, replaceDraft, type Texts } from "../drafts";
-import { apiAddress, ApiError, currentLogin, find, isConnectionError, isLoginError, post, refreshViews, runId, useLogin } from "../server";
+import { apiAddress, ApiError, currentLogin, find, isConnectionError, isLoginError, type Origin, post, refreshViews, runId, useLogin } from "../server";
 import { stored } from "../stored";
 import { decimalMark, firstInDate, zoneName } from "../text";
-import type { TaskDetails, TaskId } from "./shapes";
+import type { SeenForm, TaskDetails, TaskId } from "./shapes";
 import { keyOf } from "./words";
 
 /**
@@ -13,7 +13,7 @@ import { keyOf } from "./words";
  * `error` is why the latest attempt has failed, other than an outage. Unless it `isDelayed`, that is final.
  */
 export interface Answer extends TaskId {
-  since?: number; user: string; login?: string; tenant: string; zone: string; mark?: string; firstInDate?: string; texts: Texts; title: string; subject: string; error?: string; isDelayed?: boolean;
+  seen?: SeenForm; user: string; login?: string; tenant: string; zone: string; mark?: string; firstInDate?: string; texts: Texts; title: string; subject: string; error?: string; isDelayed?: boolean;
 }
 
 // An answer without a response within this time is queued, and the user continues with the next task.
@@ -64,7 +64,7 @@ export function draftKey(id: TaskId, form: "task" | "comment" = "task", tenant =
 
 /** Takes an answer out of the queue, and makes it the draft of its form again. */
 export function withdraw(answer: Answer): void {
-  replaceDraft(draftKey(answer, "task", answer.tenant), answer.texts);
+  replaceDraft(draftKey(answer, "task", answer.tenant), answer.texts, answer.seen);
   remove(answer);
 }
 
@@ -94,11 +94,16 @@ export function useWaitingCount(): number {
   return answers().filter((answer) => !isRefused(answer)).length;
 }
 
+/** Returns what the server must know about the form that an answer is based on. */
+export function originOf(seen: SeenForm | undefined): Origin {
+  return { since: seen?.since, basis: seen?.basis, replaces: seen?.replaces };
+}
+
 /** Sends an answer. The server accepts the same answer twice, because the response to the first may have been lost. */
 async function send(answer: Answer): Promise<void> {
-  const { run, task, user, tenant, zone, mark, texts, since } = answer;
+  const { run, task, user, tenant, zone, mark, texts, seen } = answer;
   const request = { userTaskRunId: { wfRunId: runId(run), userTaskGuid: task }, userId: user };
-  await post(apiAddress("form/CompleteUserTaskRun", { tenant }), { request, texts, zone, mark, firstInDate: answer.firstInDate, like: "", since });
+  await post(apiAddress("form/CompleteUserTaskRun", { tenant }), { request, texts, zone, mark, firstInDate: answer.firstInDate, ...originOf(seen) });
   accepted.add(`${tenant} ${keyOf(answer)}`);
 }
 
@@ -135,6 +140,7 @@ export async function complete(answer: Omit<Answer, "tenant" | "zone">): Promise
   const whole = { ...answer, login: currentLogin().name, tenant: read().tenant, zone: zoneName(), mark: decimalMark(), firstInDate: firstInDate() };
   const isSent = await unlessSlow(send(whole).then(() => true), false, JSON.stringify(answer.texts).length / UPLOAD_BYTES_PER_MS).catch((error: unknown) => {
     if (isOutage(error)) return false;
+    refreshViews();
     throw error;
   });
   // The queue also handles the error of a response that arrives later.

@@ -29,7 +29,7 @@ export function InboxPage({ fields }: { fields: URLSearchParams }) {
 function UserInbox({ fields, profile }: { fields: URLSearchParams; profile: Profile }) {
   const { user, groups } = useUser(profile);
   const [isEditing, edit] = useState(false);
-  if (!user || isEditing) return <UserForm user={user} done={() => edit(false)} />;
+  if (!user || isEditing) return <UserForm user={user} profile={profile} done={() => edit(false)} />;
   return <Desk key={`${read().tenant} ${user}`} fields={fields} profile={profile} user={user} groups={groups} editUser={() => edit(true)} />;
 }
 

@@ -28,7 +28,11 @@ export interface Markdown { tag: string; parts: (Markdown | string)[]; href?: st
 export interface Comment { by: string; text: string; time: number; isEdited: boolean }
 export interface Signature { user: string; actor: string; time: number; title: string; group: string; hint: string; fields: FieldSpec[]; comments: Comment[] }
 export interface ValueChange { name: string; before: string | null; after: string | null }
+/** A form as its user has seen it. An answer that is based on it may overwrite the saved answer with the digest `replaces`. */
+export interface SeenForm { since: number; fields: FieldSpec[]; basis: Record<string, string>; replaces: string }
 export interface TaskDetails extends Task {
+  /** The saved answer, in the form in which the server needs it back. */
+  basis: { digest: string; values: Record<string, string> };
   markdown: Markdown[]; fields: FieldSpec[]; about: ShownValue[];
   /** Who has started the run of a signed form, and whether a colleague may take it from the author of a refused answer. */
   startedBy: string; isReturned: boolean;

@@ -3,16 +3,16 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { change, read, to } from "../address";
 import { type Draft, type Texts, useDraftAt } from "../drafts";
-import { answerText, Fields, type FieldSpec, Problem, savedText } from "../fields";
+import { answerText, Fields, type FieldSpec, Problem, savedText, Unstored } from "../fields";
 import { isContainer } from "../forms/containers";
 import { describeUpload, FileOwner } from "../forms/file";
 import { Action, Moment, Until, Waiting } from "../parts";
 import { ApiError, find, isConnectionError, runId, submit, useView, write } from "../server";
-import { type Answer, complete, draftKey, fetchAnswered, isRefused, waitForCheck } from "./answers";
+import { type Answer, complete, draftKey, fetchAnswered, isRefused, originOf, waitForCheck } from "./answers";
 import { HandedOver, HandOverForm } from "./hand-over";
 import { linkTo } from "./list";
 import { Notes } from "./notes";
-import type { Profile, Task, TaskDetails, TaskId } from "./shapes";
+import type { Profile, SeenForm, Task, TaskDetails, TaskId } from "./shapes";
 import { ChangedValues, CommentList, EarlierSignatures, ShownValues, SignatureRequest } from "./signatures";
 import { subjectOf, summaryOf, title } from "./words";
 
@@ -38,17 +38,19 @@ function changeTask(id: TaskId, userId: string, action: "CLAIM" | "RELEASE" | "C
   return write("ChangeInboxTask", { id: messageOf(id), action, userId, ...more });
 }
 
+function seenForm({ since, fields, basis }: TaskDetails): SeenForm {
+  return { since, fields, basis: basis.values, replaces: basis.digest };
+}
+
 export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
   const { data, error } = useView<TaskDetails>("piece-of-work", { ...id }, REFRESH_SECONDS);
-  const draft = useDraftAt(draftKey(id));
+  const draft = useDraftAt(draftKey(id), [], data && seenForm(data));
   const heading = useRef<HTMLHeadingElement>(null);
   // A run that is deleted and started again has tasks with the same ids. Input for the old task must not answer the new one.
-  const typedFor = useRef<number | undefined>(undefined);
-  if (typedFor.current === undefined || !Object.keys(draft.texts).length) typedFor.current = data?.since;
-  const lost = LOST[error?.reason ?? ""] ?? (data && data.since !== typedFor.current ? LOST.NOT_FOUND : undefined);
+  const lost = LOST[error?.reason ?? ""] ?? (data && data.since !== draft.basis?.since ? LOST.NOT_FOUND : undefined);
   useLayoutEffect(() => heading.current?.focus(), [Boolean(data), lost]);
   const back = <a class="back" href={linkTo({ run: undefined, task: undefined })}>All tasks</a>;
-  if (lost) return <article>{back}<h1 ref={heading} tabIndex={-1}>{lost[0]}</h1><p>{lost[1]}</p><UnsentInput fields={data?.fields ?? []} draft={draft} /></article>;
+  if (lost) return <article>{back}<h1 ref={heading} tabIndex={-1}>{lost[0]}</h1><p>{lost[1]}</p><UnsentInput fields={draft.basis?.fields ?? []} draft={draft} /></article>;
   if (!data) return <article>{back}<Unloaded error={error} /></article>;
   const isQueued = answer !== undefined && !isRefused(answer);
   const isAvailable = !data.refusal && (data.status === "UNASSIGNED" || (data.status === "ASSIGNED" && data.user === user));
@@ -70,7 +72,7 @@ export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
       <FileOwner.Provider value={{ ...id }}>
         {isAvailable && !isQueued ? <TaskForm task={data} user={user} draft={draft} openNext={openNext} /> : (
           <>
-            <UnsentInput fields={data.fields} draft={draft} isKept={isQueued} />
+            <UnsentInput fields={draft.basis!.fields} draft={draft} isKept={isQueued} />
             {!isQueued && !data.refusal && <form><Fields fields={data.fields} draft={draft} isLocked /></form>}
           </>
         )}
@@ -121,7 +123,7 @@ function State({ task, user, profile }: { task: TaskDetails; user: string; profi
 }
 
 /** Throws an error that names the required fields without a value. Without a connection, the server cannot do that. */
-function requireAll({ fields }: TaskDetails, texts: Texts): void {
+function requireAll({ fields }: SeenForm, texts: Texts): void {
   const missing = fields.filter((field) => {
     const text = Object.hasOwn(texts, field.name) ? texts[field.name] : savedText(field);
     return field.isRequired && !isContainer(field) && text !== "" && !text?.trim();
@@ -141,7 +143,7 @@ function submitOnEnter(event: KeyboardEvent & { currentTarget: HTMLFormElement }
 }
 
 /** Returns the field that a signer decides with a button: the only yes-or-no field of a signed form, if it is required. */
-function decisionOf({ isSigned, fields }: TaskDetails): FieldSpec | undefined {
+function decisionOf({ isSigned }: TaskDetails, { fields }: SeenForm): FieldSpec | undefined {
   const [first, second] = fields.filter(({ type }) => type === "BOOL");
   return isSigned && first?.isRequired && !second ? first : undefined;
 }
@@ -160,17 +162,19 @@ function Decision({ field, draft, decide }: { field: FieldSpec; draft: Draft; de
 }
 
 /** The form of a task that is the user's, or that nobody has taken. Saving and completing it take it. */
-function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: Draft } & Pick<Props, "user" | "openNext">) {
+function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: Draft<SeenForm> } & Pick<Props, "user" | "openNext">) {
   const id = { run: task.run, task: task.task };
   const [word, say] = useState("");
   const [isHandingOver, showHandOver] = useState(false);
   useEffect(() => {
     if (Object.keys(draft.texts).length) say("");
   }, [draft.texts]);
-  const decision = decisionOf(task);
+  const [isSaving, setSaving] = useState(false);
+  const seen = draft.basis!;
+  const decision = decisionOf(task, seen);
   const send = async (texts: Texts) => {
-    requireAll(task, texts);
-    return complete({ ...id, since: task.since, user, texts, title: task.title, subject: subjectOf(task) });
+    requireAll(seen, texts);
+    return complete({ ...id, seen, user, texts, title: task.title, subject: subjectOf(task) });
   };
   const finish = async (decided: Texts = {}) => {
     const isSent = await draft.check(send({ ...draft.texts, ...decided }));
@@ -184,10 +188,16 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
   };
   const save = async () => {
     const { texts } = draft;
-    await draft.check(submit("SaveUserTaskRunProgress", { userTaskRunId: messageOf(id), userId: user }, texts, "", task.since));
-    // The page shows the saved values from now on.
-    await find("piece-of-work", id);
-    draft.discard(texts);
+    setSaving(true);
+    try {
+      await draft.check(submit("SaveUserTaskRunProgress", { userTaskRunId: messageOf(id), userId: user }, texts, originOf(seen)));
+      const saved = await find<TaskDetails>("piece-of-work", id);
+      // What the user has typed meanwhile still refers to the same basis.
+      draft.rebase({ ...seen, replaces: saved.basis.digest });
+      draft.discard(texts);
+    } finally {
+      setSaving(false);
+    }
   };
   // The colleague gets what the user has entered.
   const handOver = async (colleague: string) => {
@@ -196,7 +206,8 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
   };
   const form = (
     <form onSubmit={(event) => event.preventDefault()} onKeyDown={submitOnEnter}>
-      <Fields fields={task.fields.filter((field) => field !== decision)} draft={draft} />
+      <Fields fields={seen.fields.filter((field) => field !== decision)} draft={draft} />
+      <Unstored draft={draft} />
       {task.isSigned && <p class="soft">You sign as <strong><bdi>{user}</bdi></strong>. Your name, the time, your answer and the values above are recorded.</p>}
       {decision && <Decision field={decision} draft={draft} decide={(text) => finish({ [decision.name]: text })} />}
       <p class="actions">
@@ -210,7 +221,22 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
       {!task.user && <p class="soft">Anyone in the group <bdi>{task.group}</bdi> can do this task. If you need a while, take it so that no colleague starts it too.</p>}
     </form>
   );
-  return <>{form}{isHandingOver && <HandOverForm task={task} user={user} handOver={handOver} close={() => showHandOver(false)} />}</>;
+  const hasConflict = !isSaving && seen.replaces !== task.basis.digest;
+  return <>{hasConflict && <Conflict task={task} draft={draft} />}{form}{isHandingOver && <HandOverForm task={task} user={user} handOver={handOver} close={() => showHandOver(false)} />}</>;
+}
+
+/** Shows a saved answer that the user's input is not based on, and lets the user choose between the two. */
+function Conflict({ task, draft }: { task: TaskDetails; draft: Draft<SeenForm> }) {
+  return (
+    <section class="unsent" aria-label="The saved answer">
+      <p role="alert"><strong>The saved answer has changed since you began.</strong> It is shown here, and yours is below.</p>
+      <Fields fields={task.fields} draft={{ ...draft, problems: {} }} isLocked />
+      <p class="actions">
+        <button type="button" onClick={() => draft.discard()}>Use the saved answer</button>
+        <button type="button" onClick={() => draft.rebase({ ...draft.basis!, replaces: task.basis.digest })}>Keep mine</button>
+      </p>
+    </section>
+  );
 }
 
 /** Opens the form that has returned in place of a task, unless the user has opened something else meanwhile. */

@@ -9,6 +9,8 @@ import type { Profile } from "./shapes";
 // They grant no rights: without logins, every visitor can enter any name.
 const who = stored("who", "");
 const team = stored("groups", "");
+// The login that has entered them. The next login in this browser must not act under that name.
+const chooser = stored("who-chosen-by", "");
 
 export function useProfile(): View<Profile> {
   return useView<Profile>("me", {}, 60);
@@ -21,18 +23,19 @@ export function canChooseUser(profile: Profile): boolean {
 
 /** Returns the user, and the groups to which the visitor has limited the inbox. */
 export function useUser(profile: Profile): { user: string; groups: string[] } {
-  const [name, groups] = [who.use(), team.use()];
-  if (!canChooseUser(profile)) return { user: profile.user, groups: [] };
+  const [name, groups, chosenBy] = [who.use(), team.use(), chooser.use()];
+  if (!canChooseUser(profile) || chosenBy !== profile.user) return { user: profile.user, groups: [] };
   return { user: name || profile.user, groups: groups.split(",").map((group) => group.trim()).filter(Boolean) };
 }
 
-export function UserForm({ user, done }: { user: string; done: () => void }) {
+export function UserForm({ user, profile, done }: { user: string; profile: Profile; done: () => void }) {
   const draft = useDraft("user");
   const saved = (text: string) => ({ type: "str", text });
   const save = (event: Event) => {
     event.preventDefault();
     const { who: name = user, groups = team.get() } = draft.texts;
     if (!name?.trim()) return;
+    chooser.set(profile.user);
     who.set(name.trim());
     team.set(groups ?? "");
     draft.discard();

@@ -100,7 +100,7 @@ function Send({ events, waiting }: { events: Event[]; waiting: WaitingRun[] }) {
   const send = async () => {
     const { event: _, key, ...content } = draft.texts;
     if (!key?.trim()) throw new Error("“Key” is needed.");
-    await draft.check(submit("PutCorrelatedEvent", { key: key.trim(), externalEventDefId: { name: event.name } }, content, run));
+    await draft.check(submit("PutCorrelatedEvent", { key: key.trim(), externalEventDefId: { name: event.name } }, content, { like: run }));
   };
   const choose = (name: string) => {
     draft.reset("content");

@@ -141,7 +141,8 @@ function choose(thread: number, position: number): void {
 
 function Actions({ run }: { run: Run }) {
   const wfRunId = runId(run.id);
-  const awaited = run.stands.filter(({ kind }) => kind === "event");
+  const events = run.stands.filter(({ kind }) => kind === "event");
+  const awaited = events.filter((wait) => wait === events.find(({ subject }) => subject === wait.subject));
   const rerun = run.stands[0]?.rerun;
   const below = run.stands[0]?.below;
   const causes = run.stands.map((stands) => stands.below?.stands ?? stands);
@@ -153,7 +154,7 @@ function Actions({ run }: { run: Run }) {
       <RescueActions key={`rescue ${run.id}`} run={run} />
       {causes.some(({ kind }) => kind === "retry") && <RetryNow key={`retry ${run.id}`} rpc="RetryWfRunNow" request={{ wfRunId }} />}
       {below && <a class="button" href={to("run", { id: below.run })}>Open the waiting run</a>}
-      {awaited.slice(0, 1).map((stands) => <SendEvent key={stands.subject} run={run} stands={stands} isAwaited />)}
+      {awaited.map((stands) => <SendEvent key={waitName(stands)} run={run} stands={stands} isAwaited isAlone={awaited.length === 1} />)}
       {run.handlers.map((stands) => <SendEvent key={`on ${stands.subject}`} run={run} stands={stands} />)}
       {abandoned && <a class="button" href={to("tasks", { name: abandoned.queue })}>Open the queue</a>}
       {causes.some(({ kind }) => kind === "person") && <a class="button" href={to("inbox")}>Open the inbox</a>}
@@ -184,16 +185,23 @@ function CancelRun({ run }: { run: Run }) {
   );
 }
 
-/** Sends the event that a run waits for, or one that a handler takes. */
-function SendEvent({ run, stands, isAwaited }: { run: Run; stands: WaitReason; isAwaited?: boolean }) {
-  const draft = useDraft(`event ${run.id} ${stands.subject}`);
+/** Tells a wait from the next one for the same event. */
+function waitName({ subject, thread, position, since }: WaitReason): string {
+  return `${subject} ${thread} ${position} ${since}`;
+}
+
+/** Sends the event that a run waits for, or one that a handler takes. The form of a wait ends with that wait. */
+function SendEvent({ run, stands, isAwaited, isAlone }: { run: Run; stands: WaitReason; isAwaited?: boolean; isAlone?: boolean }) {
+  const draft = useDraft(`event ${run.id} ${isAwaited ? waitName(stands) : stands.subject}`);
   const [isOpen, open] = useState(Object.keys(draft.texts).length > 0);
-  if (!isOpen) return <button type="button" class={isAwaited ? "main" : undefined} onClick={() => open(true)}>{isAwaited ? "Send the event" : <span>Send <bdi>{stands.subject}</bdi></span>}</button>;
+  if (!isOpen) return <button type="button" class={isAwaited ? "main" : undefined} onClick={() => open(true)}>{isAlone ? "Send the event" : <span>Send <bdi>{stands.subject}</bdi></span>}</button>;
   const close = () => {
     draft.discard();
     open(false);
   };
-  const send = () => draft.check(submit("PutExternalEvent", { wfRunId: runId(run.id), externalEventDefId: { name: stands.subject } }, draft.texts));
+  const wait = isAwaited && { threadRunNumber: stands.thread, nodeRunPosition: stands.position };
+  const request = { wfRunId: runId(run.id), externalEventDefId: { name: stands.subject }, ...wait };
+  const send = () => draft.check(submit("PutExternalEvent", request, draft.texts, isAwaited ? { since: stands.since } : {}));
   return (
     <div class="inline-form">
       <EventContent name={stands.subject} run={run.id} title={`Content of ${stands.subject}`} draft={draft} />
