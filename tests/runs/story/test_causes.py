@@ -119,4 +119,12 @@ def test_the_words_about_parents_do_not_shorten_a_cause() -> None:
     ]
     assert causes[0] != causes[1]
     known = {replace(causes[0], cause=causes[0].cause[:160]): Acknowledgement(1, "ann")}
-    assert all(acknowledgement_of(cause, known) for cause in causes)
+    assert all(acknowledgement_of(cause, known, first_ms=0, last_ms=0) for cause in causes)
+
+
+@pytest.mark.parametrize(("hours", "is_covered"), [(0, True), (23, True), (25, False)])
+def test_an_acknowledgement_covers_the_failures_of_one_day(hours: int, is_covered: bool) -> None:
+    """07/E-7902"""
+    cause = Cause("order", model.ERROR, "charge", "", "ConnectionError")
+    found = acknowledgement_of(cause, {cause: Acknowledgement(0, "ann")}, first_ms=0, last_ms=hours * 3_600_000)
+    assert (found is not None) == is_covered

@@ -115,7 +115,8 @@ def _failures(services: Services, tenant: str) -> Iterator[Problem]:
     totals = services.failure_counts.by_cause(services, tenant, None, first_day, missing)
     known = acknowledged(services, tenant)
     for cause, count in totals.causes.items():
-        if cause.status != ERROR or acknowledgement_of(cause, known):
+        is_known = acknowledgement_of(cause, known, first_ms=count.first_ms, last_ms=count.last.ended_ms)
+        if cause.status != ERROR or is_known:
             continue
         fields = {"workflow": cause.wf_spec, "status": "ERROR", "step": cause.step, "cause": cause.cause}
         runs = "" if count.runs == 1 else f" ({count.runs:,} runs)"

@@ -7,9 +7,12 @@ from typing import Any
 
 import pytest
 
+from littlehorse._connection.admin.admin_pb2 import CountWfRunsRequest
+from littlehorse._connection.admin.client import calls_on
+from littlehorse._connection.rpc_table import RPC
 from littlehorse.model import ERROR, EXCEPTION, DeleteWfRunRequest, RescueThreadRunRequest
 from littlehorse.workflow import WorkflowThread
-from tests.support.driver import Client, eventually
+from tests.support.driver import DEADLINE_SECONDS, Client, eventually
 from tests.web.dashboard.conftest import Browser
 
 
@@ -64,6 +67,35 @@ def test_exceptions_of_a_workflow_are_no_incident(browser: Browser, shop: Client
     now = browser.view("now")
     assert now["failed"] == before
     assert name not in {cause["workflow"] for cause in now["failures"]}
+
+
+def test_an_acknowledgement_ends_with_its_outage(browser: Browser, shop: Client) -> None:
+    """07/E-7902"""
+    is_down = [True]
+
+    async def charge() -> None:
+        if is_down[0]:
+            raise ConnectionError("the bank is down")
+
+    task = shop.work("outages", charge)
+    name = shop.deploy("outages", lambda thread: thread.execute(task) and None)
+    runs = [shop.run(name, ERROR)]
+    eventually(lambda: causes(browser, name), "the failure is listed")
+    call = calls_on(shop.config.channel(), DEADLINE_SECONDS)
+    [counted] = call(RPC.CountWfRuns, CountWfRunsRequest(wf_spec=name, by_cause=True)).failures
+    request = {"wf_spec": name, "status": "ERROR"} | {
+        it: getattr(counted, it) for it in ("step", "failure_name", "cause")
+    }
+    assert browser.change("AcknowledgeCause", request).status == 200
+    runs.append(shop.run(name, ERROR))
+    assert ([it["count"] for it in causes(browser, name, "known").values()], numbers(browser, name)) == ([2], {})
+    is_down[0] = False
+    for run in runs:
+        shop.stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=run.id))
+        shop.wait(run)
+    is_down[0] = True
+    shop.run(name, ERROR)
+    assert (causes(browser, name, "known"), list(numbers(browser, name).values())) == ({}, [1])
 
 
 @pytest.mark.slow

@@ -81,7 +81,8 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
         )
         known = acknowledged(services, call.tenant)
         for cause, count in failures.causes.items():
-            response.failures.append(_to_failure(cause, count, acknowledgement_of(cause, known)))
+            acknowledgement = acknowledgement_of(cause, known, first_ms=count.first_ms, last_ms=count.last.ended_ms)
+            response.failures.append(_to_failure(cause, count, acknowledgement))
         response.failures_left_out = failures.left_out
         if failures.taken_over:
             response.taken_over = failures.taken_over
