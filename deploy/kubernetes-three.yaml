@@ -130,6 +130,9 @@ spec:
               value: "cluster1"
             - name: LHS_LISTEN
               value: 0.0.0.0:2023
+            # For Prometheus, without a login. Metrics have the names of workflows and tasks, but no values.
+            - name: LHS_HEALTH
+              value: 0.0.0.0:1822
             - name: LHS_ADVERTISE
               value: $(NAME).littlehorse-servers:2023
             # A pod with a new disk joins the servers that have data. If none of these three has any, the first one begins

@@ -57,6 +57,9 @@ spec:
           env:
             - name: LHS_LISTEN
               value: 0.0.0.0:2023
+            # For Prometheus, without a login. Metrics have the names of workflows and tasks, but no values.
+            - name: LHS_HEALTH
+              value: 0.0.0.0:1822
             # The common name of the pods' certificate. Other callers have no rights until an admin grants some.
             - name: LHS_ADMIN
               value: server

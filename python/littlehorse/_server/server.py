@@ -17,6 +17,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from littlehorse._connection.admin.admin_pb2 import ClusterStatusRequest
+from littlehorse._connection.loopback import is_loopback
 from littlehorse._process.loggers import logger_of
 from littlehorse._server import engine
 from littlehorse._server.attempt_drain import drain_attempts
@@ -579,7 +580,11 @@ def health_handlers(config: ServerConfig, lifecycle: ServerLifecycle) -> Health:
     metrics = Exposition(
         lifecycle.status, lambda: lifecycle.work_samples(), config.data_dir, config.cluster_id, lifecycle.gauges
     )
-    return Health(lifecycle.status, metrics, config.data_dir, lambda: lifecycle.archive())
+    # Strangers can reach the default address of a server that authenticates its callers (08/E-7903).
+    is_private = bool(config.health) or config.trusted_network or is_loopback(config.listen)
+    return Health(
+        lifecycle.status, metrics, config.data_dir, lambda: lifecycle.archive(), has_only_probes=not is_private
+    )
 
 
 def _is_permanent(error: OSError | RpcError) -> bool:

@@ -18,6 +18,8 @@ from littlehorse._server.monitoring.health import Health
 from littlehorse._server.monitoring.metric_samples import MetricSamples
 from littlehorse._server.monitoring.metrics import METRICS, Exposition, markdown
 from littlehorse._server.monitoring.server_status import ServerLifecycle, State
+from littlehorse._server.server import health_handlers
+from littlehorse._server.settings.config import resolve_settings
 from littlehorse.model import LittleHorseStub, PutTaskDefRequest, TaskDefId
 from tests.server.processes import Start, address_of
 from tests.support.driver import eventually
@@ -203,6 +205,25 @@ def test_the_default_address() -> None:
     """08/I-2: port 1822 on the host of the gRPC listener."""
     assert health_port.default_address("0.0.0.0:2023") == "0.0.0.0:1822"
     assert health_port.default_address("[::1]:0") == "[::1]:0"
+
+
+@pytest.mark.parametrize(
+    ("settings", "status"),
+    [
+        ("--listen 0.0.0.0:2023", 403),
+        ("--listen 0.0.0.0:2023 --health 0.0.0.0:1822", 200),
+        ("--listen 0.0.0.0:2023 --trusted-network", 200),
+        ("--listen 127.0.0.1:2023", 200),
+    ],
+)
+def test_strangers_get_only_the_probes(lifecycle: ServerLifecycle, tmp_path: Path, settings: str, status: int) -> None:
+    """08/E-7903"""
+    flags = f"{settings} --data-dir {tmp_path} --tls-cert c --tls-key k --client-ca ca"
+    config = resolve_settings(flags.split(), "lh server start", {}).config
+    paths = health_handlers(config, lifecycle).paths
+    lifecycle.set_state(State.RUNNING, "127.0.0.1:2023")
+    probes = {"/liveness": 200, "/readiness": 200}
+    assert {path: respond().status for path, respond in paths.items()} == dict.fromkeys(paths, status) | probes
 
 
 def samples(text: str) -> dict[tuple[str, frozenset[tuple[str, str]]], float]:

@@ -17,6 +17,7 @@ from littlehorse._server.monitoring.metrics import Exposition
 from littlehorse._server.monitoring.server_status import Status
 
 _JSON = "application/json"
+_PROBES = frozenset(("/liveness", "/readiness"))
 
 HttpResponse = Response
 
@@ -30,6 +31,8 @@ class Health:
         metrics: Exposition,
         data_dir: Path,
         archive: Callable[[], ArchiveStatus] = ArchiveStatus,
+        *,
+        has_only_probes: bool = False,
     ) -> None:
         self._status = status
         self._archive = archive
@@ -43,6 +46,8 @@ class Health:
             "/metrics": self._metrics_response,
             "/diskUsage": self._disk_usage,
         }
+        if has_only_probes:
+            self.paths |= dict.fromkeys(self.paths.keys() - _PROBES, _refusal)
 
     def _liveness(self) -> HttpResponse:
         status = self._status()
@@ -99,6 +104,14 @@ class Health:
 
     def _disk_usage(self) -> HttpResponse:
         return HttpResponse(HTTPStatus.OK, _JSON, json.dumps({"diskUsageBytes": _bytes_below(self._data_dir)}).encode())
+
+
+def _refusal() -> HttpResponse:
+    text = (
+        "This port needs no login, and metrics have the names of tenants, workflows and tasks. To publish them, start "
+        "the server with --health HOST:PORT, and an address that only your monitoring can reach."
+    )
+    return HttpResponse(HTTPStatus.FORBIDDEN, TEXT_TYPE, text.encode())
 
 
 def _archive_content(archive: ArchiveStatus) -> dict[str, object] | None:

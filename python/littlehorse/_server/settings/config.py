@@ -115,7 +115,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "health", "HOST:PORT", None, parse_address_or_off, "address",
         "Address for probes and Prometheus, or off. It requires no login. Unset = port 1822 of the host in "
-        "--listen; any free port if --listen has port 0.",
+        "--listen; any free port if --listen has port 0. If other machines can reach that host, it then answers only "
+        "probes, unless the network is trusted.",
         {"LHS_HEALTH_SERVICE_PORT": legacy_variables.address_of_port},
     ),
     Setting(
