@@ -23,7 +23,7 @@ def test_a_known_way_to_pay_twice_pays_once(name: str, tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(_FIRST, _END))
 def test_a_generated_program_pays_once(seed: int, tmp_path: Path) -> None:
-    """04/E-7000, 04/E-7001, 04/E-7002."""
+    """04/E-7000, 04/E-7001, 04/E-7002, 04/E-7004."""
     trial = Trial.draw(seed)
     print(f"{trial.disturbance}:\n{trial.program.body}")
     assert trial.faults(tmp_path) == []

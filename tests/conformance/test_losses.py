@@ -27,6 +27,7 @@ SECONDS = 60
 HOUR = timedelta(hours=1)
 
 PROGRAM = """
+import threading
 from functools import partial
 from littlehorse.agents import DurableLoop, StepOptions
 from littlehorse.durable import each, emit, finish_handlers, on, receive
@@ -212,7 +213,7 @@ async def main(again: bool = False) -> int:
         await shop.has_done("close")
         await lh_server.async_skip(HOUR)
         assert await run.status() == "RUNNING"
-        assert await shop.rescue(run, skip=True) == 0
+        assert await shop.rescue(run, dismiss=True) == 0
 
 
 async def test_a_return_does_not_cancel_a_handler(lh_server: Server, tmp_path: Path) -> None:
@@ -249,6 +250,7 @@ BRANCH = 'branch = asyncio.create_task(do("list")); '
         ('passed = await each([do("fraud"), do("list")], at_once=1)', True),
         (f"{BRANCH}passed = await branch", True),
         (f"{BRANCH}await asyncio.gather(branch); branch.result()", True),
+        ('passed = await asyncio.gather(do("list")); await do(passed[0] or "fraud")', True),
         ('await asyncio.gather(do("fraud"), do("list"))', False),
         ('await asyncio.gather(asyncio.gather(do("list")), do("fraud"))', False),
         ('await each([do("fraud"), do("list")], at_once=1)', False),
@@ -325,6 +327,223 @@ async def test_every_end_cleans_up(lh_server: Server, end: str, fails: bool, in_
         assert shop.ledger == expected
         children = [await child.status() async for child in shop.client.runs("holder")]
         assert children.count("EXCEPTION") == in_child
+
+
+FAULTS = {
+    "argument": "await do(threading.Lock())",
+    "option": 'await do.with_options(retries=-1)("ship")',
+    "variable": 'lock = threading.Lock(); await do("ship"); lock.locked()',
+    "forgotten call": 'calls = {"first": do("ship")}; del calls; await receive("never", bool)',
+    "branch": 'await asyncio.gather(do(threading.Lock()), receive("never", bool))',
+    "branch that nothing awaits": "await asyncio.wait([asyncio.create_task(do(threading.Lock()))])",
+    "constant": 'seats = SEATS; seats.append("1A"); await receive("never", bool)',
+}
+CLEANUPS = {
+    "finally": 'try:\n        await fail()\n    finally:\n        await do("free")',
+    "except": 'try:\n        await fail()\n    except asyncio.CancelledError:\n        await do("free")',
+}
+
+
+@pytest.mark.parametrize("cleanup", CLEANUPS.values(), ids=CLEANUPS)
+@pytest.mark.parametrize("fault", FAULTS)
+async def test_a_run_cleans_up_after_an_error_that_no_code_can_catch(
+    lh_server: Server, fault: str, cleanup: str, tmp_path: Path
+) -> None:
+    """03/E-7513"""
+    source = f"""
+SEATS = ["9Z"]
+
+async def fail() -> None:
+    {FAULTS[fault]}
+
+@workflow
+async def main() -> None:
+    await do("reserve")
+    {cleanup}
+"""
+    async with serving(lh_server, source, tmp_path) as shop:
+        run = await shop.start()
+        assert await run.wait(SECONDS) == "ERROR"
+        assert shop.ledger == ["reserve"]
+        await run.cancel()
+        assert await run.wait(SECONDS) == "EXCEPTION"
+        is_reached = "finally" in cleanup or fault != "branch that nothing awaits"
+        assert shop.ledger == (["reserve", "free"] if is_reached else ["reserve"])
+
+
+@pytest.mark.parametrize(("call", "limit"), [("hang()", None), ("hang()", 30), ("hang_in_child()", None)])
+async def test_no_code_follows_a_function_that_hangs(
+    lh_server: Server, call: str, limit: int | None, tmp_path: Path
+) -> None:
+    """04/E-7032, 03/E-7513: a person may still cancel the run."""
+    source = f"""
+MAY_RETURN = threading.Event()
+
+@task(retries=3, timeout=120)
+def hang() -> None:
+    book("begin")
+    MAY_RETURN.wait({SECONDS})
+
+@workflow
+async def hang_in_child() -> None:
+    await hang()
+
+@workflow
+async def main() -> None:
+    try:
+        async with asyncio.timeout({limit}):
+            await {call}
+    except Exception:
+        await do("compensate")
+    finally:
+        await do("free")
+"""
+    async with serving(lh_server, source, tmp_path) as shop:
+        run = await shop.start()
+        await shop.has_done("begin")
+        try:
+            await lh_server.async_skip(seconds=40, patience=0.5)
+            await lh_server.async_skip(seconds=700, patience=0.01)
+            await fails_with(run, "still running")
+            assert shop.ledger == ["begin"]
+        finally:
+            shop.module.MAY_RETURN.set()
+        await run.cancel()
+        assert await run.wait(SECONDS) == "EXCEPTION"
+        assert shop.ledger == ["begin", "free"]
+
+
+async def test_a_cleanup_that_cannot_run_says_so(lh_server: Server, tmp_path: Path) -> None:
+    """03/E-7513"""
+    source = """
+@workflow
+async def main() -> None:
+    try:
+        await receive("never", bool)
+    finally:
+        await asyncio.gather(do(threading.Lock()))
+"""
+    async with serving(lh_server, source, tmp_path) as shop:
+        run = await shop.start()
+        await async_until(lambda: run.waits_for("never"), "the run waits")
+        await run.cancel()
+        with pytest.raises(Exception, match="its cleanup failed"):
+            await run.result(timeout=SECONDS)
+
+
+CORRECT_PROGRAMS = {
+    "caught": "try: await CALL\n    except ConnectionError: pass",
+    "caught in a branch": "branch = asyncio.create_task(CALL)\n    try: await branch\n    except ConnectionError: pass",
+    "returned": "await asyncio.gather(CALL, CALL, return_exceptions=True)",
+    "read": "[branch], _ = await asyncio.wait([asyncio.create_task(CALL)]); branch.exception()",
+    "loser": "loser = asyncio.create_task(CALL); await asyncio.wait([loser, asyncio.create_task(asyncio.sleep(0))], "
+    "return_when=asyncio.FIRST_COMPLETED); loser.cancel()",
+    "failed loser": "loser = asyncio.create_task(CALL); await asyncio.wait([loser]); loser.cancel()",
+    "closed": "call = CALL; call.close()",
+}
+
+
+@of_each_callee
+async def test_a_failure_that_the_code_gives_up_is_no_loss(lh_server: Server, call: str, tmp_path: Path) -> None:
+    """03/E-7501, 03/E-7503"""
+    steps = [f'    {code.replace("CALL", call)}\n    await do("{name}")\n' for name, code in CORRECT_PROGRAMS.items()]
+    async with serving(lh_server, f"@workflow\nasync def main() -> None:\n{''.join(steps)}", tmp_path) as shop:
+        await (await shop.start()).result(timeout=SECONDS)
+        assert shop.ledger == list(CORRECT_PROGRAMS)
+
+
+@pytest.mark.parametrize("callee", ["pay.start()", 'agent.start("bank")'], ids=["workflow", "agent"])
+async def test_a_detached_run_has_its_own_fate(lh_server: Server, callee: str, tmp_path: Path) -> None:
+    """03/E-1162, 03/E-7512"""
+    source = f"@workflow\nasync def main() -> str:\n    return await {callee}\n"
+    async with serving(lh_server, source, tmp_path) as shop:
+        run = await shop.start()
+        detached = shop.client.run_by_id(await run.result(timeout=SECONDS))
+        await fails_with(detached, "the bank is down")
+        await run.delete()
+        await shop.rescue(detached)
+        assert shop.ledger == ["bank"]
+
+
+@pytest.mark.parametrize("kind", ["job", "agent"])
+@pytest.mark.parametrize("end", ["cancel", "replace", "delete"])
+async def test_every_end_cleans_up_inside_a_task(lh_server: Server, kind: str, end: str, tmp_path: Path) -> None:
+    """03/E-7510, 03/E-7511, 03/E-7512: the code of a job or an agent runs in a task."""
+    source = """
+async def occupy(name: str) -> str:
+    book(f"reserve {name}")
+    try:
+        await asyncio.Event().wait()
+    finally:
+        book(f"free {name}")
+
+async def converse(loop, prompt: str) -> str:
+    return await loop.tool("occupy", {}, partial(occupy, prompt))
+
+"""
+    source += {"job": "main = task(occupy)", "agent": 'main = DurableLoop(converse, name="main")'}[kind]
+    async with serving(lh_server, source, tmp_path) as shop:
+        starter = shop.client.task if kind == "job" else shop.client.workflow
+        run = await starter(shop.module.main, key="ada")("1A")
+        await shop.has_done("reserve 1A")
+        if end == "replace":
+            successor = await starter(shop.module.main, key="ada", if_open="replace")("2B")
+            await shop.has_done("reserve 2B")
+            assert shop.ledger == ["reserve 1A", "free 1A", "reserve 2B"]
+            await successor.cancel()
+        else:
+            await (run.delete() if end == "delete" else run.cancel())
+        await shop.has_done("free 2B" if end == "replace" else "free 1A")
+
+
+@pytest.mark.parametrize("kind", ["child", "agent", "job"])
+async def test_a_sender_learns_that_a_callee_has_ended(lh_server: Server, kind: str, tmp_path: Path) -> None:
+    """05/E-7520"""
+    source = INVOICE.replace("await pay()", 'await pay.with_options(key="own")()')
+    async with serving(lh_server, source, tmp_path) as shop:
+        shop.module.DOWN.clear()
+        match kind:
+            case "job":
+                run = await shop.client.run_task(shop.module.do, "bank")
+            case "agent":
+                run = await shop.client.start(shop.module.agent, "bank")
+            case _:
+                await (parent := await shop.start(kind)).result(timeout=SECONDS)
+                run = shop.client.run_by_id(f"{parent.id}_own")
+        await run.result(timeout=SECONDS)
+        with pytest.raises(Conflict, match="has ended"):
+            await run.send_event("paid", 9.5)
+
+
+def has_failed_handlers(run: AsyncRun[Any]) -> bool:
+    with LHConfig() as config:
+        return bool(calls_on(config.channel(), SECONDS)(RPC.GetWfRunHistory, run.wf_run_id).failed_handlers)
+
+
+async def test_a_dismissal_never_rescues_the_run(lh_server: Server, tmp_path: Path) -> None:
+    """03/E-2322: the run may fail at any moment after an operator has seen its handler."""
+    source = """
+@workflow
+async def main() -> None:
+    @on("paid")
+    def paid(cents: int) -> None:
+        raise ValueError(cents)
+
+    await receive("closed", bool)
+    await do("bank")
+"""
+    async with serving(lh_server, source, tmp_path) as shop:
+        run = await shop.start()
+        await run.send_event("paid", 5)
+
+        await async_until(lambda: asyncio.to_thread(has_failed_handlers, run), "the handler has failed")
+        with pytest.raises(Conflict, match="no failed step to skip"):
+            await run.rescue(skip=True)
+        await run.send_event("closed", True)
+        await fails_with(run, "the bank is down")
+        with pytest.raises(Conflict, match="has failed itself"):
+            await run.rescue(dismiss=True)
+        assert await run.status() == "ERROR"
 
 
 async def test_a_replacement_waits_for_all_earlier_runs(lh_server: Server, tmp_path: Path) -> None:

@@ -183,10 +183,10 @@ def test_handlers_await_and_end_with_their_run(site: Site, caplog: pytest.LogCap
     assert asyncio.run(direct()) == [2]
     assert "The handler of the event book failed" in caplog.text
     run = site.client.start(programs.ledger)
-    for number in (0, 5):
-        run.send_event("book", number)
+    run.send_event("book", 0)
     failed(site, run, 1)
-    run.rescue(skip=True)  # on a server, the failed handler waits until it is dismissed
+    run.rescue(dismiss=True)  # on a server, the failed handler waits until it is dismissed
+    run.send_event("book", 5)
     with pytest.raises(RunFailed, match="its handler of the event book still waits"):
         run.result(timeout=SECONDS)
 

@@ -40,7 +40,7 @@ def with_key(request: RunWfRequest, key: Key | None) -> RunWfRequest:
 
 
 def with_call_key(request: RunWfRequest, call_key: str) -> RunWfRequest:
-    """Adds the key from which the run derives those of its tasks, for a start by a task (04/E-7002)."""
+    """Adds the key from which the run derives those of its tasks, for a start that can be repeated (04/E-7002)."""
     return _with_text(request, _CALL_KEY_TAG, call_key)
 
 

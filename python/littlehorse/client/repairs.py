@@ -69,8 +69,14 @@ def rescue_run(
     force: bool = False,
     migrate: bool = False,
     override_signatures: bool = False,
+    dismiss: bool = False,
 ) -> None:
     """Retries or skips the failed step of a run, or gives it a result; `...` stands for none. Raises Conflict."""
+    if dismiss:
+        if skip or result is not ... or force or migrate or override_signatures:
+            raise InvalidRequest("A rescue that dismisses failed handlers takes no other option")
+        execution.dismiss_handlers(call, id)
+        return
     if skip and result is not ...:
         raise InvalidRequest("A rescue either skips the failed step or supplies its result")
     writer = None

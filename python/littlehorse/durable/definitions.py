@@ -422,7 +422,7 @@ class WorkflowDefinition[**P, R](_Definition):
 
         async def run() -> R:
             with as_one_run(), with_derived_key(self.name, call):
-                result = await run_directly(self.name, self.overrides.get("key"), call)
+                result = await run_directly(self.name, self.overrides.get("key"), call, "join" in self.overrides)
                 return cast(R, passed_workflow_result(result, self.signature.return_annotation, self.__name__))
 
         run.__qualname__ = self.__qualname__  # for the warning about a missing `await`
@@ -437,12 +437,13 @@ class WorkflowDefinition[**P, R](_Definition):
         call = self._with_sent_defaults(call)
         return with_passed_arguments(call, self._passed_signature, self.__name__, self.call_rules.is_wrapped)
 
-    def with_options(self, *, key: Key | None = None) -> Self:
+    def with_options(self, *, key: Key | None = None, join: bool = False) -> Self:
         """Returns the workflow with a key for its run: `await ship.with_options(key=order.number)(order)`.
 
-        The key of a child is local to its parent, in which a repeated key waits for the first child.
+        The key of a child is local to its parent, in which a repeated key waits for the first child. A repeated key
+        needs the same inputs, unless a workflow passes `join=True`.
         """
-        variant = self._with(workflow_overrides(key=key))
+        variant = self._with(workflow_overrides(key=key, join=join))
         if key is not None:
             variant._given_key = key
             declare_key(variant.overrides["key"], key_text(key), variant)

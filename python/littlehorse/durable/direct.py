@@ -351,7 +351,7 @@ def mailboxes() -> dict[str, Mailbox]:
     return {id: mailbox for (loop, id), mailbox in _mailboxes.items() if loop is asyncio.get_running_loop()}
 
 
-async def run_directly[R](name: str, key: str | None, call: partial[Awaitable[R]]) -> R:
+async def run_directly[R](name: str, key: str | None, call: partial[Awaitable[R]], joins: bool) -> R:
     """Executes the call of a workflow. A child with a repeated key waits for the first child instead (03/E-5100)."""
     children = _keyed_children.get()
     if key is None or children is None:
@@ -364,7 +364,8 @@ async def run_directly[R](name: str, key: str | None, call: partial[Awaitable[R]
     first = children[key]
     if first.workflow != name:
         raise RuntimeError(f"The key {key} belongs to a run of {first.workflow}, not of {name}.")
-    if others := [parameter for parameter in sorted(inputs) if inputs[parameter] != first.inputs.get(parameter)]:
+    others = [parameter for parameter in sorted(inputs) if inputs[parameter] != first.inputs.get(parameter)]
+    if others and not joins:
         raise RuntimeError(f"The key {key} has already started a run with other inputs: {', '.join(others)}.")
     return cast(R, await first.task)
 

@@ -198,9 +198,11 @@ def final_error_test(no_retry: NoRetry) -> Callable[[BaseException], bool]:
     return is_final
 
 
-def workflow_overrides(*, key: Key | None = None) -> dict[str, Any]:
+def workflow_overrides(*, key: Key | None = None, join: bool = False) -> dict[str, Any]:
     """Returns the options of a workflow's `with_options`. Raises TypeError or ValueError."""
-    return {} if key is None else {"key": id_of_key(key)}
+    if join and key is None:
+        raise ValueError("join needs a key: without one, each call is a new run")
+    return {} if key is None else {"key": id_of_key(key)} | ({"join": True} if join else {})
 
 
 def name_set(names: str | Iterable[str]) -> frozenset[str]:

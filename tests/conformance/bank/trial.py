@@ -118,16 +118,34 @@ def kill_server(play: Play) -> None:
     play.branch.start_server()
 
 
-def restore(play: Play) -> None:
-    branch = play.branch
+@contextlib.contextmanager
+def _undone_by_restore(branch: Branch) -> Iterator[None]:
     branch.lh("backups", "create", str(branch.folder / "backup"))
-    play.go()
-    play.wait()
+    yield
     branch.kill("worker")
     branch.kill("server")
     branch.lh("backups", "restore", str(branch.folder / "backup"), str(branch.folder / "restored"))
     branch.start_server("restored")
     branch.start_worker()
+
+
+def restore(play: Play) -> None:
+    with _undone_by_restore(play.branch):
+        play.go()
+        play.wait()
+    play.go()
+
+
+def repeat_start_after_restore(play: Play) -> None:
+    def order(request_id: str) -> None:
+        starter = play.branch.client.workflow("pay-in-child", key="cart", if_ended="start", request_id=request_id)
+        starter(entry="cart").result()
+
+    with _undone_by_restore(play.branch):
+        order("first")
+    order("first")
+    order("second")
+    play.expected += ["cart", "cart"]
     play.go()
 
 
@@ -174,7 +192,7 @@ DISTURBANCES: dict[str, Callable[[Play], None]] = {
     each.__name__: each
     for each in (
         undisturbed, stop_and_resume, cancel, kill_worker, kill_server, restore, rerun, reuse_key_of_start,
-        reuse_key_of_request, schedule_beside,
+        reuse_key_of_request, schedule_beside, repeat_start_after_restore,
     )
 }  # fmt: skip
 
@@ -215,6 +233,7 @@ class Trial:
 WITNESSES = {
     "stop and resume": Trial(Program.of("pay_without_key"), "stop_and_resume"),
     "restore": Trial(Program.of("pay", "pay", "pay_in_child", "cashier", "pay_in_job"), "restore"),
+    "start after a restore": Trial(Program.of("pay"), "repeat_start_after_restore"),
     "task in a task": Trial(Program.of("pay_in_task"), "undisturbed"),
     "job in a task": Trial(Program.of("pay_in_job", "pay_in_started_run"), "undisturbed"),
     "agent in a task": Trial(Program.of("pay_in_agent_in_task"), "undisturbed"),

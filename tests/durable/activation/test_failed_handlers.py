@@ -102,7 +102,7 @@ def test_a_paused_handler_holds_up_the_next_generation(site: Site, run: Run[Any]
     assert (error in handler.message, handler.is_held) == (True, True)
     run.send_event("close", "renew", wait=SECONDS)
     assert failed(site, run, 1)[0].is_held
-    run.rescue(skip=True)
+    run.rescue(dismiss=True)
     assert closed(run) == []
     assert failed(site, run, 0) == []
 
@@ -114,7 +114,7 @@ def test_a_dismissed_handler_ends(site: Site, run: Run[Any], capsys: pytest.Capt
     run.send_event("close", "finish", wait=SECONDS)
     assert main(["runs", "describe", run.id]) == 0
     assert f"Retry it with: lh runs rescue {run.id}" in " ".join(" ".join(capsys.readouterr()).split())
-    assert main(["runs", "rescue", run.id, "--skip-own"]) == 0
+    assert main(["runs", "rescue", run.id, "--dismiss"]) == 0
     assert "dismissed" in "".join(capsys.readouterr())
     assert run.result(timeout=SECONDS) == []
     assert failed(site, run, 0) == []

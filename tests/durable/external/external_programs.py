@@ -463,10 +463,18 @@ async def lingering() -> None:
 @workflow
 async def hurrying() -> str:
     try:
-        await asyncio.wait_for(hold(), 0.01)
+        await asyncio.wait_for(hold(), 30)
     except TimeoutError:
         return await note("late")
-    return "never"
+    return await note("done")
+
+
+@workflow
+async def hanging() -> None:
+    try:
+        await hold()
+    finally:
+        await note("left")
 
 
 @task

@@ -34,8 +34,9 @@ LARGE = 2**40
 SERVED = [programs.supervising, programs.overflowing, programs.releasing]
 """The only workflows that have a worker; `holding` as their child."""
 ALONE = [*CASES, programs.approving, programs.expecting, programs.lingering, programs.hurrying, programs.guarding]
+ALONE += [programs.hanging]
 COMPARED: list[Any] = [programs.refusing, programs.translating, programs.compensating, programs.releasing]
-WITHOUT = {each: workflow(name=f"{each.name}-without")(each.function) for each in COMPARED}
+WITHOUT = {each: workflow(name=f"{each.name}-without")(each.function) for each in [*COMPARED, programs.hurrying]}
 
 
 @pytest.fixture(scope="module")
@@ -123,7 +124,27 @@ def test_a_wait_has_a_timeout(client: Client) -> None:
     assert outcome_of(client.start(programs.expecting, 0.01)) == "late"
     (run := client.start(programs.expecting, 600)).send_event("cents", 5)
     assert outcome_of(run) == "5"
-    assert outcome_of(client.start(programs.hurrying)) == "late"
+
+
+@pytest.mark.parametrize("definition", [programs.hurrying, WITHOUT[programs.hurrying]], ids=["with", "without"])
+def test_a_timeout_waits_for_a_running_task(client: Client, lh_server_of_session: Server, definition: Any) -> None:
+    """03/E-1193, 03/E-7031"""
+    run = client.start(definition)
+    eventually(lambda: "held" in NOTES or None, "the task has begun")
+    lh_server_of_session.skip(seconds=40, patience=0.5)
+    assert (run.status(), NOTES) == ("RUNNING", ["held"])
+    MAY_END.set()
+    assert outcome_of(run) == "done"
+
+
+def test_a_run_cleans_up_after_an_error_of_the_server(client: Client, lh_server_of_session: Server) -> None:
+    """03/E-7513: it needs no worker for that."""
+    run = client.start(programs.hanging)
+    eventually(lambda: "held" in NOTES or None, "the task has begun")
+    lh_server_of_session.skip(seconds=700, patience=0.01)
+    assert (run.wait(60), NOTES) == ("ERROR", ["held"])
+    run.cancel()
+    assert (outcome_of(run).name, NOTES) == ("cancelled", ["held", "left"])
 
 
 def cancelled_during_hold(run: Any) -> list[str]:

@@ -104,9 +104,21 @@ async def changed() -> None:
     await ship.with_options(key="a")("second")
 
 
+@workflow
+async def joined() -> list[str]:
+    parcels = await ship.with_options(key="a")("first")
+    return parcels + await ship.with_options(key="a", join=True)("second")
+
+
+@workflow
+async def joined_outside(join: bool) -> bool:
+    first = await ship.with_options(key="slow").start("slow")
+    return first == await ship.with_options(key="slow", join=join).start("second")
+
+
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    workflows = [at_once, in_turn, in_a_join, sold_out, cancelled, renewed, mixed, changed]
+    workflows = [at_once, in_turn, in_a_join, sold_out, cancelled, renewed, mixed, changed, joined, joined_outside]
     with site_with(workflows, tmp_path_factory.mktemp("keys")) as found:
         yield found
 
@@ -158,6 +170,26 @@ def test_a_key_with_other_inputs_is_an_error(execute: Callable[..., object]) -> 
     with pytest.raises(Exception, match="The key a has already started a run with other inputs: order"):
         execute(changed)
     assert dispatched == ["first"]
+
+
+def test_a_call_can_join_a_run_with_other_inputs(execute: Callable[..., object]) -> None:
+    """03/E-7062."""
+    assert execute(joined) == ["first", "first"]
+    assert dispatched == ["first"]
+
+
+@pytest.mark.parametrize("execute", ["server", "world"], indirect=True)
+def test_a_start_can_join_a_run_with_other_inputs(execute: Callable[..., object]) -> None:
+    """03/E-7062."""
+    assert execute(joined_outside, True) is True
+    with pytest.raises(Exception, match="other inputs: order"):
+        execute(joined_outside, False)
+    assert dispatched == []
+
+
+def test_a_client_refuses_the_option_of_workflows(site: Site) -> None:
+    with pytest.raises(TypeError, match='if_open="join"'):
+        site.client.start(ship.with_options(key="a", join=True), "first")
 
 
 def failed(site: Site, order: str, *call: object) -> Run:

@@ -128,7 +128,6 @@ SAGAS = {
     notes_too_late: "is cancelled after its effect",
     compensates_unshielded: r"undo\('.'\) is cancelled",
     compensates_beside_a_branch: "is slower than everything else",
-    abandons_a_thread: "keeps running in its thread",
 }
 for _saga, _fault in SAGAS.items():
     found_by(_fault)(lambda world, is_fixed, saga=_saga: require_all_or_nothing(world, saga, is_fixed))

@@ -156,7 +156,8 @@ def test_a_key_cannot_be_used_for_another_request(api: httpx.Client, shop: Serve
     """Its sender would take the first run for its own. A corrected variable is no such difference."""
     key, start = {"Idempotency-Key": "reused"}, "/workflows/invoice/runs"
     ok(api.post(start, json={"reference": "first"}, headers=key), 201)
-    assert "other inputs: reference" in problem(api.post(start, json={"reference": "second"}, headers=key), 422)
+    refusal = problem(api.post(start, json={"reference": "second"}, headers=key), 422)
+    assert "other inputs: reference. For another request, use another Idempotency-Key." in refusal
     assert "a run of invoice" in problem(api.post("/workflows/parcel/runs", headers=key), 409)
     with config_of(shop) as config:
         Client(config).run("reused").set_variable("reference", "corrected")

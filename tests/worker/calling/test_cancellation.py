@@ -239,8 +239,8 @@ def test_a_timeout_waits_for_a_thread_that_continues(
     assert [context.attempt_number for context in contexts] == calls
 
 
-def test_a_function_that_never_returns_does_not_block_its_run(lh_server: Server) -> None:
-    """04/E-7030."""
+def test_a_function_that_never_returns_fails_its_run(lh_server: Server) -> None:
+    """04/E-7030, 04/E-7032: no retry runs beside it."""
     started, release = threading.Event(), threading.Event()
 
     def think(context: WorkerContext) -> str:
@@ -257,8 +257,12 @@ def test_a_function_that_never_returns_does_not_block_its_run(lh_server: Server)
             run = await client.start("brief")
             await when(started)
             await lh_server.async_skip(seconds=HOUR_SECONDS + 610, patience=0.01)
-            assert await run.result(str, timeout=SECONDS) == "attempt 1"
-            release.set()
+            try:
+                assert await run.wait(SECONDS) == "ERROR"
+                assert await attempt_statuses(run) == ["TASK_TIMEOUT"]
+                assert "still running" in await run.explain()
+            finally:
+                release.set()
 
     scenario()
 

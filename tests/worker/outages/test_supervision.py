@@ -106,10 +106,11 @@ def test_hung_calls_do_not_stop_a_task(tmp_path: Path, options: tuple[str, ...])
 @pytest.mark.slow
 @pytest.mark.usefixtures("lh_server")
 def test_a_process_whose_event_loop_hangs_is_replaced(tmp_path: Path) -> None:
-    """09/E-2840"""
+    """09/E-2840, 04/E-7030: the attempt ends with its process, and not before."""
     with lh_work(tmp_path, program(tmp_path)), Client() as client:
-        assert client.task(programs.blocking, timeout=5)(str(path := tmp_path / "hung")).wait(SECONDS) == "ERROR"
-        assert client.run_task(programs.process_id).result(timeout=3 * SECONDS) != begun(path)
+        run = client.task(programs.blocking, timeout=5)(str(path := tmp_path / "hung"))
+        assert (run.wait(3 * SECONDS), has_ended(begun(path))) == ("ERROR", True)
+        assert client.run_task(programs.process_id).result(timeout=SECONDS) != begun(path)
 
 
 @pytest.mark.usefixtures("lh_server")

@@ -255,10 +255,8 @@ def _announce_skip(connection: Connection, plan: planning.Plan, arguments: argpa
     """Says beforehand if more than the failed step will not run, and asks at a terminal. Returns the later notes."""
     if not plan.failure.HasField("origin_wf_run_id"):  # the caller may not read the run
         return []
-    if not plan.failure.node_name and _has_failed_handlers(connection, plan.wf_run_id):
-        return [_DISMISSED]
     if not plan.leaves_origin_failed:
-        return ["The skipped step has no result; in those of `gather` and `each`, it is None"]
+        return ["The skipped step has no result, so the run fails if it uses one"]
     skipped = skipped_steps(connection.call, plan)
     alternative = f"To skip only the step that has failed: lh runs rescue {arguments.wf_run} --skip-origin"
     print(one_line(skipped.sentence()), alternative, sep="\n", file=sys.stderr)
@@ -299,10 +297,6 @@ def _result_writer(connection: Connection, arguments: argparse.Namespace) -> pla
         )
 
     return result_writer(connection.call, parse, None, arguments.migrate)
-
-
-def _has_failed_handlers(connection: Connection, wf_run_id: WfRunId) -> bool:
-    return bool(connection.call(RPC.GetWfRunHistory, wf_run_id).failed_handlers)
 
 
 def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

@@ -19,7 +19,7 @@ from typing import Literal
 from littlehorse._connection.admin.admin_pb2 import (
     RescuePlan,
 )
-from littlehorse._connection.reads import Call, if_permitted
+from littlehorse._connection.reads import UNIMPLEMENTED, Call, if_permitted, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations.rescue.requests import (
     planned_request,
@@ -27,6 +27,7 @@ from littlehorse._operations.rescue.requests import (
     refusal_of_result,
     rescue_plan,
 )
+from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     FAILURE_HANDLER,
     INTERRUPT,
@@ -93,6 +94,10 @@ def plan(call: Call, id: WfRunId, options: Options) -> Plan:
         refusal = "A rescue with the latest version needs the right to read the run." if options.migrate else ""
         return Plan(id, options, RescuePlan(), _own_request(id, options), refusal)
     planned = decide(id, failure, options)
+    # The server would dismiss the handlers, or skip a step that nobody has seen if the run fails in the meantime.
+    if options.skip is not None and not failure.node_name and _has_failed_handlers(call, id):
+        refusal = f"Run {run_name(id)} has no failed step to skip. To give up its failed handlers, dismiss them."
+        return replace(planned, refusal=refusal)
     if planned.refusal and _names_own_thread(options) and _is_handler(call, id, options.thread):
         return replace(planned, refusal="")
     return planned
@@ -120,6 +125,12 @@ def _names_own_thread(options: Options) -> bool:
 def _own_request(id: WfRunId, options: Options) -> RescueThreadRunRequest:
     skips = options.skip is not None
     return RescueThreadRunRequest(wf_run_id=id, thread_run_number=options.thread, skip_current_node=skips)
+
+
+def _has_failed_handlers(call: Call, id: WfRunId) -> bool:
+    with ignoring(UNIMPLEMENTED):
+        return bool(call(RPC.GetWfRunHistory, id).failed_handlers)
+    return False
 
 
 def _is_handler(call: Call, id: WfRunId, thread: int) -> bool:

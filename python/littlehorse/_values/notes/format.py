@@ -24,7 +24,7 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `files` | marks a line whose `parts` name the texts that are base64 (`files.py`) |
 | `sender` | in a line of its own, who has written the value (`senders.py`) |
 | `as_sent` | in a line of its own, the classes whose validators must not run again (`converter/as_sent.py`) |
-| `given_key` | only for the id of a run that a workflow starts: the key from which it was derived |
+| `given_key`, `join` | only for the id of a run that a workflow starts: its key, and whether any inputs will do |
 | `hints` | around a whole note: the sender did not know the annotation, which therefore takes precedence |
 
 An *embedded* value is `[data]` or `[data, note]`.

@@ -97,7 +97,9 @@ async def _start(call: Call) -> Response:
         except InvalidRequest as error:
             if (reason := reason_of(error.__cause__)).code != "OTHER_INPUTS":
                 raise
-            raise Problem(422, error.message, run=reason.parameters["run"]) from error
+            advice = "another key, or set if_open and if_ended to join" if key is not None else f"another {KEY_HEADER}"
+            text = f"{reason.parameters['difference']} For another request, use {advice}."
+            raise Problem(422, text, run=reason.parameters["run"]) from error
         if isinstance(found, WfRun):
             return found, True
         run = await connection.read(connection.rpcs.GetWfRun, found)

@@ -469,6 +469,7 @@ class AsyncRun[R = Any]:
         force: bool = False,
         migrate: bool = False,
         override_signatures: bool = False,
+        dismiss: bool = False,
     ) -> None:
         """Retries the failed step of a run, once you have fixed the cause. All results so far are kept.
 
@@ -485,10 +486,12 @@ class AsyncRun[R = Any]:
             migrate: Whether to continue with the latest version. A run that cannot do so stays failed.
             override_signatures: Whether to skip, to supply a result or to change shown values after a signed form. That
                 needs the right `override-signatures`.
+            dismiss: Whether to give up the failed handlers of events instead. A run that has failed itself refuses it.
         """
         await self._connection.fetch_with(
             partial(
                 rescue_run,
+                dismiss=dismiss,
                 id=self.wf_run_id,
                 skip=skip,
                 result=result,
@@ -533,7 +536,7 @@ class AsyncRun[R = Any]:
     ) -> AsyncRun[R]:
         """Starts a new run that begins with the history of this one up to a step, and returns it.
 
-        Nothing before that step is executed again, and this run stays as it is. Raises InvalidRequest if there is no
+        Nothing before that step is executed again. It replaces a run that is open. Raises InvalidRequest if there is no
         such step or variable, and Conflict with the reason if the history cannot be carried over.
 
         Args:

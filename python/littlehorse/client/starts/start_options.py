@@ -10,6 +10,7 @@ from typing import Any, Literal, TypedDict, cast
 
 from littlehorse._connection.admin.run_start_pb2 import StartWfRunRequest
 from littlehorse._connection.refusals import reason_of
+from littlehorse._connection.start_fields import with_call_key
 from littlehorse._text.keys import Key, id_of_key
 from littlehorse.model import RunWfRequest, WfRunId
 
@@ -80,13 +81,16 @@ def _delay_ms(delay: float | timedelta) -> int:
 def with_options(run: RunWfRequest, options: StartOptions) -> StartWfRunRequest:
     """Returns the request for a start with checked options. It has one effect, however often it is sent."""
     request_id = options.get("request_id")
-    return StartWfRunRequest(
+    request = StartWfRunRequest(
         run=run,
         if_open=IF_OPEN[options.get("if_open", "return")],
         if_ended=IF_ENDED[options.get("if_ended", "return")],
         delay_ms=_delay_ms(options.get("delay", 0)),
         request_id=uuid.uuid4().hex if request_id is None else id_of_key(request_id),
     )
+    if request_id is not None:  # its tasks keep their keys if the request is repeated after a restore (04/E-7004)
+        with_call_key(request.run, f"{run.id}/{request.request_id}")
+    return request
 
 
 def run_with_key(request: RunWfRequest, refused: Exception) -> WfRunId:

@@ -35,6 +35,8 @@ def workflow_name(workflow: AnyWorkflow) -> str:
         return definition_name(workflow)
     if not isinstance(workflow, WorkflowDefinition):
         raise TypeError(f"{workflow!r} is not a workflow: give the name of one, or a function with @workflow")
+    if "join" in workflow.overrides:
+        raise TypeError('join=True is for the calls of a workflow: a client passes if_open="join" and if_ended="join"')
     return workflow.name
 
 

@@ -254,7 +254,8 @@ class _Activation:
         self._delivery.deliver_all(self._outcomes)
         if self._program.has_constants and (name := self._program.changed_constant()):
             self._program.is_changed = True
-            raise Fault(f"The workflow has changed an object of {name}, which all runs share: change a copy")
+            if not self._request.cleans_up:
+                raise Fault(f"The workflow has changed an object of {name}, which all runs share: change a copy")
         if self._delivery.halting_error is not None:
             self._fail(self._delivery.halting_error)
 
@@ -304,7 +305,7 @@ class _Activation:
             return
         if self._scope.entered:
             note_open_contexts(state)
-        if state.heap.lost:
+        if state.heap.lost and not self._request.cleans_up:  # a cleanup fails only if it uses such a value
             require_storable(state)
         if self._delivery.is_rescued:
             self._variables.add_all(self.result)
@@ -431,7 +432,8 @@ class _Activation:
         else:
             step.node_name = RETURN_NODE
             step.arguments = self._returning(main.result())
-            step.precedes_cancellation = main.deferral is not None or self._delivery.is_cancelled_too_late
+            if main.deferral is not None or self._delivery.is_cancelled_too_late:
+                step.precedes_cancellation = not (self._request.cleans_up or self._delivery.has_replaced_fault)
             for name, key, *_ in self._loop.unread:
                 step.unread.add(name=name, key=key)
 

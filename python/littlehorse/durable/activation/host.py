@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import inspect
 import typing
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import datetime
 from types import CodeType, TracebackType
 from typing import Any
@@ -61,6 +61,9 @@ class RunHost:
     opens_signed_form = False
     """Whether this activation has called `ask_signed`."""
 
+    cancellation_for: Callable[[Fault], BaseException | None] = staticmethod(lambda _: None)
+    """See `Host`. The activation of a cancelled run sets it."""
+
     def __init__(self, program: Program, request: ActivationRequest, masks: Masks) -> None:
         self.program = program
         self._request = request
@@ -103,9 +106,10 @@ class RunHost:
         """See `Host`."""
         return self._request.first_version >= LOSSES_ARE_ERRORS
 
-    def awaits_thread(self, task: str) -> bool:
-        """See `Host`. The worker of an external task may never learn of the cancellation."""
-        return self._request.awaits_threads and task not in self.plan.external_tasks
+    @property
+    def awaits_threads(self) -> bool:
+        """See `Host`."""
+        return self._request.awaits_threads
 
     def request(self, call: Call) -> Request:
         """See `Host`."""

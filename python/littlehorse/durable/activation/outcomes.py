@@ -23,6 +23,7 @@ What an outcome does depends on its kind:
 from __future__ import annotations
 
 import inspect
+from asyncio import CancelledError
 from collections.abc import Sequence
 from typing import NoReturn
 
@@ -85,6 +86,12 @@ class MustReorder(Exception):
 class Delivery:
     """Delivers the outcomes of one activation."""
 
+    has_replaced_fault = False
+    """Whether the cancellation of the run has taken the place of a Fault, so that the run must not complete."""
+
+    _has_raised_cancellation = False
+    """Whether this activation has passed the cancellation of the run to the workflow."""
+
     def __init__(self, state: RunState, request: ActivationRequest, masks: Masks, holds: Holds) -> None:
         self._state = state
         self._request = request
@@ -139,6 +146,8 @@ class Delivery:
         if len(outcomes) > 1 and _RUN_CANCELLED in [outcome.kind for outcome in outcomes[1:]]:
             current.new_handlers = {}
             self._note_cancellation()
+        elif "cancelled_in" in self._state.notes or self.is_rescued:
+            current.host.cancellation_for = self._cancellation_for
         if self._holds or "paused" in self._state.notes:
             keep_paused(self._state, paused_branches(self._state, self._request, self._holds))
         for outcome in outcomes:
@@ -146,7 +155,13 @@ class Delivery:
                 break
             current.outcome = outcome
             was_running = self._loop.main is not None and self._loop.main.state == PENDING
-            self._deliver(outcome)
+            try:
+                self._deliver(outcome)
+            except Fault as fault:
+                operation = self._loop.operations.get(outcome.operation)
+                if operation is None or self._cancellation_for(fault, operation) is None:
+                    raise
+                operation.end_cancelled()
             self._loop.run()
             if self._loop.main is not None and self._loop.main.state != PENDING:
                 if was_running and current.new_handlers is not None:
@@ -230,6 +245,24 @@ class Delivery:
 
     def _note_cancellation(self) -> None:
         self._state.notes["cancelled_in"] = self._request.run_id
+        scope.host.cancellation_for = self._cancellation_for
+
+    def _cancellation_for(self, fault: Fault, operation: Operation | None = None) -> CancelledError | None:
+        """Returns the cancellation of the run if it is still to be raised in the code that has met a Fault.
+
+        The Fault would otherwise end the run without its `finally` blocks. One in the cleanup itself stays an error.
+        `operation` is given if the Fault concerns its outcome.
+        """
+        if type(fault) not in (Fault, failures.ServerFault) or not self.is_cancelled():  # others concern the worker
+            return None
+        has_begun_cleanup = self._has_raised_cancellation or self._cancelled_in == self._request.run_id
+        if has_begun_cleanup and not (operation is not None and operation.is_stopping):
+            if (task := scope.task) is None or task.deferral != 0:
+                return None
+            task.deferral = None
+        scope.fault = None
+        self.has_replaced_fault = True
+        return CancelledError()
 
     def is_cancelled(self) -> bool:
         """Returns whether the run was cancelled."""
@@ -322,7 +355,7 @@ class Delivery:
             was_cancelled = self._request.cleans_up or self._cancelled_in == self._request.run_id
             if loop.main is not None and loop.main.done() and (was_cancelled or self._has_technical_error()):
                 return  # its end has cancelled the other branches
-            scope.is_run_cancelled = True
+            scope.is_run_cancelled = self._has_raised_cancellation = True
             self.is_cancelled_too_late = not loop.tasks
             if scope.paused:
                 cancel_paused(self._state)

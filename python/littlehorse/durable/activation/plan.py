@@ -128,7 +128,7 @@ class VersionPlan:
 
     def __init__(self, facts: Mapping[str, Any], signature: Definition, types: Mapping[str, Any]) -> None:
         self._signature = signature
-        self.external_tasks = frozenset(facts["external"])
+        self._external_tasks = frozenset(facts["external"])
         self._encodes_files = "encodes_files" in facts
         self._rules = {key: CallRules.from_stored(stored) for key, stored in facts.get("calls", {}).items()}
         self.own_rules = self._rules.get(call_key(CHILD, signature.name), PLAIN_CALLS)
@@ -186,7 +186,7 @@ class VersionPlan:
         plan = self._calls.get(key)
         # Two declarations of an external task may have the same name, so a cached plan must also have these parameters.
         if plan is None or plan.parameters is not definition.parameters:
-            is_external = kind == TASK and definition.name in self.external_tasks
+            is_external = kind == TASK and definition.name in self._external_tasks
             rules = self._rules.get(call_key(definition.kind, definition.name), PLAIN_CALLS)
             plan = self._calls[key] = CallPlan(definition, self.node_of(*key), is_external, rules, self._encodes_files)
         return plan

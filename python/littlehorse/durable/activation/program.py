@@ -239,6 +239,11 @@ class Program(Entries):
         number = self.code_number(code)
         return None if number is None else self.bundle.lines["sites"][number].get(str(pc))
 
+    def awaits_in_line(self, code: CodeType, line: int | None) -> int:
+        """Returns the number of the places in a line at which a function can wait."""
+        number = self.code_number(code)
+        return 0 if number is None else sum(each == line for each in self.bundle.lines["sites"][number].values())
+
     def stand_in_class(self, name: str, bases: tuple[type, ...], replaced: list[str]) -> type:
         """Returns the class for the exception of a task: the real class if the version has it, or else a stand-in.
 

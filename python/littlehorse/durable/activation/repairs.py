@@ -54,6 +54,7 @@ from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.skipped_results import ignores_result, is_result_awaited
 from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
 from littlehorse.durable.format.functions import StoredSite
+from littlehorse.durable.machine.catchers import could_handle_cancellation
 from littlehorse.durable.machine.failures import SOURCE, UNREADABLE, is_rescuable, own_failure
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Future, Task
@@ -161,9 +162,11 @@ def _may_handle(frame: Frame) -> bool:
 
 
 def _has_cleanup(frame: Frame) -> bool:
-    """Returns whether a frame is in a `try` with `finally`, in a handler, or in a `with` other than one of asyncio."""
+    """Returns whether a frame is in a handler, or in a `try` or `with` whose code would see a cancellation."""
     of_asyncio = sum(method.__qualname__.partition(".")[0] in _ASYNCIO_MANAGERS for method in _exit_methods(frame))
-    return sum(kind != "except" for kind, _ in frame.blocks) > of_asyncio
+    return sum(kind != "except" for kind, _ in frame.blocks) > of_asyncio or any(
+        kind == "except" and could_handle_cancellation(frame, handler) for kind, handler in frame.blocks
+    )
 
 
 def _is_of_timeout(error: BaseException) -> bool:

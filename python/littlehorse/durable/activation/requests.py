@@ -94,14 +94,15 @@ def _run(call: Call, context: RequestContext) -> Request:
 
 
 def _id_with_key(options: dict[str, str], node: str, masks: Masks) -> VariableValue:
-    """Returns the id of a run, with a note that has its key (03/E-6308). A masked key stays a hash."""
+    """Returns the id of a run, with a note of its key and of `join` (03/E-6308, E-7062). A masked key stays a hash."""
     id = VariableValue(str=options["key"])
     given = options.get("given_key")
     if given is None or id_of_key(given) != id.str:  # later options may have replaced the key
         given = declared_key(id.str)
-    if given is None or given == id.str or masks.hides_argument(node, OPTIONS, given):
-        return id
-    return with_notes(id, encode_notes(Kind.UNSET_FIELDS, {"given_key": given}))
+    note: dict[str, Any] = {"join": True} if "join" in options else {}
+    if given is not None and given != id.str and not masks.hides_argument(node, OPTIONS, given):
+        note["given_key"] = given
+    return with_notes(id, encode_notes(Kind.UNSET_FIELDS, note)) if note else id
 
 
 def _inputs(call: Call, plan: CallPlan, masks: Masks) -> list[tuple[str, bytes, bool]]:

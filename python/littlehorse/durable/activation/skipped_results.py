@@ -25,7 +25,8 @@ def ignores_result(program: Program, task: Task) -> bool:
     # `format/corrections.py` has put this call into such statements.
     code = frames[-1].step.__code__
     line = program.line(code, frames[-1].pc or 0)
-    return any(each.argval == "discarded" and each.line_number == line for each in dis.get_instructions(code))
+    discarding = sum(each.argval == "discarded" and each.line_number == line for each in dis.get_instructions(code))
+    return discarding >= program.awaits_in_line(code, line) > 0
 
 
 def is_result_awaited(program: Program, future: Future) -> bool:

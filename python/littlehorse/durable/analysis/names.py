@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Iterable, Iterator, Sequence
+from types import CodeType
 
 from littlehorse.durable.analysis.trees import FIELDS, children, walk
 
@@ -88,6 +89,14 @@ def targets_of(node: ast.AST) -> list[ast.expr]:
 def names_in(nodes: Iterable[ast.AST]) -> list[str]:
     """Returns the names anywhere in some trees."""
     return [inner.id for node in nodes for inner in walk(node) if isinstance(inner, ast.Name)]
+
+
+def names_in_code(code: CodeType) -> Iterator[str]:
+    """Yields the names of the globals and attributes that compiled code and its inner functions use."""
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from names_in_code(constant)
 
 
 def loop_variables(comprehension: Comprehension) -> list[str]:

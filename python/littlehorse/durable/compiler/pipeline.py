@@ -74,6 +74,7 @@ from littlehorse.durable.compiler.shortcuts.survey import Survey, survey
 from littlehorse.durable.compiler.spec.annotations import Annotation, helper_types
 from littlehorse.durable.compiler.spec.call_sites import CallSites
 from littlehorse.durable.compiler.spec.closed_handlers import early_closings
+from littlehorse.durable.compiler.spec.differences import unsent_context_variables, zipped_sets
 from littlehorse.durable.compiler.spec.first_attempts import first_attempts
 from littlehorse.durable.compiler.spec.flow import Stop, find_flow
 from littlehorse.durable.compiler.spec.graph import Graph
@@ -239,6 +240,8 @@ def _find_mistakes(workflow: FrozenWorkflow) -> tuple[CompileError, ...]:
         *forgotten_awaits(trees),
         *nested_definitions(trees),
         *waits_in_transactions(trees),
+        *unsent_context_variables(workflow.freezer),
+        *zipped_sets(workflow.freezer),
         *undeployed_calls(workflow.freezer),
     )
 

@@ -30,8 +30,11 @@ RELIED_ON: Final = "relied_on"
 """A key of `Lines`, as is the following constant."""
 WORKER_SUPPLIED_PARAMETERS: Final = "live_parameters"
 
-COMPILER: Final = 2
+COMPILER: Final = 3
 """The version of the compiler. It grows whenever new versions get rules that the runs of stored ones must not get."""
+
+SINGLE_EFFECTS_COMPILER: Final = 3
+"""The compiler from which a keyed event reaches only one run (05/E-7050)."""
 
 _FIRST_STRICT_COMPILER = 2
 """The compiler from which lost calls, unknown context managers and passed deadlines follow their present rules."""

@@ -322,7 +322,10 @@ def _run(current: ScopeState, stack: list[Frame], value: Any, error: BaseExcepti
         kind = action[0]
         value = error = None
         if (fault := current.fault) is not None:
-            raise fault
+            if current.task is None or (cancellation := current.host.cancellation_for(fault)) is None:
+                raise fault
+            frame.inner = None
+            kind, action = "raise", ("raise", cancellation)
         if kind == "suspended":
             return "await" if stack[0].is_awaiting else "yield", action[1]
         if kind == "await" and isinstance(action[1], Resumable):  # such as the call of a task

@@ -325,8 +325,10 @@ class Task(Future):
                 kind, result = "await", coroutine.send(None) if error is None else coroutine.throw(error)
         except StopIteration as stop:
             self._on_return(stop.value)
-        except Fault:
-            raise
+        except Fault as fault:
+            if current.host.cancellation_for(fault) is None:
+                raise
+            self._end(CANCELLED, None, None)
         except BaseException as raised:
             self._end(CANCELLED if isinstance(raised, CancelledError) else FINISHED, None, raised)
         else:

@@ -279,8 +279,8 @@ class Operation(Future):
         """Cancels the operation. Returns False if it is done.
 
         A task or a child run that the server has begun may still succeed, so it stays pending until the server reports
-        its end. The exception is a timeout around an external task, or around a task in a thread in a run from before
-        0.6.0: the timeout does not wait for that task, unless the task has already failed.
+        its end. The exception is a timeout around a task that cannot be interrupted, in a run from before 0.6.0: the
+        timeout does not wait for that task, unless the task has already failed.
         """
         if self.done():
             return False
@@ -294,7 +294,7 @@ class Operation(Future):
             scope.cancelled_again.append(self)
         # A user task ends at once, and so does such a task if a timeout cancels it. `scope.postponed` has the
         # operations whose failures have already arrived.
-        is_left = self.kind == TASK and not (self.target.is_interruptible or scope.host.awaits_thread(self.target.name))
+        is_left = self.kind == TASK and not (self.target.is_interruptible or scope.host.awaits_threads)
         if self.kind == ASK or (is_left and scope.is_deadline and self.number not in scope.postponed):
             return super().cancel(msg)
         touch(self).is_stopping = True

@@ -41,6 +41,7 @@ class Fault(BaseException):
 
     The workflow must not catch it, because it would then continue differently from plain Python. So a Fault records
     itself in the scope, and frames stop as soon as they see it there. The changes of the activation are discarded.
+    Only in a run that is being cancelled, the cancellation is raised in its place, so that the run can clean up.
     """
 
     def __init__(self, text: str) -> None:
@@ -84,8 +85,12 @@ class Host(Protocol):
     def forbids_losses(self) -> bool:
         """Whether the run has begun under the rules by which lost work is an error (03/E-7500)."""
 
-    def awaits_thread(self, task: str) -> bool:
-        """Returns whether a timeout waits for the end of a task that cannot be interrupted (03/E-7031)."""
+    @property
+    def awaits_threads(self) -> bool:
+        """Whether a timeout waits for the end of a task that cannot be interrupted (03/E-7031)."""
+
+    cancellation_for: Callable[[Fault], BaseException | None]
+    """Returns the CancelledError that replaces a Fault in the code of a cancelled run, if any (03/E-7513)."""
 
     received: list[tuple[int, Any]]
     """The operations that have received events in this activation, with the contents."""

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from littlehorse._connection.admin.workflow_activation_pb2 import ActivationVariable, BranchStep
 from littlehorse._definitions.calls import BINDING_INPUT, is_binding, is_omitted
+from littlehorse._values.notes.format import decode_notes, notes_of
 from littlehorse.durable.format.nodes import NodeKind
 from littlehorse.model import Node, TaskDef, VariableAssignment, VariableValue, VarNameAndVal
 
@@ -50,6 +51,12 @@ def inputs_of(node: Node) -> list[ActivationVariable]:
         ActivationVariable(name=name, value=value_of(argument), is_masked=is_masked(argument))
         for name, argument in node.run_child_wf.inputs.items()
     ]
+
+
+def joins(node: Node) -> bool:
+    """Returns whether a step accepts the run of its key whatever the inputs of that run are (03/E-7062)."""
+    notes = notes_of(node.run_child_wf.child_id.literal_value)
+    return bool(notes) and any(isinstance(note, dict) and "join" in note for note in decode_notes(notes))
 
 
 def task_inputs_of(node: Node, task_def: TaskDef) -> list[VarNameAndVal]:

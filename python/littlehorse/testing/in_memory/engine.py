@@ -31,7 +31,7 @@ from littlehorse._values.notes.messages import data_of_message
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format import nodes as kinds
-from littlehorse.durable.memory.calls import OpenCall, inputs_of, is_masked, value_of
+from littlehorse.durable.memory.calls import OpenCall, inputs_of, is_masked, joins, value_of
 from littlehorse.model import Node, VariableValue
 from littlehorse.testing.in_memory.agenda import Agenda, Attempt, Rank, Timer
 from littlehorse.testing.in_memory.catalog import Catalog, Version
@@ -285,7 +285,9 @@ class Engine:
                 run.fail(call, Failure.of_server("CHILD_FAILURE", message, Exception))
                 return
             child = run.version.children[call.target]
-            if refusal := self.refusal_of_key(f"{run.id}_{key}", child, inputs_of(call.node)):
+            if not joins(call.node) and (
+                refusal := self.refusal_of_key(f"{run.id}_{key}", child, inputs_of(call.node))
+            ):
                 run.fail(call, Failure.of_server("CHILD_FAILURE", refusal, Exception))
                 return
             if run.depth + 1 >= _DEPTH_MAX:
@@ -299,7 +301,9 @@ class Engine:
 
     def _start_independent(self, run: ServedRun, call: OpenCall) -> None:
         key = call.node.run_child_wf.child_id.literal_value.str
-        if refusal := self.refusal_of_key(key, run.version.children[call.target], inputs_of(call.node)):
+        if not joins(call.node) and (
+            refusal := self.refusal_of_key(key, run.version.children[call.target], inputs_of(call.node))
+        ):
             run.fail(call, Failure.of_server("CHILD_FAILURE", refusal, ValueError))
             return
         started = self.start(run.version.children[call.target], inputs_of(call.node), key, run.starter)

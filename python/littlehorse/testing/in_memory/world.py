@@ -142,7 +142,7 @@ class World:
         if refusal := self._catalog.version(workflow).schemas.refusal_of_inputs(variables, is_from_workflow=False):
             raise InvalidRequest(refusal)
         key = workflow.overrides.get("key") or ""
-        if refusal := self._engine.refusal_of_key(key, workflow, variables):
+        if "join" not in workflow.overrides and (refusal := self._engine.refusal_of_key(key, workflow, variables)):
             raise InvalidRequest(refusal)
         run = self._engine.start(workflow, variables, key, self._caller)
         if run.version.workflow.name != workflow.name:

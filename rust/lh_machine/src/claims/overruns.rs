@@ -3,6 +3,9 @@
 //! A thread cannot be interrupted, and an `async` function may need time to clean up. So if the worker is in contact
 //! and has not reported that the function has stopped, the attempt becomes *overdue* and stays RUNNING. The worker's
 //! next report ends it as timed out. A result in that report counts as a late one (`late_reports`).
+//!
+//! A function that does not stop in time has *hung*. Its run then fails, because a retry or an `except` block would run
+//! beside it (04/E-7032, decision 180).
 
 use super::lost_attempts;
 use crate::{
@@ -12,9 +15,10 @@ use crate::{
         Deadline,
         deadline::{ClaimState, Kind, TaskTimeout},
     },
+    invariants::invariant_broken,
     node::task_heartbeats::heartbeat_timeout_ms,
     pb::{self, TaskStatus},
-    run::{Run, TaskRunRef, advance, waits::deadline},
+    run::{NodeRunRef, Run, TaskRunRef, advance, waits::deadline},
     state::Context,
 };
 
@@ -50,7 +54,11 @@ pub(crate) fn wait_for_function(
     // A process that makes way for a new one closes its connection before it exits. Its heartbeats then end the wait.
     let is_exiting = was_overdue && claim.is_closed && heartbeat_timeout_ms(&run.deadlines, at).is_some();
     let is_activation = run.nodes.get(&at.node_run).is_some_and(|record| record.activation.is_some());
-    if is_activation || claim.is_disconnected && !is_exiting || context.now_ms - overdue_since_ms >= OVERDUE_MAX_MS {
+    if is_activation || claim.is_disconnected && !is_exiting {
+        return false;
+    }
+    if context.now_ms - overdue_since_ms >= OVERDUE_MAX_MS {
+        record_hang(run, at);
         return false;
     }
     let next = TaskTimeout { claim: Some(ClaimState { overdue_since_ms, ..claim }), ..*timeout };
@@ -59,6 +67,22 @@ pub(crate) fn wait_for_function(
         context.effects.stopped_runs.push(run.key.clone());
     }
     true
+}
+
+fn record_hang(run: &mut Run, at: TaskRunRef) {
+    let Some((task_run, task)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
+    task.has_hung = true;
+    if let Some(attempt) = task_run.attempts.last_mut() {
+        let message = "Its function is still running ten minutes later, so nothing may follow it. Restart its worker, \
+                       and then rescue the run.";
+        let error = pb::LhTaskError { r#type: pb::LhErrorType::Timeout as i32, message: message.to_owned() };
+        attempt.result = Some(pb::task_attempt::Result::Error(error));
+    }
+}
+
+/// Returns whether the task of a NodeRun has ended although its function was still running.
+pub(crate) fn has_hung(run: &Run, node_ref: NodeRunRef) -> bool {
+    run.nodes.get(&node_ref).and_then(|record| record.task_state.as_ref()).is_some_and(|task| task.has_hung)
 }
 
 /// What a report on a running attempt has done to its timeout.

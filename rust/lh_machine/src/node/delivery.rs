@@ -64,7 +64,7 @@ fn start(
     let id = pb::WfRunId { id, parent_wf_run_id: None };
     let mut start = run_child_wf::command(run, node_ref, node, id.clone(), context)?;
     let request = start.request.get_or_insert_default();
-    request.requires_same_inputs = run.history.has_single_effects;
+    request.requires_same_inputs = run.history.has_single_effects && !run_child_wf::joins(node);
     let call =
         run_child_wf::call_digest(&request.wf_spec_name, node.child_id.as_ref().map(|_| &id), &request.variables);
     start.identity = crate::run::call_keys::next_key(run, call, context.machine_version);

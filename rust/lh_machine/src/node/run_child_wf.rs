@@ -143,12 +143,22 @@ pub(crate) fn command(
     Ok(internal::RunWf { request, is_from_node: true, masked_inputs, ..Default::default() })
 }
 
-/// Returns the key from which a worker has derived the id in a node. It is the type note of that id (03/E-6308).
-fn given_key(node: &pb::RunChildWfNode, version: crate::MachineVersion) -> Option<String> {
+/// Returns the type note that a worker has given the id in a node.
+fn note_of_id(node: &pb::RunChildWfNode) -> Option<serde_json::Value> {
     let pb::variable_assignment::Source::LiteralValue(id) = node.child_id.as_ref()?.source.as_ref()? else {
         return None;
     };
-    let note: serde_json::Value = serde_json::from_slice(crate::value::type_notes::lines(id).next()?).ok()?;
+    serde_json::from_slice(crate::value::type_notes::lines(id).next()?).ok()
+}
+
+/// Returns whether a node accepts the run of its key whatever the inputs of that run are (03/E-7062).
+pub(super) fn joins(node: &pb::RunChildWfNode) -> bool {
+    note_of_id(node).is_some_and(|note| note["join"] == true)
+}
+
+/// Returns the key from which a worker has derived the id in a node (03/E-6308).
+fn given_key(node: &pb::RunChildWfNode, version: crate::MachineVersion) -> Option<String> {
+    let note = note_of_id(node)?;
     let key = note["given_key"].as_str().filter(|key| key.len() <= crate::check::name::NAME_BYTES_MAX)?;
     version.is_at_least(crate::version::GIVEN_KEYS).then(|| key.to_owned())
 }
@@ -170,7 +180,7 @@ pub(super) fn arrive(
         node.child_id.is_some() && run.spec.is_resumable && context.machine_version.is_at_least(KEYED_CHILD_JOINS);
     let digests = (is_keyed && run.history.has_single_effects).then(|| same_inputs::of_values(&inputs.values));
     if is_keyed && let Some((first_id, first)) = child_with_key(run, &id) {
-        let wf_spec_id = require_same_call(first, &id.id, &inputs.spec, digests.as_ref())?;
+        let wf_spec_id = require_same_call(first, &id.id, &inputs.spec, digests.as_ref().filter(|_| !joins(node)))?;
         record_start(run, node_ref, &first_id, wf_spec_id, &mut inputs);
         return Ok(());
     }
@@ -260,7 +270,9 @@ fn require_same_call(
 ) -> Result<pb::WfSpecId, pb::Failure> {
     let wf_spec_id = first.keyed_wf_spec_id.clone().unwrap_or_default();
     let refusal = if wf_spec_id.name == spec.id.name {
-        first.keyed_inputs.as_ref().zip(inputs).and_then(|(first, own)| same_inputs::difference(key, first, own))
+        let compared = first.keyed_inputs.as_ref().zip(inputs);
+        let difference = compared.and_then(|(first, own)| same_inputs::difference(key, first, own));
+        difference.map(|text| format!("{text} Use another key, or pass join=True to with_options."))
     } else {
         Some(format!("The key {key} belongs to a run of {}, not of {}.", wf_spec_id.name, spec.id.name))
     };

@@ -375,7 +375,7 @@ fn retry(run: &mut Run, at: TaskRunRef, advice: RetryAdvice, context: &mut Conte
         let messages = limits::permits::return_messages(task_run, state, at, 0);
         limits::permits::send(&tenant, messages, context.slots, context.effects);
     }
-    if is_given_up {
+    if is_given_up || state.has_hung {
         return false;
     }
     let mut returned = 0;

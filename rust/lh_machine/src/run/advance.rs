@@ -115,6 +115,8 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
     correlation::update_registrations(run, context);
     if run.is_terminal() {
         run_start::return_permits(run, context);
+    }
+    if succession::has_stopped(run) {
         scheduled_wf_run::report_end(run, context);
         if run.history.predecessor.is_none() {
             succession::release_successor(run, context);

@@ -14,7 +14,9 @@ use super::{
     scope::{ComputedValue, RunScope},
 };
 use crate::{
-    MachineVersion, extensions,
+    MachineVersion,
+    claims::overruns,
+    extensions,
     internal::{FailureCause, FailureOrigin},
     node::{task::truncate_message, wait_for_threads},
     operations::cancel::cancellation::CANCELLED,
@@ -75,6 +77,9 @@ pub(super) fn of_node(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) ->
         let record = run.nodes.get(&node_ref)?;
         // The records below explain only a node's first failure, so a later failure is described by its name.
         let node_run = record.node_run.as_ref().filter(|node_run| node_run.failures.len() == 1)?;
+        if overruns::has_hung(run, node_ref) {
+            return Some(new_cause(&[], &failure.message)); // no code catches an error without classes
+        }
         if record.is_abandoned && failure.failure_name == CANCELLED {
             return Some(new_cause(&["asyncio.exceptions.CancelledError", "BaseException"], ""));
         }

@@ -62,7 +62,12 @@ pub struct Schemas {
     exception_aliases: Json,
     /// For each class that the version may raise and that has aliases: all its names.
     own_aliases: Vec<Vec<String>>,
+    /// Whether the version could not ask for a broadcast yet, so that its waits use no event up (05/E-7050).
+    pub(crate) predates_broadcasts: bool,
 }
+
+/// The number of the first compiler that knows `receive(..., broadcast=True)`.
+const BROADCAST_COMPILER: u64 = 3;
 
 #[derive(Debug)]
 struct TaskResult {
@@ -117,6 +122,7 @@ impl Schemas {
                 .flat_map(|(_, class)| class["aliases"].as_array().into_iter().flatten())
                 .filter_map(|names| serde_json::from_value(names.clone()).ok())
                 .collect(),
+            predates_broadcasts: json["compiler"].as_u64().is_none_or(|compiler| compiler < BROADCAST_COMPILER),
             masked_fields: MaskedFields::parse(&json),
             owner_options: OwnerOptions::parse(&json),
             delegated_options: members("tasks")

@@ -1,6 +1,9 @@
 //! Tests the server's half of resumable workflows with the scripted worker, one rule at a time (03 section 14).
 //! `control/activations` combines the rules at random.
 
+mod lost_work;
+mod single_effects;
+
 use std::collections::BTreeMap;
 
 use lh_machine::{
@@ -28,6 +31,8 @@ struct ScriptWorld {
     replica: Replica,
     definitions: u64,
     now_ms: i64,
+    /// Due time of the run's timer.
+    timer_ms: Option<i64>,
     style: RowStyle,
     cache: RowCache,
     /// Called after each command.
@@ -59,12 +64,16 @@ fn kinds_of(request: &ActivationRequest) -> Vec<OutcomeKind> {
 impl ScriptWorld {
     /// Starts a run, and executes its first activation, if it needs one.
     fn start(script: &str) -> Self {
-        let (style, cache) = (RowStyle::default(), RowCache::default());
-        let mut world = Self { replica: Replica::new(), definitions: 0, now_ms: 1_000, style, cache, between: |_| {} };
+        Self::start_spec(&definitions::wf_spec("order", 0, script, ""))
+    }
+
+    fn start_spec(wf_spec: &pb::WfSpec) -> Self {
+        let (replica, style, cache) = (Replica::new(), RowStyle::default(), RowCache::default());
+        let mut world = Self { replica, definitions: 0, now_ms: 1_000, timer_ms: None, style, cache, between: |_| {} };
         for task_def in definitions::task_defs() {
             world.define(MetaKind::TaskDef, &task_def.id.as_ref().unwrap().name, &[], task_def.encode_to_vec());
         }
-        world.define(MetaKind::WfSpec, "order", &[0, 0], definitions::wf_spec("order", 0, script, "").encode_to_vec());
+        world.define(MetaKind::WfSpec, "order", &[0, 0], wf_spec.encode_to_vec());
         let request = pb::RunWfRequest { id: Some(id().id), wf_spec_name: "order".to_owned(), ..Default::default() };
         world.command(Kind::RunWf(internal::RunWf { request: Some(request), ..Default::default() })).unwrap();
         world.activate();
@@ -80,8 +89,22 @@ impl ScriptWorld {
     fn apply(&mut self, kind: Kind) -> Effects {
         self.now_ms += 1;
         let effects = self.replica.apply(self.now_ms, &Command { tenant: TENANT.to_owned(), kind: Some(kind) });
+        for timer in &effects.timers {
+            let other = self.timer_ms.filter(|due_ms| *due_ms != timer.due_ms);
+            self.timer_ms = if timer.is_armed { Some(timer.due_ms) } else { other };
+        }
         (self.between)(self);
         effects
+    }
+
+    /// Moves the clock, and fires the timers that are due on the way.
+    fn advance(&mut self, seconds: i64) {
+        let end_ms = self.now_ms + 1_000 * seconds;
+        while let Some(due_ms) = self.timer_ms.take_if(|due_ms| *due_ms <= end_ms) {
+            self.now_ms = self.now_ms.max(due_ms);
+            self.apply(Kind::FireTimer(internal::FireTimer { wf_run_id: Some(id()), due_ms, ..Default::default() }));
+        }
+        self.now_ms = self.now_ms.max(end_ms);
     }
 
     fn command(&mut self, kind: Kind) -> Result<Reply, Rejection> {

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from littlehorse.config import LHConfig
 
 _HANG_CHECK_SECONDS, _HANG_CHECKS = 7, 4
-"""A process is killed if its event loop is blocked and it has no running attempt at this many checks in a row. Unlike
+"""A process is killed if its event loop is blocked and no attempt has time left at this many checks in a row. Unlike
 a time, their number does not grow while the whole machine is paused."""
 
 

@@ -12,7 +12,12 @@ from collections.abc import Sequence
 import grpc
 
 from littlehorse._connection.admin.client import rpc_on
-from littlehorse._connection.admin.task_claims_pb2 import ClaimSettlement, SettleClaimsRequest, SettleClaimsResponse
+from littlehorse._connection.admin.task_claims_pb2 import (
+    ClaimSettlement,
+    SettleClaimsRequest,
+    SettleClaimsResponse,
+    TaskClaim,
+)
 from littlehorse._connection.rpc_table import RPC
 from littlehorse.config import LHConfig
 
@@ -34,12 +39,24 @@ def report_death(config: LHConfig, workers: Sequence[int]) -> None:
 
 
 def may_have_attempts(config: LHConfig, workers: Sequence[int]) -> bool:
-    """Returns False if the servers confirm that no attempt is running under these numbers."""
+    """Returns False if the servers confirm that no attempt under these numbers has any time left."""
     try:
         lists = [_call(config, SettleClaimsRequest(worker=worker)) for worker in workers]
+        return any(listed.is_partial or any(_has_time(config, claim) for claim in listed.claims) for listed in lists)
     except grpc.RpcError:
         return True
-    return any(listed.is_partial or not all(claim.has_ended for claim in listed.claims) for listed in lists)
+
+
+def _has_time(config: LHConfig, claim: TaskClaim) -> bool:
+    """Returns whether an attempt is within its timeout. An overdue one only waits for the end of its process."""
+    from littlehorse._connection.admin.admin_pb2 import WatchTaskAttemptRequest, WatchTaskAttemptResponse
+    from littlehorse.worker.session.claims import CALL_SECONDS
+
+    if claim.has_ended:
+        return False
+    request = WatchTaskAttemptRequest(task_run_id=claim.task_run_id, attempt_number=claim.attempt_number)
+    response = rpc_on(config.channel(), RPC.WatchTaskAttempt)(request, timeout=CALL_SECONDS)
+    return response.state not in (WatchTaskAttemptResponse.OVERDUE, WatchTaskAttemptResponse.ENDED)
 
 
 def _call(config: LHConfig, request: SettleClaimsRequest) -> SettleClaimsResponse:

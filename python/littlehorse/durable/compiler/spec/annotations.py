@@ -68,7 +68,7 @@ def helper_types(table: UnitTable, main: Unit) -> dict[str, Outline]:
     outlines = {}
     for unit in table.own_trees():
         owner = f"{unit.value.__name__}." if isinstance(unit.value, type) else ""
-        written = _written_tree(table, unit)
+        written = written_tree(table, unit)
         if written is None:
             continue
         for function in walk(written):
@@ -82,7 +82,7 @@ def helper_types(table: UnitTable, main: Unit) -> dict[str, Outline]:
     return outlines
 
 
-def _written_tree(table: UnitTable, unit: Unit) -> ast.AST | None:
+def written_tree(table: UnitTable, unit: Unit) -> ast.AST | None:
     """Returns a definition as the user has written it, with the annotations that freezing removes."""
     if table.project.has_function(unit.value):
         function = table.project.function_source(unit.value)

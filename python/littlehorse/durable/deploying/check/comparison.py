@@ -49,6 +49,7 @@ from littlehorse.durable.deploying.check.exceptions import Raised, exception_cha
 from littlehorse.durable.deploying.check.findings import BreakingChange, Findings, Problem
 from littlehorse.durable.deploying.check.frozen_code import CodeCheck
 from littlehorse.durable.deploying.check.names import ProgramNames, has_left_module
+from littlehorse.durable.deploying.check.new_defaults import changed_events, changed_tasks, has_earlier_defaults
 from littlehorse.durable.deploying.check.new_encodings import changed_deps, changed_encodings, changed_rules
 from littlehorse.durable.deploying.check.passed_tasks import remaining_calls
 from littlehorse.durable.deploying.check.removals import RemovalCheck
@@ -193,6 +194,7 @@ class DeploymentCheck:
         with_runs = (version for version in in_use.versions if version.open_runs or version.failed_runs)
         self._untranslated = {version.workflow for version in with_runs if not takes_expected_result(version.spec)}
         self._check_shared_events(in_use.versions)
+        self._name_new_defaults()
         uncaught = self._exception_problems(in_use.versions)
         for version in in_use.versions:
             owner = self._plan.owners.of("workflow", version.workflow)
@@ -249,6 +251,13 @@ class DeploymentCheck:
         replaced = (find(self._call, RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=name)) for name in names)
         specs = [*filter(None, replaced), *(version.spec for version in in_use)]
         check_receivers(new, specs, self._plan.owners, self._findings)
+
+    def _name_new_defaults(self) -> None:
+        replaced = filter(None, map(self._replaced, self._deployment.bundles))
+        names = {latest.id.name for latest in replaced if has_earlier_defaults(latest)}
+        self._findings.notes += changed_events(it for it in new_receivers(self._deployment) if it.workflow in names)
+        if names:
+            self._findings.notes += changed_tasks(self._deployment.tasks.values())
 
     def _exception_problems(self, in_use: list[Version]) -> dict[Version, list[Problem]]:
         """Returns for each version in use the exceptions that it would no longer catch or read.

@@ -8,9 +8,10 @@ from __future__ import annotations
 import ast
 import inspect
 from collections.abc import Iterable, Iterator
-from types import CodeType, FunctionType
+from types import FunctionType
 
 from littlehorse._definitions.workflow_source import shown_path
+from littlehorse.durable.analysis.names import names_in_code
 from littlehorse.durable.analysis.sources import Project
 from littlehorse.durable.analysis.trees import path_of, walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyTask
@@ -35,18 +36,11 @@ def misplaced_calls(tasks: Iterable[AnyTask]) -> Iterator[str]:
             if type(function) is not FunctionType or function in seen or not project.has_function(function):
                 continue
             seen.add(function)
-            names = set(_names(function.__code__))
+            names = set(names_in_code(function.__code__))
             pending += (function.__globals__.get(name) for name in sorted(names))
             source = None if names.isdisjoint(_TELLING_NAMES) else project.function_source(function)
             for line, problem in _problems(source.tree, function) if source else ():
                 yield f"{shown_path(function.__code__.co_filename)}:{line}: the task {task.name} {problem}"
-
-
-def _names(code: CodeType) -> Iterator[str]:
-    yield from code.co_names
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _names(constant)
 
 
 def _problems(tree: ast.AST, function: FunctionType) -> Iterator[tuple[int, str]]:

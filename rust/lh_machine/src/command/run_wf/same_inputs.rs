@@ -54,8 +54,10 @@ pub(crate) fn require(
     let Some(text) = refusal else {
         return super::initial_values(state, tenant, requested, request.variables.clone(), false, version).map(drop);
     };
-    let text = format!("{text} Use another key, or set if_open and if_ended to join.");
-    Err(Rejection::invalid(text).because("OTHER_INPUTS", &[("run", &run.id().id)]))
+    let advice = "Use another key, or set if_open and if_ended to join. In a workflow, pass join=True to with_options.";
+    let id = run.id().id;
+    let parameters = [("run", id.as_str()), ("difference", text.as_str())];
+    Err(Rejection::invalid(format!("{text} {advice}")).because("OTHER_INPUTS", &parameters))
 }
 
 /// Returns a sentence that names the inputs in `own` that the `first` run with a key did not have, if there are any.

@@ -38,7 +38,9 @@ use crate::{
     effects::{PendingMessage, RefusedStart},
     internal::{CancelWfRun, RunWf, Schedule, ScheduledRun, StartRefused, receive_message::Message},
     invariants::invariant_broken,
-    key, pb, placement,
+    key,
+    operations::cancel::succession,
+    pb, placement,
     run::Run,
     state::Context,
     value::truncate::truncate_middle,
@@ -475,7 +477,7 @@ pub(crate) fn on_watch(state: &mut State, tenant: &str, watch: &ScheduledRun, ef
     let is_open = match state.run(&run_key).filter(is_own) {
         Some(_) if watch.is_requested => return, // the request is a repetition
         None if watch.is_requested => state.has_run(&run_key) || key_runs::latest_id(state, tenant, id) != *id,
-        own => own.is_some_and(|run| !run.is_terminal() || run.history.renewal.is_some()),
+        own => own.is_some_and(|run| !succession::has_stopped(run) || run.history.renewal.is_some()),
     };
     if let Some(mut run) = (is_open && !watch.is_requested).then(|| state.take_run(&run_key)).flatten() {
         run.history.is_watched_by_schedule = true;

@@ -128,7 +128,11 @@ pub(crate) fn cancel_tree(
         let cleans_up_failure = cleanup == Cleanup::OfFailedRuns
             && activation::control::has_pending_cleanup(&run)
             && rescue::rerun_instead(&run, &context.related_runs).is_none();
-        if cleans_up_failure {
+        if cleans_up_failure && activation::control::has_failed_at_guarded_node(&run) {
+            // The cancellation withdraws the retry before it begins, and shortcuts then clean up without a worker.
+            rescue::revive(&mut run, 0);
+            resumable_rescue::rescue(&mut run, false, &mut context);
+        } else if cleans_up_failure {
             let message = run.thread(0).and_then(|main| main.error_message.clone()).unwrap_or_default();
             rescue::revive(&mut run, 0);
             resumable_rescue::repeat_failure(&mut run, message, &mut context);

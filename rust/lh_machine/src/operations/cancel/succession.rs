@@ -11,14 +11,25 @@ use crate::{
     internal::{ContinueRescue, PendingOutcome, receive_message::Message},
     key,
     limits::run_start,
-    pb::WfRunId,
-    run::{Run, advance},
+    pb::{TaskStatus, WfRunId},
+    run::{Run, TaskRunRef, advance, control::open_tasks},
     state::Context,
 };
 
+/// Returns whether another run may take the place of this one: it has ended, and so have the attempts that its
+/// cancellation has interrupted.
+pub(crate) fn has_stopped(run: &Run) -> bool {
+    let is_running = |at: &TaskRunRef| {
+        run.task(*at).is_some_and(|task| task.status() == TaskStatus::TaskRunning)
+            && run.nodes.get(&at.node_run).is_some_and(|record| record.activation.is_none())
+    };
+    run.is_terminal()
+        && !(run.is_cancelled() && run.history.has_single_effects && open_tasks(run).iter().any(is_running))
+}
+
 /// Makes a run that was just replaced tell its `successor` of its end. Returns false if there is nothing to wait for.
 pub(crate) fn link(state: &mut State, run_key: &[u8], successor: &WfRunId) -> bool {
-    let is_awaited = state.run(run_key).is_some_and(|run| !run.is_terminal() || run.history.predecessor.is_some());
+    let is_awaited = state.run(run_key).is_some_and(|run| !has_stopped(run) || run.history.predecessor.is_some());
     let Some(mut run) = is_awaited.then(|| state.take_run(run_key)).flatten() else { return false };
     run.history.successor = Some(Box::new(successor.clone()));
     if let Some(activations) = run.history.activations.as_deref_mut() {

@@ -169,7 +169,7 @@ pub(crate) fn are_rescued(run: &Run, is_forced: bool) -> bool {
 pub(crate) fn require_waiting(run: &Run) -> Result<(), Rejection> {
     if run.is_terminal() || waiting(&run.history).next().is_none() {
         let text = "The failed handlers of this WfRun have ended, so a rescue cannot continue them. Send their events \
-                    again under new ids if that is safe, and dismiss the failures with a rescue that skips.";
+                    again under new ids if that is safe, and dismiss the failures.";
         return Err(Rejection::new(RejectionCode::FailedPrecondition, text));
     }
     Ok(())

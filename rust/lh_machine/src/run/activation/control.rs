@@ -14,8 +14,9 @@ use crate::{
     admin::{OperationOutcome, operation_outcome::Kind},
     extensions::GUARDED,
     internal::PendingOutcome,
+    operations::rescue::resumable_rescue,
     pb::{self, LhStatus, node_run::NodeType},
-    run::{NodeRunRef, Run, is_terminal},
+    run::{NodeRunRef, Run, cause, is_terminal},
     state::Context,
     version::BLOCKED_TASKS,
 };
@@ -33,8 +34,21 @@ pub fn needs_cleanup(run: &Run) -> Option<bool> {
     })
 }
 
-/// Returns whether a run in ERROR may have other branches whose `finally` blocks have not run because of the failure.
+/// Returns whether an error of the server has failed a standalone run inside a `try` or `with` (03/E-1190).
+pub(crate) fn has_failed_at_guarded_node(run: &Run) -> bool {
+    let is_guarded = |main| has_mark(run, main, GUARDED) && !matches!(node_type(run, main), Some(NodeType::Exit(_)));
+    run.spec.is_standalone
+        && run.history.has_single_effects
+        && resumable_rescue::applies(run)
+        && run.current_node_ref(0).is_some_and(is_guarded)
+        && cause::of_thread(run, 0).is_some_and(|cause| cause.classes.is_empty())
+}
+
+/// Returns whether a run in ERROR may have `finally` blocks that have not run because of the failure.
 pub fn has_pending_cleanup(run: &Run) -> bool {
+    if has_failed_at_guarded_node(run) {
+        return true;
+    }
     let failure = run.history.activations.as_deref().and_then(|activations| activations.failure.as_ref());
     let Some((failure, main)) = failure.zip(run.current_node_ref(0)) else { return false };
     let is_from_worker = matches!(node_type(run, main), Some(NodeType::Exit(_))) && !failure.is_from_shortcut;

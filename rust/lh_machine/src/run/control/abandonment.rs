@@ -155,7 +155,8 @@ pub(crate) fn cancelled() -> pb::Failure {
 /// Checks the current node of a thread like [`node::progress`], and abandons it if that is due.
 ///
 /// An abandoned node fails once its work has stopped. If its task or child run has succeeded all the same, the result
-/// counts, because the work was done. Only a timeout that a shortcut has set does not wait for the task.
+/// counts, because the work was done. In a run from before machine version 23, a timeout that a shortcut has set does
+/// not wait for the task.
 pub fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> NodeProgress {
     let has_failed = run.node_run(node_ref).is_none_or(|node_run| !node_run.failures.is_empty());
     // Normally, the node is checked first, so an end that has come beats a timeout that is due. If a cancellation is
@@ -173,7 +174,10 @@ pub fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) 
     let is_late = run.spec.is_resumable && run.nodes.get(&node_ref).is_some_and(|it| it.cancelling_handler.is_some());
     let mut failure = if is_late { failure::technical("TASK_FAILURE", shortcuts::TIMED_OUT) } else { cancelled() };
     match (run.task(at).map(pb::TaskRun::status), run.node_run(node_ref).and_then(|it| it.node_type.as_ref())) {
-        (Some(TaskStatus::TaskRunning | TaskStatus::TaskSuccess), _) if !is_late => {
+        (Some(TaskStatus::TaskRunning | TaskStatus::TaskSuccess), _) if !is_late || run.history.has_single_effects => {
+            return node::progress(run, node_ref, context);
+        }
+        (Some(TaskStatus::TaskTimeout), _) if crate::claims::overruns::has_hung(run, node_ref) => {
             return node::progress(run, node_ref, context);
         }
         (Some(TaskStatus::TaskPending), _) => task::end_withdrawn(run, at, context),

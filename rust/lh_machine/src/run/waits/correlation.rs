@@ -66,7 +66,7 @@ fn mode_of(run: &Run, node_ref: NodeRunRef) -> Mode {
         Mode::Shared
     } else if run.node_of(node_ref).is_some_and(|node| extensions::has_mark(node, extensions::BROADCAST)) {
         Mode::Broadcast
-    } else if run.history.has_single_effects {
+    } else if run.history.has_single_effects && !run.spec.schemas().is_some_and(|it| it.predates_broadcasts) {
         Mode::Exclusive
     } else {
         Mode::Shared
