@@ -156,7 +156,11 @@ impl Model<'_> {
             };
             // A rescued child waits until its parent has its turn.
             let is_parent_waiting = |parent: usize| self.runs[parent].is_open() && !self.runs[parent].is_active;
+            // 03/E-7511: a run waits for the running attempts of the runs that it has replaced under its key.
+            let first_of_key = |run: usize| self.runs[run].first_of_key.unwrap_or(run);
+            let is_replaced = |held: &ClaimedAttempt| held.run < at && first_of_key(held.run) == first_of_key(at);
             let has_reason = self.limits_of(self.runs[at].workflow).into_iter().any(is_full)
+                || self.held.iter().any(is_replaced)
                 || now_ms < self.runs[at].delayed_until_ms
                 || self.runs[at].parent.is_some_and(is_parent_waiting);
             require(has_reason, "different keys are not shared", || format!("{} waits", self.runs[at].name()))?;
