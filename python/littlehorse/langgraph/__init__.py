@@ -1,8 +1,9 @@
 """Runs a graph of LangGraph as a workflow. See docs/write/agents.md.
 
 `durable_graph` has the public class, and `interrupts` opens the forms. `checkpointer` stores the finished nodes, in the
-encoding of `stored_values`. `recorded_calls` records the models and tools within a node. `tool_paths` gives each call
-its own interrupts, `plain_middleware` runs nodes in threads, and `carried_state` continues a conversation.
+encoding of `stored_values`, and with `transcripts`. `recorded_calls` records the models and tools within a node.
+`tool_paths` gives each call its own interrupts, `plain_middleware` runs nodes in threads, and `carried_state` continues
+a conversation.
 
 Only programs with such agents import this package, since it needs the extra `langgraph`.
 """

@@ -7,17 +7,15 @@ strict serializer, which creates only its own safe types and the classes that th
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
 from typing import Any
 
 from langchain_core.messages import messages_from_dict
-from langchain_core.runnables import RunnableConfig
-from langgraph.checkpoint.base import CheckpointTuple, empty_checkpoint
+from langgraph.checkpoint.base import CheckpointTuple
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 
 from littlehorse.agents.losses import Loss, dropped_as_before, report_losses
 from littlehorse.agents.renamed_fields import require_no_rename
-from littlehorse.langgraph.checkpointer import JournalCheckpointer
+from littlehorse.langgraph.checkpointer import ChannelStates, JournalCheckpointer
 from littlehorse.langgraph.recorded_calls import GraphLoop
 from littlehorse.langgraph.stored_classes import classes_in, require_same_classes
 from littlehorse.langgraph.stored_values import InlineValues
@@ -31,6 +29,9 @@ _PREVIOUS = "__previous__"
 
 _DECLARED = "declared"
 """The key of the names of all fields, in the journal and in the conversation."""
+
+_WRITTEN = "written"
+"""The key of what follows the value of a field that LangGraph restores from its writes, such as a `DeltaChannel`."""
 
 _STRUCTURED_RESPONSE = "structured_response"
 """The result of an agent. If it were carried, a run without one would return that of the run before."""
@@ -60,27 +61,36 @@ class CarriedState:
         journal = loop._steps.journal
         require_same_classes(journal)
         noted = journal.records.get(_DECLARED, {}).get("names")
-        carried = [name for fields in loop._carried.get("fields", {}).values() for name in fields]
+        carried = _names_in(loop._carried)
         used, earlier = [*carried, *checkpointer.written_channels()], noted or loop._carried.get(_DECLARED, ())
         require_no_rename("the state of the graph", used, earlier, self._names, "Declare the old field again")
         if noted != self._names:
             journal.note(_DECLARED, {"names": self._names})
 
-    def keep(self, loop: GraphLoop, checkpointer: JournalCheckpointer, config: RunnableConfig, values: object) -> None:
+    def keep(self, loop: GraphLoop, checkpointer: JournalCheckpointer, output: object) -> None:
         """Puts the final state into the conversation. A field that another run could not read is listed as lost."""
         inline, space = InlineValues(loop._steps.journal), STATE_BYTES_MAX
-        kept: dict[str, dict[str, str]] = {}
+        kept: dict[str, Any] = {}
         lost = []
         for namespace in checkpointer.namespaces():
-            for name, value in self._fields(checkpointer, config, namespace, values).items():
-                # As text, so that the server changes no number.
-                text = json.dumps(inline.encode(value, self._serde)) if self._is_readable(value) else None
-                if text is None or len(json.dumps(text)) > space:
+            states = checkpointer.export(namespace)
+            omitted = () if namespace else self._omitted_fields(output)
+            for name in filter(_is_field, [it for it in states.values | states.writes if it not in omitted]):
+                parts = {
+                    part: it[name] for part, it in (("fields", states.values), (_WRITTEN, states.writes)) if name in it
+                }
+                if not all(map(self._is_readable, parts.values())):
                     lost.append(name)
-                else:
-                    kept.setdefault(namespace, {})[name] = text
-                    space -= len(json.dumps(text))
-        loop._carried = ({"fields": kept, _DECLARED: self._names} if kept else {}) | ({"lost": lost} if lost else {})
+                    continue
+                # As text, so that the server changes no number.
+                texts = {part: json.dumps(inline.encode(value, self._serde)) for part, value in parts.items()}
+                if (size := len(json.dumps(texts))) > space:
+                    lost.append(name)
+                    continue
+                space -= size
+                for part, text in texts.items():
+                    kept.setdefault(part, {}).setdefault(namespace, {})[name] = text
+        loop._carried = (kept | {_DECLARED: self._names} if kept else {}) | ({"lost": lost} if lost else {})
 
     def report_lost_fields(self, loop: GraphLoop) -> None:
         """Raises Unsupported, or warns, if the conversation lacks a field (11/E-6619)."""
@@ -91,42 +101,35 @@ class CarriedState:
         lost = loop._carried.get("lost", ())
         losses = [Loss(f"The conversation lacks the field {name} of the graph's state", remedy) for name in lost]
         if not loop._steps.journal.keeps_whole_state():
-            names = [*lost, *(name for fields in loop._carried.pop("fields", {}).values() for name in fields)]
+            names = [*lost, *_names_in(loop._carried)]
+            loop._carried = {key: part for key, part in loop._carried.items() if key not in ("fields", _WRITTEN)}
             losses = [dropped_as_before(f"This turn lacks the field {name} of the graph's state") for name in names]
         report_losses(loop._steps.journal, losses)
 
-    async def restore(
-        self, loop: GraphLoop, checkpointer: JournalCheckpointer, config: RunnableConfig, *, has_messages: bool
-    ) -> None:
-        """Stores the state of the conversation as the first checkpoints.
+    def restore(self, loop: GraphLoop, checkpointer: JournalCheckpointer, *, has_messages: bool) -> None:
+        """Makes the state of the conversation the first checkpoints.
 
         Without `has_messages`, the input of the graph has the earlier messages.
         """
         inline = InlineValues(loop._steps.journal)
-        states = {
-            namespace: {name: inline.decode(json.loads(text), self._serde) for name, text in fields.items()}
-            for namespace, fields in loop._carried.get("fields", {}).items()
-        }
-        if has_messages and loop.messages and "messages" in self._channels:
-            states.setdefault("", {})["messages"] = [_message_of(each) for each in loop.messages]
-        for namespace in sorted(states.keys() - checkpointer.namespaces()):  # a crash may have come between two
-            checkpoint = empty_checkpoint()
-            checkpoint["channel_values"] = states[namespace]
-            checkpoint["channel_versions"] = dict.fromkeys(states[namespace], 1)
-            metadata = {"source": "update", "step": -1, "parents": {}}
-            await checkpointer.aput(_in_namespace(config, namespace), checkpoint, metadata, {})
 
-    def _fields(
-        self, checkpointer: JournalCheckpointer, config: RunnableConfig, namespace: str, values: object
-    ) -> Mapping[str, object]:
-        saved = checkpointer.get_tuple(_in_namespace(config, namespace))
-        channels = saved.checkpoint["channel_values"] if saved else {}
-        own = {name: it for name, it in channels.items() if name == _PREVIOUS or not (":" in name or name[:2] == "__")}
-        if namespace or _PREVIOUS in self._channels or not isinstance(values, dict):
-            return own
-        # A checkpoint may have only the latest changes of a field. The messages are in the conversation already.
-        omitted = (_STRUCTURED_RESPONSE, "messages" if isinstance(values.get("messages"), list) else "")
-        return {name: value for name, value in (own | values).items() if name not in omitted}
+        def read(part: str) -> dict[str, dict[str, Any]]:
+            return {
+                namespace: {name: inline.decode(json.loads(text), self._serde) for name, text in fields.items()}
+                for namespace, fields in loop._carried.get(part, {}).items()
+            }
+
+        values, writes = read("fields"), read(_WRITTEN)
+        if has_messages and loop.messages and "messages" in self._channels:
+            values.setdefault("", {})["messages"] = [_message_of(each) for each in loop.messages]
+        for namespace in sorted((values | writes).keys() - checkpointer.namespaces()):
+            checkpointer.begin_with(namespace, ChannelStates(values.get(namespace, {}), writes.get(namespace, {})))
+
+    def _omitted_fields(self, output: object) -> tuple[str, ...]:
+        """The messages are in the conversation already."""
+        if _PREVIOUS in self._channels or not isinstance(output, dict):
+            return ()
+        return _STRUCTURED_RESPONSE, "messages" if isinstance(output.get("messages"), list) else ""
 
     def _is_readable(self, value: object) -> bool:
         """Returns whether the strict serializer restores a value as a checkpointer of LangGraph would."""
@@ -134,8 +137,13 @@ class CarriedState:
         return self._serde.dumps_typed(self._serde.loads_typed(data)) == data or self._serde.loads_typed(data) == value
 
 
-def _in_namespace(config: RunnableConfig, namespace: str) -> RunnableConfig:
-    return {"configurable": {**config["configurable"], "checkpoint_ns": namespace}}
+def _is_field(channel: str) -> bool:
+    return channel == _PREVIOUS or not (":" in channel or channel.startswith("__"))
+
+
+def _names_in(carried: dict[str, Any]) -> list[str]:
+    names = (name for part in ("fields", _WRITTEN) for fields in carried.get(part, {}).values() for name in fields)
+    return list(dict.fromkeys(names))
 
 
 def _message_of(stored: object) -> object:

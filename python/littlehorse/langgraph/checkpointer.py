@@ -7,20 +7,49 @@ here: the state of a graph between two rounds, and one function of a graph.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
 
 from langchain_core.runnables import RunnableConfig
-from langgraph.checkpoint.base import WRITES_IDX_MAP, BaseCheckpointSaver, ChannelVersions, Checkpoint, CheckpointTuple
+from langgraph.checkpoint.base import (
+    WRITES_IDX_MAP,
+    BaseCheckpointSaver,
+    ChannelVersions,
+    Checkpoint,
+    CheckpointTuple,
+    empty_checkpoint,
+    writes_sort_key,
+)
 from langgraph.checkpoint.serde.types import ERROR, INTERRUPT, RESUME
 
 from littlehorse.agents.journal import Record
 from littlehorse.agents.paths import digest_of
 from littlehorse.langgraph.recorded_calls import HOOKS, GraphLoop
 from littlehorse.langgraph.tool_paths import shared_namespace
+from littlehorse.langgraph.transcripts import Transcripts, is_pointer, pointers_after, writes_in
 
 _PREFIX = "graph/"
 _RESUMING = "__pregel_resuming"
+
+_UPDATE_COUNTS = "counters_since_delta_snapshot"
+"""The metadata that names the channels of which a checkpoint has no value, because their writes stand for it."""
+
+
+class ChannelStates(NamedTuple):
+    """All that a checkpointer knows about the channels of a graph, by their names."""
+
+    values: dict[str, object]
+    writes: dict[str, list[object]]
+    """What LangGraph applies to the value of a channel when it loads that, the oldest first."""
+
+
+class _Write(NamedTuple):
+    """A value that a node has sent to a channel."""
+
+    order: tuple[str, str, int]
+    task: str
+    channel: str
+    encoded: object
 
 
 class JournalCheckpointer(BaseCheckpointSaver[int]):
@@ -30,13 +59,17 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         super().__init__()
         self._loop = loop
         self._checkpoints = defaultdict[str, dict[str, Record]](dict)
-        self._writes = defaultdict[str, dict[tuple[str, int], tuple[str, object]]](dict)
+        self._writes = defaultdict[str, dict[tuple[str, int], _Write]](dict)
+        self._transcripts = Transcripts()
         self._interrupts: dict[str, set[str]] = {}
         self.used_answers: set[str] = set()
         """The interrupts whose node has since reached a later interrupt, which must not get the same answer."""
         for key, record in loop._steps.journal.records.items():
             if key.startswith(_PREFIX):
                 self._index(record)
+                if "transcripts" in record:
+                    writes = loop.values.decode(record["transcripts"], self.serde)
+                    self._transcripts.add(_memory_of(record["namespace"]), record["parent"], record["id"], writes)
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
         """Returns a checkpoint with the writes that have followed it; by default the latest."""
@@ -46,10 +79,8 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
             return None
         checkpoint, metadata = self._loop.values.decode(record["checkpoint"], self.serde)
         _start_new_call(config, metadata)
-        writes = [
-            (task, channel, self._loop.values.decode(value, self.serde))
-            for (task, _), (channel, value) in self._writes[id].items()
-        ]
+        ordered = sorted(self._writes[id].values(), key=lambda write: write.order)
+        writes = [(it.task, it.channel, self._loop.values.decode(it.encoded, self.serde)) for it in ordered]
         parent = _config_of(config, record["parent"]) if record["parent"] else None
         return CheckpointTuple(_config_of(config, id), checkpoint, metadata, parent, writes)
 
@@ -57,16 +88,20 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         """See `get_tuple`."""
         return self.get_tuple(config)
 
+    def get_transcript(self, *, config: RunnableConfig, ref: Any) -> Any:
+        """Returns the entries to which a checkpoint points."""
+        return self._transcripts.read(_memory_of(config["configurable"].get("checkpoint_ns", "")), ref)
+
+    async def aget_transcript(self, *, config: RunnableConfig, ref: Any) -> Any:
+        """See `get_transcript`."""
+        return self.get_transcript(config=config, ref=ref)
+
     async def aput(
         self, config: RunnableConfig, checkpoint: Checkpoint, metadata: object, new_versions: ChannelVersions
     ) -> RunnableConfig:
         """Stores the state between two rounds of nodes."""
-        record = {
-            "namespace": config["configurable"].get("checkpoint_ns", ""),
-            "id": checkpoint["id"],
-            "parent": config["configurable"].get("checkpoint_id"),
-            "checkpoint": self._loop.values.encode([checkpoint, metadata], self.serde),
-        }
+        namespace, parent = config["configurable"].get("checkpoint_ns", ""), config["configurable"].get("checkpoint_id")
+        record = self._record_of(namespace, parent, checkpoint, metadata)
         await self._loop._in_own_event_loop(self._store(record))
         return _config_of(config, checkpoint["id"])
 
@@ -82,6 +117,7 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         record = {
             "id": config["configurable"]["checkpoint_id"],
             "task": task_id,
+            "path": task_path,
             "writes": [[channel, self._loop.values.encode(value, self.serde)] for channel, value in kept],
             "interrupts": [each.id for channel, value in kept if channel == INTERRUPT for each in value],
         }
@@ -102,9 +138,35 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         """Returns the graph and the subgraphs that keep their state from one call to the next."""
         return [name for name, known in self._checkpoints.items() if known and _keeps_state(name)]
 
+    def export(self, namespace: str) -> ChannelStates:
+        """Returns the latest state of one of the `namespaces`. A transcript becomes a list of its messages."""
+        config: RunnableConfig = {"configurable": {"checkpoint_ns": namespace}}
+        saved = self.get_tuple(config)
+        assert saved is not None
+        values, versions = saved.checkpoint["channel_values"], saved.checkpoint["channel_versions"]
+        names = [name for name in saved.metadata.get(_UPDATE_COUNTS) or () if name in versions and name not in values]  # type: ignore[attr-defined]
+        histories = self.get_delta_channel_history(config=saved.config, channels=names)
+        values |= {name: history["seed"] for name, history in histories.items() if "seed" in history}
+        for name, value in values.items():
+            if is_pointer(value):
+                values[name] = [entry.value for entry in self.get_transcript(config=config, ref=value).entries]
+        return ChannelStates(values, {name: [it for _, _, it in each["writes"]] for name, each in histories.items()})
+
+    def begin_with(self, namespace: str, states: ChannelStates) -> None:
+        """Reverses `export`. The state is stored as a whole with the next checkpoint."""
+        parent = None
+        if states.writes:
+            parent = self._note_checkpoint(namespace, None, states.values, {})
+            writes = [
+                [name, self._loop.values.encode(it, self.serde)] for name, all in states.writes.items() for it in all
+            ]
+            self._note({"id": parent, "task": parent, "path": "", "writes": writes, "interrupts": []})
+        values = {name: value for name, value in states.values.items() if name not in states.writes}
+        self._note_checkpoint(namespace, parent, values, states.writes)
+
     def written_channels(self) -> set[str]:
         """Returns the names of the fields to which a node has given a value."""
-        return {channel for writes in self._writes.values() for channel, _ in writes.values()}
+        return {write.channel for writes in self._writes.values() for write in writes.values()}
 
     def _latest_id(self, config: RunnableConfig) -> str:
         """Returns the id of the checkpoint from which a graph continues; empty if there is none.
@@ -125,6 +187,28 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
                 return id
         return ""
 
+    def _record_of(self, namespace: str, parent: str | None, checkpoint: Checkpoint, metadata: object) -> Record:
+        record: Record = {"namespace": namespace, "id": checkpoint["id"], "parent": parent}
+        if writes := writes_in(checkpoint["channel_values"]):
+            self._transcripts.add(_memory_of(namespace), parent, checkpoint["id"], writes)
+            record["transcripts"] = self._loop.values.encode(writes, self.serde)
+            checkpoint = {**checkpoint, "channel_values": checkpoint["channel_values"] | pointers_after(writes)}
+        return record | {"checkpoint": self._loop.values.encode([checkpoint, metadata], self.serde)}
+
+    def _note_checkpoint(
+        self, namespace: str, parent: str | None, values: dict[str, object], writes: Mapping[str, Sequence[object]]
+    ) -> str:
+        checkpoint = empty_checkpoint()
+        checkpoint["channel_values"], checkpoint["channel_versions"] = values, dict.fromkeys([*values, *writes], 1)
+        counts = {name: (len(each), 1) for name, each in writes.items()}
+        metadata = {"source": "update", "step": -1, "parents": {}, _UPDATE_COUNTS: counts}
+        self._note(self._record_of(namespace, parent, checkpoint, metadata))
+        return checkpoint["id"]
+
+    def _note(self, record: Record) -> None:
+        self._loop._steps.journal.note(_PREFIX + digest_of(record), record)
+        self._index(record)
+
     async def _store(self, record: Record, has_finished_node: bool = False, *, is_deferred: bool = False) -> None:
         """A record that `is_deferred` is stored together with the next one."""
         key = _PREFIX + digest_of(record)
@@ -143,8 +227,12 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         if "checkpoint" in record:
             self._checkpoints[_memory_of(record["namespace"])][record["id"]] = record
             return
+        task, known = record["task"], self._writes[record["id"]]
         for number, (channel, value) in enumerate(record["writes"]):
-            self._writes[record["id"]][record["task"], WRITES_IDX_MAP.get(channel, number)] = channel, value
+            index = WRITES_IDX_MAP.get(channel, number)
+            # Records before 0.6.0 lack the path, and keep the order of their arrival.
+            order = writes_sort_key(record["path"], task, index) if "path" in record else ("", "", 0)
+            known[task, index] = _Write(order, task, channel, value)
         if waiting := set(record["interrupts"]):
             self.used_answers |= self._interrupts.get(record["task"], set())
             self.used_answers -= waiting

@@ -89,7 +89,7 @@ class DurableGraph(DurableLoop):
         messages = [*loop.messages, {"role": "user", "content": prompt}]
         start = self._input(prompt, loop.deps) if self._input else {"messages": messages}
         if (first := checkpointer.get_tuple(config)) is None or is_carried(first):
-            await self._state.restore(loop, checkpointer, config, has_messages=self._input is not None)
+            self._state.restore(loop, checkpointer, has_messages=self._input is not None)
         has_run, output, problem = False, None, ""
         while True:
             loop._rewind()
@@ -99,7 +99,7 @@ class DurableGraph(DurableLoop):
                 if not state.tasks and any(each[1] in (INTERRUPT, ERROR) for each in saved.pending_writes or ()):
                     raise Diverged("the graph no longer has the node at which the run has stopped")
                 if not state.tasks and has_run:
-                    self._state.keep(loop, checkpointer, config, state.values)
+                    self._state.keep(loop, checkpointer, state.values)
                     output = state.values if output is None else output
                     return _declared_output(graph, output) if self._input else _final_answer(output)
                 waiting = [each for each in state.interrupts if each.id not in checkpointer.used_answers]
