@@ -1,13 +1,15 @@
-"""Followers get the pieces that the library alone streams, and end with the text that the agent accepts (11/E-6615)."""
+"""Followers get only the text that an agent accepts, or else the pieces that its library streams (11/E-6615)."""
 
 from __future__ import annotations
 
+import asyncio
 import io
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -59,7 +61,7 @@ def judged(text: str, verdict: str) -> str | None:
 class Guarded:
     """An agent with a guardrail."""
 
-    create: Callable[[], AgentDefinition]
+    create: Callable[..., AgentDefinition]
     stream_alone: Callable[[list[str]], Awaitable[None]]
     """Runs it with its library alone, and lists the pieces of its text."""
 
@@ -155,6 +157,8 @@ def of_langgraph(kind: str, verdict: str) -> Guarded:
     graph: Any = create_agent("openai:fake", [Shop().find_order], middleware=[guard], name="support")
     if kind == "subgraph":
         graph = StateGraph(MessagesState).add_node("inner", graph).set_entry_point("inner").compile(name="support")
+    if kind == "tool":
+        graph = hidden_in_node([graph])
 
     async def stream_alone(pieces: list[str]) -> None:
         for _, (message, _) in graph.stream({"messages": PROMPT}, stream_mode="messages", subgraphs=True):
@@ -162,6 +166,18 @@ def of_langgraph(kind: str, verdict: str) -> Guarded:
                 pieces.append(str(message.text))
 
     return Guarded(partial(DurableGraph, graph, model=PATIENT), stream_alone)
+
+
+def hidden_in_node(agents: list[Any]) -> Any:
+    """Returns a graph that does not show its subgraph, as with an agent inside a tool. It survives a rejection."""
+    from langgraph.graph import MessagesState, StateGraph
+
+    async def consult(state: Any) -> object:
+        with suppress(Rejected):
+            return await agents[0].ainvoke(state)
+        return {"messages": [("ai", "")]}
+
+    return StateGraph(MessagesState).add_node(consult).set_entry_point("consult").compile(name="support")
 
 
 GUARDS: dict[str, tuple[Callable[[str, str], Guarded], list[str]]] = {
@@ -178,10 +194,16 @@ CASES = [(kind, verdict) for kind, (_, verdicts) in GUARDS.items() for verdict i
 
 
 async def reports_of(create: Callable[[], AgentDefinition], crashes: Crashes | None = None) -> list[Progress]:
-    """Returns all progress of a run."""
-    async with started(create, crashes) as run:
-        await run.wait(timeout=90)
-        return await progress_of(run)
+    """Returns all progress that the worker of a run sends, as the fastest follower gets it."""
+    with patch("littlehorse.client.following.without_withdrawn", list):
+        async with started(create, crashes) as run:
+            await run.wait(timeout=90)
+            return await progress_of(run)
+
+
+def unchecked(guarded: Guarded) -> Callable[[], AgentDefinition]:
+    """Returns a function that creates the agent with the option for unchecked text."""
+    return partial(guarded.create, streams="unchecked")
 
 
 async def pieces_alone(guarded: Guarded) -> list[str]:
@@ -192,13 +214,67 @@ async def pieces_alone(guarded: Guarded) -> list[str]:
     return [each for each in pieces if each]
 
 
+@pytest.mark.parametrize("has_crashes", [False, True], ids=["steady", "crashes"])
+@pytest.mark.parametrize(("kind", "verdict"), [*CASES, ("tool", "accept"), ("tool", "replace"), ("tool", "fail")])
+@in_event_loop
+async def test_followers_get_only_accepted_text(kind: str, verdict: str, has_crashes: bool) -> None:
+    """11/E-6621: a crash may lose a text beside a call, but never the answer."""
+    build = of_langgraph if kind == "tool" else GUARDS[kind][0]
+    reports = await reports_of(build(kind, verdict).create, Crashes() if has_crashes else None)
+    shown = "".join(each.value for each in reports)
+    if has_crashes:
+        assert (DRAFT in shown) == (DRAFT in VERDICTS[verdict])
+        assert text_on_page(reports).strip().endswith(VERDICTS[verdict]) if reports else verdict == "fail"
+    else:
+        assert shown.strip() == (BESIDE + VERDICTS[verdict]).strip()
+
+
+@pytest.mark.parametrize("is_tripped", [False, True])
+@in_event_loop
+async def test_a_text_waits_for_a_slow_input_guardrail(is_tripped: bool, provider: Provider) -> None:
+    """11/E-6621: the guardrail runs beside the model."""
+    import agents
+
+    from littlehorse.openai_agents import DurableAgent
+
+    has_responded = asyncio.Event()
+
+    class Hooks(agents.AgentHooks[None]):
+        async def on_llm_end(self, *_: object) -> None:
+            has_responded.set()
+
+    async def judge(*_: object) -> agents.GuardrailFunctionOutput:
+        await has_responded.wait()
+        return agents.GuardrailFunctionOutput(None, is_tripped)
+
+    tools: Any = [agents.function_tool(Shop().find_order)]
+    guardrails = [agents.InputGuardrail[None](judge)]
+    agent = agents.Agent(name="support", model="fake", tools=tools, hooks=Hooks(), input_guardrails=guardrails)
+    pieces = [each.value for each in await reports_of(partial(DurableAgent, agent))]
+    assert pieces == ([] if is_tripped else [BESIDE.strip(), *(f" {word}" for word in DRAFT.split())])
+
+
+@in_event_loop
+async def test_a_late_follower_gets_no_withdrawn_text() -> None:
+    """11/E-6615."""
+    async with started(unchecked(of_pydantic_ai("validator", "retry"))) as run:
+        await run.result()
+        assert "".join(each.value for each in await progress_of(run)) == BESIDE + SECOND
+
+
+def test_a_misspelt_option_is_refused() -> None:
+    """It would count as true."""
+    with pytest.raises(ValueError, match="'unchecked'"):
+        of_openai_agents("guardrail", "accept").create(streams="uncheked")
+
+
 @pytest.mark.parametrize(("kind", "verdict"), CASES)
 @in_event_loop
-async def test_a_guarded_agent_streams_like_its_library(kind: str, verdict: str) -> None:
+async def test_an_unchecked_agent_streams_like_its_library(kind: str, verdict: str) -> None:
     """11/E-6608, 11/E-6615: an accepted text is sent exactly once."""
     guarded = GUARDS[kind][0](kind, verdict)
     alone = await pieces_alone(guarded)
-    reports = await reports_of(guarded.create)
+    reports = await reports_of(unchecked(guarded))
     pieces = [each.value for each in reports]
     until_verdict = len((BESIDE + DRAFT).split())
     assert pieces[:until_verdict] == alone[:until_verdict]
@@ -226,7 +302,7 @@ async def test_a_guarded_agent_streams_like_its_library(kind: str, verdict: str)
 @in_event_loop
 async def test_a_text_of_a_crashed_attempt_is_withdrawn(kind: str, verdict: str) -> None:
     """11/E-6615: the worker crashes after each step, so another attempt gives the verdict."""
-    reports = await reports_of(GUARDS[kind][0](kind, verdict).create, Crashes())
+    reports = await reports_of(unchecked(GUARDS[kind][0](kind, verdict)), Crashes())
     assert text_on_page(reports).strip() == VERDICTS[verdict]
 
 
@@ -236,7 +312,7 @@ async def test_followers_never_get_what_the_library_hides(build: Callable[[str, 
     """11/E-6608."""
     guarded = build(kind, "accept")
     pieces = [each.value for each in await reports_of(guarded.create)]
-    assert pieces == await pieces_alone(guarded)
+    assert "".join(pieces) == "".join(await pieces_alone(guarded))
     assert "tea" not in "".join(pieces)
 
 
@@ -257,7 +333,10 @@ async def test_a_long_replacement_arrives() -> None:
 
     agent = Agent("openai-chat:fake", name="support", tools=[Shop().find_order])
     agent.output_validator(lambda _: 40_000 * "茶")
-    assert text_on_page(await reports_of(partial(DurableAgent, agent))) == BESIDE.strip() + 40_000 * "茶"
+    assert (
+        text_on_page(await reports_of(partial(DurableAgent, agent, streams="unchecked")))
+        == BESIDE.strip() + 40_000 * "茶"
+    )
 
 
 @workflow
@@ -271,7 +350,8 @@ support: Any = None
 
 def test_a_parent_and_a_terminal_start_again(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """11/E-6615."""
-    monkeypatch.setitem(globals(), "support", of_pydantic_ai("validator", "replace").create())
+    monkeypatch.setitem(globals(), "support", unchecked(of_pydantic_ai("validator", "replace"))())
+    monkeypatch.setattr("littlehorse.client.following.without_withdrawn", list)
     with lh_server.workers(complaint), Client() as client:
         reports = [news for news in client.start("complaint").follow() if isinstance(news, Progress)]
     assert text_on_page(reports) == BESIDE + VERDICTS["replace"]

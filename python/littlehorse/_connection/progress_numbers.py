@@ -6,6 +6,7 @@ therefore counts the restarts, and followers turn it into another attempt.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -21,6 +22,16 @@ _ATTEMPTS_PER_RESTART = 1000
 def after_restart(last_number: int) -> int:
     """Returns the number that precedes the first message after a restart."""
     return (last_number // _NUMBERS_PER_RESTART + 1) * _NUMBERS_PER_RESTART
+
+
+def without_withdrawn(messages: Iterable[TaskProgress]) -> list[TaskProgress]:
+    """Leaves out the messages after which their task has started its report again."""
+    valid: list[TaskProgress] = []
+    for message in messages:
+        if message.number > _NUMBERS_PER_RESTART and followed_number(message) == 1:
+            valid = [each for each in valid if each.task_run_id != message.task_run_id]
+        valid.append(message)
+    return valid
 
 
 def followed_attempt(message: TaskProgress) -> int:

@@ -1,16 +1,23 @@
-"""Shows the text of an agent's models to followers as it arrives, and withdraws what the agent rejects (11/E-6615).
+"""Shows the text of an agent's models to followers, once nothing can reject it any more (11/E-6615).
 
-Followers discard their text when a task starts its report again. To withdraw a text, the agent therefore restarts its
-report, and repeats what remains valid.
+The text of an agent without guardrails is shown as it arrives. Any other is *held* until the agent has accepted it,
+unless the program asks for unchecked text.
+
+A text that was shown can only be *withdrawn*. Followers discard their text when a task starts its report again, so the
+agent restarts its report, and repeats what remains valid.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import Literal
 
 from littlehorse.utils import sendable
 from littlehorse.worker.progress import TaskProgressStream
+
+Streams = bool | Literal["unchecked"]
+"""The option `streams` of an agent."""
 
 _PIECE_CHARACTERS_MAX = 8 * 1024
 """Length of the pieces of a long text. Even with four bytes for each character, a piece fits into a message."""
@@ -29,6 +36,9 @@ class Passage:
     is_complete: bool = False
     """Whether the next passage may follow. Until then, the text of parallel responses waits."""
 
+    is_held: bool = False
+    """Whether followers get nothing of it before `release`."""
+
     pieces: list[str] = field(default_factory=list)
     """What this task shows of it."""
 
@@ -39,6 +49,13 @@ class Passage:
     def text(self) -> str:
         """The text that followers may have."""
         return self.written or "".join(self.pieces)
+
+
+def holds_text(streams: Streams) -> bool:
+    """Returns whether a text waits for the guardrails of its agent. Raises ValueError."""
+    if streams not in (True, False, "unchecked"):
+        raise ValueError(f"streams is {streams!r}: give True, False or 'unchecked'")
+    return streams != "unchecked"
 
 
 class FollowedText:
@@ -57,9 +74,17 @@ class FollowedText:
                 progress.send(sendable(text[start : start + _PIECE_CHARACTERS_MAX]), None, is_for_ancestors=True)
 
     def begin(self, passage: Passage) -> Passage:
-        """Puts a passage after all others, and returns it."""
-        self._passages.append(passage)
+        """Puts a passage after all others, and returns it. A held one gets its place when it is released."""
+        if not passage.is_held:
+            self._passages.append(passage)
         return passage
+
+    def release(self, passage: Passage, *, is_complete: bool = True) -> None:
+        """Shows a held passage that the agent has accepted."""
+        if passage.is_held:
+            passage.is_held, passage.is_complete = False, is_complete
+            self.begin(passage)
+            self._advance()
 
     def add(self, passage: Passage, text: str) -> None:
         """Shows the next piece of a passage, once those before it are complete."""
@@ -75,6 +100,9 @@ class FollowedText:
     def settle(self, passage: Passage, accepted: str) -> None:
         """Replaces a passage, unless the agent has changed nothing but its white space."""
         if accepted.split() == passage.text.split():
+            return
+        if passage.is_held:
+            passage.written, passage.pieces = accepted, [accepted]
             return
         if passage not in self._passages:  # an earlier task has shown it
             self.begin(passage)

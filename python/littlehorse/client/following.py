@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse._connection.progress_numbers import followed_attempt, followed_number
+from littlehorse._connection.progress_numbers import followed_attempt, followed_number, without_withdrawn
 from littlehorse._runs.fallback.names import is_internal, is_renewal, node_title, visible_kind, without_edges
 from littlehorse.client.values import moment, read
 from littlehorse.client.waiting import Status
@@ -190,8 +190,9 @@ class StepTracker:
         return self._step_of(message) in self._statuses
 
     def progress(self, messages: Iterable[TaskProgress]) -> list[Progress]:
-        """Converts messages. It leaves out those of children that an earlier generation has started."""
-        return [progress_of(each, step_key) for each in messages if (step_key := self._step_of(each)) is not None]
+        """Converts messages. It leaves out withdrawn ones, and those of children of an earlier generation."""
+        valid = without_withdrawn(messages)
+        return [progress_of(each, step_key) for each in valid if (step_key := self._step_of(each)) is not None]
 
     def _step_of(self, message: TaskProgress) -> StepKey | None:
         run = message.task_run_id.wf_run_id

@@ -15,6 +15,7 @@ from langgraph.types import Command
 
 from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Diverged, Unsupported
+from littlehorse.agents.followed_text import Streams, holds_text
 from littlehorse.agents.paths import recorder_of_node
 from littlehorse.agents.step_context import context_of_node
 from littlehorse.langgraph.carried_state import CarriedState, is_carried
@@ -38,7 +39,8 @@ class DurableGraph(DurableLoop):
         input: Builds the input of the graph from the prompt and the dependencies. The result of the run is then the
             whole output of the graph. By default, the prompt is appended to `messages`, and the result is the
             structured response or the text of the last message.
-        streams: Whether followers of a run see the model's text as it arrives.
+        streams: Whether followers of a run see the model's text. If a middleware may reject a text, they get it only
+            once it is accepted. With `"unchecked"`, they get it as it arrives, and a rejected one is withdrawn.
         options: The options of `littlehorse.agents.DurableLoop`.
     """
 
@@ -50,12 +52,13 @@ class DurableGraph(DurableLoop):
         graph: Graph,
         *,
         input: Callable[[str, Any], object] | None = None,
-        streams: bool = True,
+        streams: Streams = True,
         **options: Unpack[LoopOptions],
     ) -> None:
         if not isinstance(graph, Pregel):
             raise TypeError(f"DurableGraph takes the result of compile(), not a {type(graph).__name__}")
-        graphs = [graph, *(subgraph for _, subgraph in graph.get_subgraphs(recurse=True))]
+        by_path = {"": graph, **dict(graph.get_subgraphs(recurse=True))}
+        graphs = list(by_path.values())
         for each in graphs:
             if getattr(each, "interrupt_before_nodes", ()) or getattr(each, "interrupt_after_nodes", ()):
                 raise Unsupported("A durable graph cannot have interrupt_before or interrupt_after: call interrupt()")
@@ -67,7 +70,7 @@ class DurableGraph(DurableLoop):
         self._input = input
         self._modes: Any = ["values", "messages", "updates"] if streams else ["values"]
         self._streams = streams
-        self._middleware = Middleware.of(graphs)
+        self._middleware = Middleware.of(by_path, holds_text=holds_text(streams))
         nodes = [node.bound for each in graphs for node in getattr(each, "nodes", {}).values()]
         self._tools = {name: tool for node in nodes for name, tool in getattr(node, "tools_by_name", {}).items()}
         self._state = CarriedState(graphs)
@@ -91,6 +94,7 @@ class DurableGraph(DurableLoop):
         if (first := checkpointer.get_tuple(config)) is None or is_carried(first):
             self._state.restore(loop, checkpointer, has_messages=self._input is not None)
         has_run, output, problem = False, None, ""
+        text = GraphText(loop._steps.text, self._middleware)
         while True:
             loop._rewind()
             if (saved := checkpointer.get_tuple(config)) is not None and not is_carried(saved):
@@ -101,7 +105,9 @@ class DurableGraph(DurableLoop):
                 if not state.tasks and has_run:
                     self._state.keep(loop, checkpointer, state.values)
                     output = state.values if output is None else output
-                    return _declared_output(graph, output) if self._input else _final_answer(output)
+                    result = _declared_output(graph, output) if self._input else _final_answer(output)
+                    text.accept_answer(has_crashed=loop._steps.context.attempt_number > 0)
+                    return result
                 waiting = [each for each in state.interrupts if each.id not in checkpointer.used_answers]
                 if has_run and not waiting:
                     raise Unsupported("The graph has stopped at a breakpoint: call interrupt() instead")
@@ -109,15 +115,17 @@ class DurableGraph(DurableLoop):
                 resume = {each.id: value for each, value in zip(waiting, answers, strict=True)}
                 loop.tool_paths.note_answers(resume)
                 start = Command(resume=resume) if resume else None
-            has_run = True
+            has_run, text = True, GraphText(loop._steps.text, self._middleware)
             try:
-                output = await self._continue(loop, graph, start, config)
+                output = await self._continue(loop, graph, start, config, text)
             except ValueError as error:
                 if not is_invalid_resume(error):
                     raise
                 problem = str(error)
 
-    async def _continue(self, loop: GraphLoop, graph: Graph, start: object, config: RunnableConfig) -> object:
+    async def _continue(
+        self, loop: GraphLoop, graph: Graph, start: object, config: RunnableConfig, text: GraphText
+    ) -> object:
         """Returns the output at the end of the graph, or at its next interrupts."""
         output = None
         # The empty object is the default of the input `deps`, and means that the graph has no context.
@@ -125,7 +133,6 @@ class DurableGraph(DurableLoop):
         events: Any = graph.astream(
             start, config, context=context, stream_mode=self._modes, subgraphs=True, durability="sync"
         )
-        text = GraphText(loop._steps.text, self._middleware)
         async for namespace, mode, content in events:
             if mode == "messages":
                 text.on_message(namespace, *content)
@@ -137,8 +144,6 @@ class DurableGraph(DurableLoop):
                 output = content
                 _keep_messages(loop, output)
         text.flush()
-        if loop._steps.context.attempt_number:
-            text.repeat_answer()
         return output
 
 
@@ -155,5 +160,10 @@ def _declared_output(graph: Graph, state: object) -> object:
 
 
 def _final_answer(state: Any) -> object:
+    """Raises Unsupported if the graph has ended without an answer."""
     last = state["messages"][-1]
+    if isinstance(last, BaseMessage) and last.response_metadata.get("stop_reason") == "pause_turn":
+        raise Unsupported("The provider has paused its response, and the graph has ended instead of asking it again")
+    if state.get("structured_response", last) is None:
+        raise Unsupported("The graph has ended without its structured response")
     return state.get("structured_response", str(last.text) if isinstance(last, BaseMessage) else last)

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from types import MethodType
 from typing import Any
 
-from langchain_core.messages import AIMessage, AIMessageChunk, ToolMessage
+from langchain_core.messages import AIMessage, AIMessageChunk, BaseMessage, ToolMessage
 
 from littlehorse.agents.followed_text import FollowedText, Passage
 from littlehorse.langgraph.plain_middleware import methods_behind
-from littlehorse.langgraph.recorded_calls import is_in_hook
+from littlehorse.langgraph.recorded_calls import HOOKS, is_in_hook
 from littlehorse.langgraph.stored_classes import LANGCHAIN_PACKAGES
 
 Namespace = tuple[str, ...]
@@ -41,12 +41,24 @@ class Middleware:
     may_change_text: bool
     """Whether a hook or a wrapper may reject or replace a text, or keep it out of the stream."""
 
+    unguarded: frozenset[str] | None
+    """The paths of the graphs that have no such middleware. Unless this is None, any other text is held."""
+
     @classmethod
-    def of(cls, graphs: Sequence[object]) -> Middleware:
-        """Inspects the nodes of these graphs."""
-        wrappers = [method for graph in graphs for method in _model_wrappers(graph)]
-        has_hook = any(_may_change_text(name) for graph in graphs for name in getattr(graph, "nodes", ()))
-        return cls(bool(wrappers), has_hook or any(map(_is_applications, wrappers)))
+    def of(cls, graphs: Mapping[str, object], *, holds_text: bool) -> Middleware:
+        """Inspects the nodes of these graphs, which are given by their paths."""
+        wraps_model = any(any(_model_wrappers(graph)) for graph in graphs.values())
+        unguarded = frozenset(path for path, graph in graphs.items() if not _is_guarded(graph))
+        return cls(wraps_model, len(unguarded) < len(graphs), unguarded if holds_text else None)
+
+    def holds_text(self, namespace: Namespace) -> bool:
+        """Returns whether the text of a graph's model waits. An agent inside a tool may have any middleware."""
+        path = "|".join(part.partition(":")[0] for part in namespace)
+        return self.unguarded is not None and path not in self.unguarded
+
+
+def _is_guarded(graph: object) -> bool:
+    return any(map(_may_change_text, getattr(graph, "nodes", ()))) or any(map(_is_applications, _model_wrappers(graph)))
 
 
 def _may_change_text(node: str) -> bool:
@@ -113,9 +125,11 @@ class GraphText:
             return
         is_chunk, is_of_model = isinstance(message, AIMessageChunk), metadata.get("langgraph_node") == MODEL_NODE
         dialogue, middleware = self._dialogues[namespace], self._middleware
-        if is_of_model and (middleware.may_change_text or (is_chunk and middleware.wraps_model)):
+        is_held = middleware.holds_text(namespace)
+        if is_of_model and (is_held or middleware.may_change_text or (is_chunk and middleware.wraps_model)):
             if dialogue.streaming is None:
-                dialogue.streaming = self._text.begin(Passage(is_draft=True))
+                self._accept_beside_calls(dialogue)
+                dialogue.streaming = self._text.begin(Passage(is_draft=True, is_held=is_held))
                 self._open[namespace] = dialogue.streaming
                 if dialogue.latest is not None:
                     dialogue.latest.is_draft = False
@@ -135,10 +149,13 @@ class GraphText:
         dialogue.is_judged = any(map(_may_change_text, updates))
         if dialogue.is_judged:  # no state follows if the hook has only changed a message in place
             self._settle(dialogue)
+        if any(not (node == MODEL_NODE or node.endswith(HOOKS) or node[:2] == "__") for node in updates):
+            self._accept_beside_calls(dialogue)
 
     def on_state(self, namespace: Namespace, state: object) -> None:
         """Notes the state after a round."""
         dialogue = self._dialogues[namespace]
+        is_first = not dialogue.messages
         messages = state.get("messages") if isinstance(state, dict) else None
         dialogue.messages = messages if isinstance(messages, list) else ()
         responses = [each for each in dialogue.messages if isinstance(each, AIMessage)]
@@ -147,12 +164,17 @@ class GraphText:
         else:
             dialogue.earlier_ids = {each.id for each in responses[:-1]}
         if dialogue.latest is None and responses and (written := dialogue.accepted_text()):
-            # An earlier attempt has shown this response, which a hook may still reject.
+            # An earlier attempt has shown or held this response, which a hook may still reject.
             is_draft = self._middleware.may_change_text and not responses[-1].tool_calls
-            dialogue.latest = self._text.begin(Passage(written, is_draft, is_complete=True))
+            dialogue.latest = Passage(written, is_draft, is_complete=True)
+            if is_first and dialogue.messages[-1] is responses[-1] and self._middleware.holds_text(namespace):
+                dialogue.latest = Passage(written, not responses[-1].tool_calls, is_held=True, pieces=[written])
+            self._text.begin(dialogue.latest)
         for inner in [each for each in self._dialogues if each != namespace and each[: len(namespace)] == namespace]:
             if (passage := self._dialogues.pop(inner).latest) is not None:  # the subgraph has ended
                 passage.is_draft = False
+                if passage.is_held and _has_text(state, passage.text):  # otherwise it has failed, or is waiting
+                    self._text.release(passage)
         if not namespace:
             self.flush()
 
@@ -161,11 +183,17 @@ class GraphText:
         self._text.complete(*self._open.values())
         self._open.clear()
 
-    def repeat_answer(self) -> None:
-        """Shows the last response after a crash, which may have come between the change of a hook and its report."""
-        latest = self._dialogues[()].latest
-        if latest is not None and latest.is_draft:
-            self._text.repeat(latest)
+    def accept_answer(self, *, has_crashed: bool) -> None:
+        """Shows the last response of a graph that has ended. A crash may have come before its report."""
+        if (latest := self._dialogues[()].latest) is not None:
+            self._text.release(latest)
+            if has_crashed:
+                self._text.repeat(latest)
+
+    def _accept_beside_calls(self, dialogue: _Dialogue) -> None:
+        """Shows the text of a response whose tools the hooks have let run."""
+        if dialogue.latest is not None and not dialogue.latest.is_draft:
+            self._text.release(dialogue.latest)
 
     def _add_chunk(self, chunk: AIMessageChunk) -> None:
         if chunk.text:
@@ -186,6 +214,14 @@ class GraphText:
     def _settle(self, dialogue: _Dialogue) -> None:
         if dialogue.latest is not None:
             self._text.settle(dialogue.latest, dialogue.accepted_text())
+
+
+def _has_text(state: object, text: str) -> bool:
+    """Returns whether a field or a message of a state has a text."""
+    if isinstance(state, dict | list):
+        return any(_has_text(part, text) for part in (state.values() if isinstance(state, dict) else reversed(state)))
+    content = state.text if isinstance(state, BaseMessage) else state
+    return isinstance(content, str) and text.strip() in content
 
 
 def _response_in(update: object) -> AIMessage:

@@ -1,7 +1,8 @@
 """Runs an agent of the OpenAI Agents SDK as a workflow. See docs/write/agents.md.
 
 `durable_agent` has the public class and the loop, and `recorded_agents` turns models, tools and handoffs into steps.
-`guardrails` records verdicts, `inner_runs` the agents that tools run, and `carried_context` continues a context.
+`guardrails` records verdicts, for which `followed_text` waits. `inner_runs` records the agents that tools run, and
+`carried_context` continues a context.
 
 Only programs with such agents import this package, since it needs the extra `openai-agents`.
 """

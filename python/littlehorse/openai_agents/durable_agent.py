@@ -10,17 +10,20 @@ from typing import Any, Unpack
 import agents
 from agents import Agent, AgentOutputSchemaBase, RunConfig, Runner, RunState, ToolApprovalItem
 from agents.result import RunResult, RunResultStreaming
+from pydantic import TypeAdapter, ValidationError
 from pydantic_core import to_jsonable_python
 
 from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Unsupported
+from littlehorse.agents.followed_text import Streams, holds_text
 from littlehorse.agents.journal import Record
 from littlehorse.agents.loop import Loop
 from littlehorse.agents.losses import dropped_as_before, report_losses
 from littlehorse.agents.renamed_fields import layout_of, present_path
 from littlehorse.model import VariableValue
 from littlehorse.openai_agents.carried_context import CarriedContext, texts_in
+from littlehorse.openai_agents.followed_text import ResponseTexts
 from littlehorse.openai_agents.guardrails import is_agent_verdict
 from littlehorse.openai_agents.inner_runs import wrap_runner
 from littlehorse.openai_agents.originals import original_of
@@ -117,7 +120,8 @@ class DurableAgent(DurableLoop):
         agent: The first agent. Its name is the default name of the workflow.
         run_config: As in `Runner.run`.
         max_turns: As in `Runner.run`.
-        streams: Whether followers of a run see the model's text as it arrives.
+        streams: Whether followers of a run see the model's text. If a guardrail may reject a text, they get it only
+            once it is accepted. With `"unchecked"`, they get it as it arrives, and a rejected one is withdrawn.
         options: The options of `littlehorse.agents.DurableLoop`.
     """
 
@@ -129,13 +133,14 @@ class DurableAgent(DurableLoop):
         *,
         run_config: RunConfig | None = None,
         max_turns: int | None = 10,
-        streams: bool = True,
+        streams: Streams = True,
         **options: Unpack[LoopOptions],
     ) -> None:
         self._agents = supported_agents(agent)
         self._config = run_config or RunConfig()
         self._max_turns = max_turns
         self._streams = streams
+        self._holds_text = holds_text(streams)
         if self._config.sandbox is not None or self._config.input_queue is not None:
             raise Unsupported("A durable agent cannot have a sandbox or an input queue, which a replay would lose")
         known = {tool.name for each in supported_agents(agent, with_tools=True) for tool in each.tools}
@@ -152,9 +157,11 @@ class DurableAgent(DurableLoop):
         current_agent_tool.set(None)  # a tool of another agent may call this agent directly
         context = loop.carried_context()
         loop.restore_context(context)
-        recorded = RecordedAgents(loop)
+        texts = ResponseTexts(loop._steps.text, self._agents if self._holds_text else [], self._config)
+        recorded = RecordedAgents(loop, texts=texts)
         agent = self._starting_agent(recorded, loop._carried.get("agent"))
         config = recorded.config(self._config)
+        texts.expect_input_checks(len([*agent.input_guardrails, *(config.input_guardrails or ())]))
         loop.messages.append({"role": "user", "content": prompt})
         result = await self._continue(loop, agent, list(loop.messages), config, loop.deps)
         loop.messages = result.to_input_list()
@@ -165,6 +172,8 @@ class DurableAgent(DurableLoop):
             )
             result = await self._continue(loop, agent, state, config, None)
             loop.messages = result.to_input_list()
+        _require_output(result)
+        texts.accept_answer()
         changes = context.changes(loop.shown_texts(), loop.recorded_changes())
         last_agent = self._name_of(original_of(result.last_agent))
         state_parts = {"agent": last_agent, "context": changes, "declared": loop.declared_fields(changes)}
@@ -207,6 +216,16 @@ class DurableAgent(DurableLoop):
             loop.messages = result.to_input_list()
             raise
         return result
+
+
+def _require_output(result: RunResult | RunResultStreaming) -> None:
+    """Raises ModelBehaviorError if the SDK has stopped without an output, for a reason that is unknown here."""
+    output_type = result.last_agent.output_type or str
+    if result.final_output is None and not isinstance(output_type, AgentOutputSchemaBase):
+        try:
+            TypeAdapter(output_type).validate_python(None)
+        except ValidationError:
+            raise agents.ModelBehaviorError(f"The agent {result.last_agent.name} has ended without an output") from None
 
 
 async def _decide(loop: Loop, recorded: RecordedAgents, state: RunState[Any], call: ToolApprovalItem) -> None:

@@ -58,6 +58,12 @@ class RecordedGuardrails:
         identity = [type(guardrail).__name__, guardrail.get_name()]
 
         async def check(*arguments: Any) -> Any:
+            verdict = await judge(*arguments)
+            if isinstance(guardrail, InputGuardrail) and not verdict.tripwire_triggered and self._run.texts is not None:
+                self._run.texts.on_input_passed()
+            return verdict
+
+        async def judge(*arguments: Any) -> Any:
             content = self._content("", identity) if self._run.path else self._recorder._content("model", "", identity)
             # 0.4.0 did not mark a guardrail that had begun, but its forms opened only after all verdicts.
             is_past = self._run.is_past() and (self._journal.has_paths or self._run.has_answers())

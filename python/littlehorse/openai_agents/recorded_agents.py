@@ -23,15 +23,15 @@ from agents import Agent, FunctionTool, Handoff, Model, ModelProvider, ModelResp
 from agents.items import TResponseOutputItem, TResponseStreamEvent
 from agents.tool_context import ToolContext
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
-from openai.types.responses import Response, ResponseTextDeltaEvent
+from openai.types.responses import ResponseTextDeltaEvent
 
 from littlehorse.agents.approvals import Decision, InvalidAnswer, changed_names
 from littlehorse.agents.failures import Unsupported
-from littlehorse.agents.followed_text import Passage
 from littlehorse.agents.loop import Loop
 from littlehorse.agents.paths import Call, EnclosingStep, InnerRunPath, enclosing_step
 from littlehorse.agents.recorded_values import decode, encode_exactly
 from littlehorse.agents.recorder import StepRecorder
+from littlehorse.openai_agents.followed_text import ResponseTexts
 from littlehorse.openai_agents.guardrails import RecordedGuardrails
 from littlehorse.openai_agents.originals import copy_of, original_of
 
@@ -123,7 +123,7 @@ class _RecordedProvider(ModelProvider):
 
 
 class RecordedAgents:
-    """The copies for one run of the SDK in one pass. The outermost run has neither a `path` nor a `place`."""
+    """The copies for one run of the SDK in one pass. The outermost run has `texts`, and no `path` or `place`."""
 
     def __init__(
         self,
@@ -131,7 +131,9 @@ class RecordedAgents:
         path: str = "",
         caller: RecordedAgents | None = None,
         place: InnerRunPath | None = None,
+        texts: ResponseTexts | None = None,
     ) -> None:
+        self.texts = texts
         self.place = place
         self.recorder = recorder
         self.path = path
@@ -140,7 +142,6 @@ class RecordedAgents:
         self._copies: dict[int, Agent[Any]] = {}
         self._inner_runs: dict[str, RecordedAgents] = {}
         self._guardrails = RecordedGuardrails(self)
-        self._passage: Passage | None = None
         self._turn = 0
 
     def unique_id(self, call_id: str) -> str:
@@ -231,9 +232,11 @@ class RecordedAgents:
         async def stream_response(*arguments: Any, **options: Any) -> AsyncIterator[TResponseStreamEvent]:
             events: list[TResponseStreamEvent] = []
             send = partial(model.stream_response, *arguments, **options)
-            passage = self._begin_passage()
-            last = await self._request(partial(self._read_stream, send, events, passage))
-            self._end_passage(passage, last.response)
+            if self.texts is not None:
+                self.texts.begin_response()
+            last = await self._request(partial(self._read_stream, send, events))
+            if self.texts is not None:
+                self.texts.end_response(last.response)
             self._begin_turn(last.response.output)
             # A tool may read the events of its agent. It gets them only now, so that a retry repeats none.
             for event in (events or _text_events(last.response.output)) if self.path else ():
@@ -244,31 +247,10 @@ class RecordedAgents:
         vars(own).update(get_response=get_response, stream_response=stream_response)
         return copy_of(model, own)
 
-    def _begin_passage(self) -> Passage | None:
-        """Returns the place for the text of a response; None in an inner run, whose text followers do not see."""
-        if self.path:
-            return None
-        text = self.recorder._steps.text
-        if self._passage is not None:
-            self._passage.is_draft = False
-            if not self._passage.is_complete:  # the SDK retries a request
-                text.settle(self._passage, "")
-                text.complete(self._passage)
-        self._passage = text.begin(Passage(is_draft=True))
-        return self._passage
-
-    def _end_passage(self, passage: Passage | None, response: Response) -> None:
-        """Guardrails judge only a response without calls of tools."""
-        if passage is not None:
-            passage.written = response.output_text
-            passage.is_draft = all(item.type != "function_call" for item in response.output)
-            self.recorder._steps.text.complete(passage)
-
     async def _read_stream(
         self,
         send: Callable[[], AsyncIterator[TResponseStreamEvent]],
         events: list[TResponseStreamEvent],
-        passage: Passage | None,
     ) -> TResponseStreamEvent:
         """Returns the event that has the whole response, and puts the others into `events`."""
         events.clear()
@@ -278,8 +260,8 @@ class RecordedAgents:
                 last = event
                 continue
             events.append(event)
-            if event.type == "response.output_text.delta" and passage is not None:
-                self.recorder._steps.text.add(passage, event.delta)
+            if event.type == "response.output_text.delta" and self.texts is not None:
+                self.texts.add(event.delta)
         if last is None:
             raise ConnectionAbortedError("The stream of the model has ended without a complete response")
         items = [event.item for event in events if event.type == "response.output_item.done"]

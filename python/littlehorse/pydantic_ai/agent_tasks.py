@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pydantic_ai import Conversation, ModelRequest, RunContext, UsageLimits
-from pydantic_ai.agent import AbstractAgent, WrapperAgent
+from pydantic_ai.agent import AbstractAgent
 from pydantic_ai.capabilities import AbstractCapability
 from pydantic_ai.conversation import ConversationTypeAdapter
 from pydantic_ai.durable_exec import conversation_id_from_run_id
@@ -38,6 +38,7 @@ class AgentSettings(LoopSettings):
     agent: AbstractAgent[Any, Any]
     usage_limits: UsageLimits | None
     streams: bool
+    holds_text: bool
     imported_providers: set[str] = field(default_factory=set)
 
     def limits_after(self, earlier: Conversation | None) -> UsageLimits:
@@ -81,7 +82,7 @@ class AgentPass(LoopPass):
         capabilities: list[AbstractCapability[Any]] = [
             Durability(settings.name, self.steps, settings.options, self._decisions, changes, self._on_turn)
         ]
-        streaming = TurnStreaming(self.steps)
+        streaming = TurnStreaming(self.steps, settings.agent, holds_text=settings.holds_text)
         if settings.streams:
             capabilities.append(streaming)
         earlier = ConversationTypeAdapter.validate_python(self._history) if self._history else None
@@ -95,8 +96,7 @@ class AgentPass(LoopPass):
             capabilities=capabilities,
         )
         self._latest = result.conversation
-        if isinstance(result.output, str) and (settings.agent.output_type is str or _has_validators(settings.agent)):
-            streaming.settle_output(result.output)
+        streaming.accept_output(result.output)
         return result.output
 
     async def _import_provider(self) -> None:
@@ -123,9 +123,3 @@ class AgentPass(LoopPass):
             return self._history
         stored: StoredConversation = ConversationTypeAdapter.dump_python(self._latest, mode="json")
         return stored
-
-
-def _has_validators(agent: AbstractAgent[Any, Any]) -> bool:
-    if isinstance(agent, WrapperAgent):
-        return _has_validators(agent.wrapped)
-    return bool(getattr(agent, "_output_validators", ()))

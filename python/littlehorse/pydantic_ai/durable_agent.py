@@ -21,6 +21,7 @@ from littlehorse.agents.agent_workflow import (
 )
 from littlehorse.agents.definition import AgentDefinition, require_name
 from littlehorse.agents.dependencies import Dependencies
+from littlehorse.agents.followed_text import Streams, holds_text
 from littlehorse.pydantic_ai.agent_function import agent_function
 from littlehorse.pydantic_ai.agent_tasks import AgentPass, AgentSettings
 from littlehorse.pydantic_ai.inner_agents import wrap_agents
@@ -62,7 +63,8 @@ class DurableAgent(AgentDefinition):
         deps: Converts the input `deps` of a run to the dependencies of the agent. By default, Pydantic converts it to
             the `deps_type` of the agent.
         usage_limits: Limits for the whole conversation. By default, each run may make 50 requests.
-        streams: Whether followers of a run see the model's text as it arrives, or once output validators accept it.
+        streams: Whether followers of a run see the model's text. If a validator may reject a text, they get it only
+            once it is accepted. With `"unchecked"`, they get it as it arrives, and a rejected one is withdrawn.
     """
 
     def __init__(
@@ -76,7 +78,7 @@ class DurableAgent(AgentDefinition):
         tools: Mapping[str, StepOptions] | None = None,
         deps: Callable[[Any], Any] | None = None,
         usage_limits: UsageLimits | None = None,
-        streams: bool = True,
+        streams: Streams = True,
     ) -> None:
         workflow_name = name or agent.name
         if not workflow_name:
@@ -88,7 +90,9 @@ class DurableAgent(AgentDefinition):
             raise ValueError(f"tools names {sorted(unknown)}, but the agent has only {list(known)}")
         agent.root_capability.apply(_refuse_unsupported)
         options, dependencies = AgentOptions(model, tool, tools or {}), Dependencies(agent.deps_type, deps)
-        settings = AgentSettings(workflow_name, options, dependencies, agent, usage_limits, streams)
+        settings = AgentSettings(
+            workflow_name, options, dependencies, agent, usage_limits, bool(streams), holds_text(streams)
+        )
         self._earlier_tasks = CallTasks(settings).by_name(known)
         tasks = AgentTasks(settings, partial(AgentPass, settings))
         super().__init__(agent_function(settings), settings, tasks, approvers)
