@@ -5,9 +5,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
-from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.agents.journal import Record
 from littlehorse.agents.losses import Loss
+from littlehorse.agents.run_data import RunData
 from littlehorse.agents.state_changes import StateChanges
 
 Change = Callable[[Any], object]
@@ -30,22 +30,19 @@ class Replay(NamedTuple):
         return not all(loss.is_harmless for loss in self.losses)
 
 
-def recorded(state: object, change: Callable[[], object], *, is_old: bool = False) -> Record:
+def recorded(data: RunData, change: Callable[[], object], changes: StateChanges | None = None) -> Record:
     """Returns what a step stores of a change."""
     record: Record = {}
-    with StateChanges(lambda: not is_old).observing({"deps": state}, record):
+    with (changes or StateChanges()).observing({"deps": data}, record):
         change()
     stored: Record = json.loads(json.dumps(record))
     return stored
 
 
-def replay(build: Callable[[], Any], *changes: Change, is_built: bool = True, is_old: bool = False) -> Replay:
-    """Replays steps that have made these changes."""
-    first = build()
-    state = BuiltDeps(first, build) if is_built else first
-    records = [recorded(state, partial(change, first), is_old=is_old) for change in changes]
-    found = Replay(build(), [])
-    for record in records:
-        target = BuiltDeps(found.deps, build) if is_built else found.deps
-        found.losses.extend(StateChanges(lambda: not is_old).restore({"deps": target}, record))
-    return found
+def replay(build: Callable[[], Any], *steps: Change, is_built: bool = True, is_reversed: bool = False) -> Replay:
+    """Replays steps that have made these changes. Parallel steps may be replayed in any order."""
+    data, changes = RunData(build(), build, is_built=is_built), StateChanges()
+    records = [recorded(data, partial(step, data.value), changes) for step in steps]
+    data, changes = RunData(build(), build, is_built=is_built), StateChanges()
+    ordered = records[::-1] if is_reversed else records
+    return Replay(data.value, [loss for record in ordered for loss in changes.restore({"deps": data}, record)])

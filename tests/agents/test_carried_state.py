@@ -1,26 +1,21 @@
 """What a replay and a later turn get of the dependencies and of a graph's state, and what they refuse."""
 
 import asyncio
-import io
 import json
 import time
-from array import array
 from collections import UserDict
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any, TypedDict
-from xml.etree.ElementTree import Element, SubElement
 
 import pytest
 from pydantic import SecretStr
 
 from littlehorse._cli.main import main
 from littlehorse.agents import DurableLoop, Loop
-from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.config import LHConfig
 from tests.agents.libraries import Shop
 from tests.agents.provider import Provider
@@ -62,10 +57,10 @@ class Services:
 
 
 class Item:
-    """An object without a JSON form."""
+    """An object that a task could not receive."""
 
     def __init__(self) -> None:
-        self.count = 1
+        self.count, self.price = 1, lambda: 7
 
 
 def readers_of(text: str) -> set[str]:
@@ -152,7 +147,8 @@ async def test_a_lost_change_fails_before_the_next_effect(change: Callable[[Serv
     async with started(
         partial(DurableLoop, work, deps=lambda _: Services([], {}, cart=[Item()])), is_old=is_old
     ) as run:
-        await answer(run, {"approved": True})
+        if is_old:
+            await answer(run, {"approved": True})
         assert "has changed cart in the dependencies" in await report_of_loss(run, goes_on=is_old)
     assert shop.effects == (["ordered"] if is_old else [])
 
@@ -160,8 +156,8 @@ async def test_a_lost_change_fails_before_the_next_effect(change: Callable[[Serv
 @pytest.mark.parametrize("use", ["read", "shared", "cell", "column", "label"])
 @with_both_rules
 @in_event_loop
-async def test_a_change_inside_a_table_is_named(use: str, is_old: bool) -> None:
-    """11/E-6601: unless all runs share the table."""
+async def test_a_change_inside_a_table_is_restored(use: str, is_old: bool) -> None:
+    """11/E-6622: an agent of 0.4.0 names it, unless all runs share the table."""
     import pandas
 
     shared = pandas.DataFrame({"item": ["tea"], "price": [1]})
@@ -177,50 +173,18 @@ async def test_a_change_inside_a_table_is_named(use: str, is_old: bool) -> None:
     async def work(loop: Loop, prompt: str) -> str:
         await loop.tool("edit", {}, partial(change, loop.deps["table"]))
         await loop.approve("order", {})
-        return "ordered"
+        return str(loop.deps["table"])
 
     create = partial(DurableLoop, work, deps=lambda _: {"table": shared if use == "shared" else shared.copy()})
-    is_lost = use not in ("read", "shared")
+    is_lost = is_old and use not in ("read", "shared")
+    expected = shared.copy()
+    if not is_lost:
+        change(expected)
     async with started(create, is_old=is_old) as run:
         await answer(run, {"approved": True})
-        report = await report_of_loss(run, goes_on=is_old or not is_lost)
+        report = await report_of_loss(run, goes_on=True)
+        assert await run.result() == str(expected)
     assert ("has changed table in the dependencies" in report) == is_lost
-
-
-CONTAINERS: dict[str, tuple[Callable[[], object], Callable[[Any], object]]] = {
-    "mapping": (UserDict, lambda it: it.update(item="tea")),
-    "array": (lambda: array("i", [1]), lambda it: it.append(2)),
-    "bytes": (lambda: bytearray(b"a"), lambda it: it.extend(b"b")),
-    "text file": (io.StringIO, lambda it: it.write("tea")),
-    "binary file": (io.BytesIO, lambda it: it.write(b"tea")),
-    "document": (lambda: Element("order"), lambda it: SubElement(it, "tea")),
-}
-
-
-@pytest.mark.parametrize("kind", CONTAINERS)
-def test_a_change_inside_a_standard_container_is_seen(kind: str) -> None:
-    """11/E-6601: unless all runs share the container."""
-    create, change = CONTAINERS[kind]
-    shared = create()
-
-    def build() -> dict[str, object]:
-        return {"own": create(), "unchanged": create(), "shared": shared}
-
-    deps = BuiltDeps(value := build(), build)
-    before = deps.snapshot()
-    change(value["own"])
-    change(shared)
-    changed, deleted = deps.change_since(before)
-    assert (list(changed), deleted) == (["own"], [])
-
-
-def test_a_change_inside_a_namespace_is_recorded() -> None:
-    """11/E-6601."""
-    cart = SimpleNamespace(items=[])
-    deps = BuiltDeps({"cart": cart}, None)
-    before = deps.snapshot()
-    cart.items.append("tea")
-    assert deps.change_since(before) == ({"cart.items": ["tea"]}, [])
 
 
 async def turn(create: Any, **inputs: Any) -> tuple[object, Any]:

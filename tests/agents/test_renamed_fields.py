@@ -10,7 +10,7 @@ from typing import Any, TypedDict
 import pytest
 from pydantic import AliasChoices, Field, create_model
 
-from littlehorse.agents import DurableLoop, Loop
+from littlehorse.agents import DurableLoop, Loop, passed_values
 from littlehorse.agents.dependencies import Dependencies
 from littlehorse.agents.recorded_values import decode, encode_exactly, require_whole_instances
 from tests.agents.libraries import LIBRARIES, Shop
@@ -224,6 +224,14 @@ async def test_the_result_of_a_tool(is_graph: bool, monkeypatch: pytest.MonkeyPa
     assert effects == [{"line": "tea"}]
 
 
+def test_a_changed_value_follows_aliases_at_any_depth(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A dict with the same key is left alone."""
+    release_line(cart_with("item"), monkeypatch)
+    written = passed_values.write({"a": [Line(Line(b"tea")), {"item": 1}], "b": (Line(1),)})
+    release_line(cart_with("line", formerly="item"), monkeypatch)
+    assert passed_values.read(written, None) == {"a": [Line(Line(b"tea")), {"item": 1}], "b": (Line(1),)}
+
+
 def test_an_attribute_is_no_removed_field(monkeypatch: pytest.MonkeyPatch) -> None:
     """A release may add a field to a class whose objects have other attributes, such as a cached property."""
     release_line(cart_with("item"), monkeypatch)
@@ -252,6 +260,7 @@ async def test_a_run_of_an_earlier_release_continues(
         return "ordered"
 
     monkeypatch.setattr("littlehorse.agents.journal.Journal.has_paths", False)
+    monkeypatch.setattr("littlehorse.agents.journal.Journal.passes_changes", False)
     release_line(cart_with("item"), monkeypatch)
     async with started(partial(DurableLoop, work)) as run:
         await open_form(run)

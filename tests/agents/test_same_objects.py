@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from littlehorse.agents.built_deps import BuiltDeps
+from littlehorse.agents.run_data import RunData
 from tests.agents.replays import Change, replay
 
 
@@ -84,8 +84,8 @@ def test_a_later_turn_equals_plain_python() -> None:
     for seed in range(50):
         earlier, later = changes_of(seed)
         first, second = Desk(), Desk()
-        context = CarriedContext(BuiltDeps(first, Desk).with_whole_dicts(), shows_digests=True)
+        context = CarriedContext(RunData(first, Desk).with_whole_dicts(), shows_digests=True)
         after(first, earlier)
         fields = context.changes(None, [])
-        assert CarriedContext(BuiltDeps(second, Desk).with_whole_dicts(), shows_digests=True).restore(fields, {}) == []
+        assert CarriedContext(RunData(second, Desk).with_whole_dicts(), shows_digests=True).restore(fields, {}) == []
         assert after(second, later) == after(first, later), seed

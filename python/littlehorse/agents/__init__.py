@@ -14,13 +14,13 @@ loop runs again, and recorded steps return their results without being executed.
 | `kept_passes` | keeps a pass that waits for people in memory, so that it needs no replay |
 | `supervisor` | ends a pass that waits for people, has left its recorded path, or hangs |
 | `approvals` | describes calls to approvers, and reads their decisions |
-| `recorded_values`, `state_changes` | convert results, exceptions and changes of the dependencies to JSON |
-| `step_context`, `dependencies`, `built_deps` | the WorkerContext of a tool; the input `deps`, and its state |
-| `library_data`, `database_rows` | the state in the objects of other libraries, and in the rows of an ORM |
-| `memory_state` | the state in iterators, and in what looks like a resource but ends with the process |
-| `client_settings` | the headers, cookies and credentials of a run's own HTTP clients |
+| `recorded_values` | converts results and exceptions to JSON |
+| `step_context`, `dependencies` | the WorkerContext of a tool; the input `deps` |
+| `run_data`, `fingerprints` | find the fields of the dependencies that a step has changed |
+| `state_changes`, `passed_values` | record these fields as a task would get them, and restore them in their order |
 | `same_objects` | keeps an object that is in two fields one object |
 | `losses` | fail or warn if a change cannot be restored |
+| `earlier_runs/` | the rules for changes in runs that began before 0.6.0 |
 | `in_memory` | the same workflow for a test world |
 
 Only programs with durable agents import this package, since it needs Pydantic.

@@ -186,7 +186,8 @@ class LoopPass(ABC):
         adapt_libraries()
         if "run" not in self.steps.journal.records:
             id = uuid.uuid5(uuid.NAMESPACE_URL, self.steps.context.unique_idempotency_key)
-            self.steps.journal.note("run", {"id": str(id), "has_paths": True, "has_call_key": True})
+            rules = dict.fromkeys(("has_paths", "has_call_key", "passes_changes"), True)
+            self.steps.journal.note("run", {"id": str(id), **rules})
         self._require_same_prompt(prompt)
         return await self.steps.run_loop(self._run_agent(prompt, deps))
 

@@ -15,9 +15,9 @@ from typing import Any
 from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.agents.recorded_values import SECRETS, attributes_of
 from littlehorse.agents.renamed_fields import with_present_names
+from littlehorse.agents.run_data import RunData
 from littlehorse.client.values import read
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableType, VariableValue
@@ -68,9 +68,9 @@ class Dependencies:
         """Returns the argument of a call as a run would get it."""
         return {} if deps is None and self.variable_type == VariableType.JSON_OBJ else to_jsonable_python(deps)
 
-    def state_of(self, deps: object, value: object) -> object:
+    def state_of(self, deps: object, value: object) -> RunData:
         """Returns what `StateChanges` observes of the dependencies that were created from the input `value`."""
-        return deps if self.are_own else BuiltDeps(deps, partial(self.create, value))
+        return RunData(deps, partial(self.create, value), is_built=not self.are_own)
 
     def create(self, value: Any) -> Any:
         """Returns the dependencies of a run. Raises InvalidDeps."""

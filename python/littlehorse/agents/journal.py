@@ -6,6 +6,7 @@ A checkpoint is a JSON array of entries, as text, so that the server changes no 
 * `{"end": KEY, "record": {...}}`: the outcome of a step.
 * `{"forget": KEY, "attempt": N}`: the step must be executed again, and N of its attempts have failed.
 * `{"failure": {...}}`: the run fails. Only a rescue continues it.
+* `{"passed": true}`: a record has changes in the format of 0.6.0. An earlier worker fails its attempt at this entry.
 
 Changes to the dependencies that are marked as secret are moved to the type notes of the checkpoint. The server returns
 these only to the workers of the run (11/E-6601).
@@ -54,6 +55,9 @@ READS_AT_ONCE = 16
 
 IS_SECRET = "is_secret"
 """Marks the `deps` of a record."""
+
+PASSED = "passed"
+"""The key of the new values in a change (`state_changes.py`)."""
 
 IS_HARMLESS = "is_harmless"
 """Marks secret `deps` without which a rerun can go on, because they have only cookies."""
@@ -161,6 +165,11 @@ class Journal:
         """Whether the run has begun after 0.4.0, which recorded neither inner steps nor all guardrails."""
         return bool(self.records["run"].get("has_paths"))
 
+    @property
+    def passes_changes(self) -> bool:
+        """Whether a step may change only what a task could receive. That holds for the runs that began with 0.6.0."""
+        return self.refuses_losses and ("run" not in self.records or "passes_changes" in self.records["run"])
+
     def keeps_whole_state(self) -> bool:
         """Returns whether all changes are restored and carried, and not only those that 0.4.0 kept (11/E-6619)."""
         return self.refuses_losses and self.has_paths
@@ -179,7 +188,7 @@ class Journal:
     async def _write(self, log: str, entries: tuple[Entry, ...]) -> None:
         async with self._writing:
             notes, self._notes = self._notes, []
-            shown, secrets = _split_secrets([*notes, *entries])
+            shown, secrets = _split_secrets(_with_format([*notes, *entries]))
             text = json.dumps(shown, ensure_ascii=False, separators=(",", ":"))
             # UTF-8 cannot encode a lone surrogate, but JSON can escape it.
             if sendable(text) != text:
@@ -245,6 +254,8 @@ class Journal:
                 self.failed_attempts[key] = attempt
             case {"failure": failure}:
                 self.failure = failure
+            case {"passed": True}:
+                pass
             case _:
                 raise ValueError(f"A checkpoint has an unknown entry with {list(entry)}: the worker is too old")
 
@@ -256,6 +267,11 @@ class UnstoredJournal(Journal):
         """Keeps entries in memory."""
         for entry in entries:
             self._apply(entry)
+
+
+def _with_format(entries: list[Entry]) -> list[Entry]:
+    changes = (entry.get("record", {}).get(name) or () for entry in entries for name in ("deps", "metadata"))
+    return [{PASSED: True}, *entries] if any(PASSED in each for each in changes) else entries
 
 
 def _split_secrets(entries: list[Entry]) -> tuple[list[Entry], bytes]:

@@ -36,7 +36,6 @@ from pydantic_core import to_jsonable_python
 
 from littlehorse._values.classes import is_installed
 from littlehorse.agents.agent_workflow import AgentOptions
-from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.agents.failures import (
     NEVER_RETRIED,
     RetryDue,
@@ -47,13 +46,13 @@ from littlehorse.agents.failures import (
     repeat,
     retry_delay_ms,
 )
-from littlehorse.agents.inner_contexts import InnerContext
 from littlehorse.agents.journal import Entry, Record
-from littlehorse.agents.losses import report_losses
+from littlehorse.agents.losses import refuse_next_step, report_losses
 from littlehorse.agents.paths import Call, EnclosingStep, Positions, digest_of, enclosing_step, scope_of
 from littlehorse.agents.recorded_values import decode, encode_exactly, require_whole_instances
 from littlehorse.agents.renamed_fields import Renamed
-from littlehorse.agents.state_changes import StateChanges
+from littlehorse.agents.run_data import RunData
+from littlehorse.agents.state_changes import InnerContext, changes_of
 from littlehorse.agents.step_context import StepContext, current_context
 from littlehorse.agents.steps import Result, Step, Steps
 from littlehorse.agents.supervisor import Supervisor
@@ -88,8 +87,8 @@ class StepRecorder:
     def __init__(self, steps: Steps, options: AgentOptions, answered: Iterable[str] = ()) -> None:
         self._steps = steps
         self._options = options
-        self._deps_state: object = None
-        self._changes = StateChanges(steps.journal.keeps_whole_state)
+        self._deps_state = RunData(None)
+        self._changes = changes_of(steps.journal)
         records = steps.journal.records
         finished = [key for key, record in records.items() if "result" in record and not self._is_verdict(record)]
         self._supervisor = Supervisor(
@@ -382,12 +381,11 @@ class StepRecorder:
 
     def _inner_context(self, step: Step, call: Call) -> InnerContext:
         """Returns what an inner step may change besides the dependencies of the run. It is empty for other steps."""
-        deps = self._deps_state.value if isinstance(self._deps_state, BuiltDeps) else self._deps_state
         is_inner = bool(step.parent) or call.is_in_node
-        value = call.context if is_inner and call.context is not deps else None
+        value = call.context if is_inner and call.context is not self._deps_state.value else None
         known = self._inner_contexts.setdefault(self._positions, {})
         if id(value) not in known:
-            known[id(value)] = InnerContext(value)
+            known[id(value)] = self._changes.inner_context(value)
         return known[id(value)]
 
     def _restore_inner_context(self, context: InnerContext, record: Record) -> bool:
@@ -411,13 +409,15 @@ class StepRecorder:
     ) -> object:
         """An inner step that a replay could not restore is executed again if the tool around it is."""
         is_inner = bool(step.parent) or call.is_in_node
-        context_before = context.state.snapshot()
+        context_before = context.snapshot()
         async with self._steps.execute(step) as record:
             try:
                 with self._changes.observing({"deps": self._deps_state}, record):
                     result = await self._call(step, call, record)
             finally:
                 complete(record)
+                if not step.parent:  # the tool around an inner step may still undo its change
+                    refuse_next_step(self._steps, record)
                 self._note_inner_context(step, context.change_since(context_before), record)
             try:
                 record["result"] = (call.encode or self._encode)(result)

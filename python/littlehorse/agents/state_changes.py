@@ -1,106 +1,68 @@
-"""Records what a step changes in objects of its run, such as the dependencies, and repeats that in a replay."""
+"""Records what a step changes in the objects of its run, and repeats that in a replay (11/E-6622).
+
+A step may change whatever a task could receive. Any other change is *lost*, and fails the run before its next step.
+"""
 
 from __future__ import annotations
 
 import json
-from collections import defaultdict, deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import is_dataclass
-from typing import Any
+from functools import cached_property
+from typing import Any, NamedTuple
 
-from pydantic import BaseModel
-from pydantic_core import PydanticSerializationError
-
-from littlehorse.agents.built_deps import (
-    DEPTH_MAX,
-    NEW_CLIENT,
-    UNRECORDABLE,
-    BuiltDeps,
-    Part,
-    is_resource,
-    is_unrecordable,
-    recorded_form,
-    stand_in_for,
-    with_settings,
+from littlehorse.agents import passed_values
+from littlehorse.agents.journal import IS_SECRET, PASSED, Journal, Record
+from littlehorse.agents.losses import Loss, hidden_change, loss_of
+from littlehorse.agents.passed_values import PassedValue
+from littlehorse.agents.renamed_fields import layout_of, present_path
+from littlehorse.agents.run_data import (
+    Difference,
+    Field,
+    RunData,
+    Snapshot,
+    StartValues,
+    can_refill,
+    holders_of,
+    refill,
 )
-from littlehorse.agents.client_settings import (
-    SETTINGS,
-    has_only_cookies,
-    has_settings,
-    is_settings,
-    restore_settings,
-    settings_of,
-)
-from littlehorse.agents.journal import IS_HARMLESS, IS_SECRET, Record
-from littlehorse.agents.library_data import (
-    Surroundings,
-    Unrestorable,
-    encode_data,
-    holds_data,
-    is_data,
-    is_data_record,
-    restore_data,
-)
-from littlehorse.agents.losses import CREATE_EARLIER, Loss, dropped_as_before
-from littlehorse.agents.memory_state import encode_position, is_position, restore_position
-from littlehorse.agents.recorded_values import attributes_of, decode, encode, encode_state, require_whole_instances
-from littlehorse.agents.renamed_fields import Renamed, layout_of, present_path
-from littlehorse.agents.same_objects import Link, Names, join, links_in
+from littlehorse.exceptions import SerdeException
 
 CHANGE_BYTES_MAX = 1024 * 1024
-"""Size up to which a change of built dependencies is recorded. It shares a checkpoint with the result of its step."""
-
-_NO_RECORD = "it cannot be recorded, or is too large"
-
-_UNRECORDABLE = (PydanticSerializationError, ValueError, RecursionError)
-
-_OTHER_KEYS = "\0"
-"""Name for the items of a dict whose keys are not text."""
+"""Size up to which a secret change is recorded. It shares a checkpoint with the result of its step."""
 
 
-class _MissingClient(Unrestorable):
-    """A replay lacks a client that the other changes of a step may rely on."""
+class _Assignment(NamedTuple):
+    """What a step has done to one path. Without a `value`, it has deleted the field."""
+
+    version: int
+    value: PassedValue | None
+    is_in_place: bool
+
+
+def changes_of(journal: Journal) -> StateChanges:
+    """Returns the recorder of changes for the rules with which a run has begun."""
+    if journal.passes_changes:
+        return StateChanges()
+    from littlehorse.agents.earlier_runs.state_changes import EarlierChanges
+
+    return EarlierChanges(journal.keeps_whole_state)
 
 
 class StateChanges:
-    """The changes of all steps in one pass through the loop. Without `is_whole`, only those that 0.4.0 kept."""
+    """The changes of all steps in one pass through the loop."""
 
-    def __init__(self, is_whole: Callable[[], bool] = lambda: True) -> None:
-        self._is_whole = is_whole
+    def __init__(self) -> None:
         # Parallel calls are replayed in the order of their starts, so the latest version of each field must win.
         self._version = 0
         self._versions: dict[tuple[str, str], int] = {}
+        self._assignments = defaultdict[str, dict[str, _Assignment]](dict)
 
     def next_version(self) -> int:
         """Returns the version of a new change."""
         self._version += 1
         return self._version
-
-    @contextmanager
-    def observing(self, targets: Mapping[str, object], record: Record, names: Iterable[str] = ()) -> Iterator[None]:
-        """Adds to `record` what a block changes in the targets with these names; by default in all."""
-        is_whole = self._is_whole()
-        before = {name: snapshot(targets[name], is_whole=is_whole) for name in names or targets}
-        try:
-            yield
-        finally:
-            for name, old in before.items():
-                if change := change_since(old, targets[name], is_whole=is_whole):
-                    if IS_SECRET in change and name != "deps":  # the journal would show it to every reader
-                        change = {"set": {}, "deleted": [], "lost": [*change["set"], *change["deleted"]]}
-                    record[name] = {"version": self.next_version(), **change}
-
-    def restore(self, targets: Mapping[str, object], record: Record, *, is_strict: bool = True) -> list[Loss]:
-        """Applies the recorded changes of a step, and returns those that are lost (11/E-6619).
-
-        If it `is_strict`, raises Renamed for a field that a release has renamed.
-        """
-        losses: list[Loss] = []
-        for name, target in targets.items():
-            if name in record:
-                losses += self._restore(name, target, record[name], is_strict)
-        return losses
 
     def advance(self, name: str, key: str, version: int) -> bool:
         """Notes that a field has this version. Returns false if it already has a later one."""
@@ -108,281 +70,170 @@ class StateChanges:
         self._versions[name, key] = max(self._versions.get((name, key), 0), version)
         return self._versions[name, key] == version
 
-    def _restore(self, name: str, target: Any, change: Record, is_strict: bool) -> list[Loss]:
-        if "set" not in change:
-            fact = "The dependencies lack a change, because the server gives changes only to the run that made them"
-            remedy = "Start a new run. If this is no rerun, upgrade the servers and rescue it"
-            return [Loss(fact, remedy, is_harmless=IS_HARMLESS in change)]
-        if isinstance(target, BuiltDeps) and not self._is_whole():
-            paths = [*change["set"], *change["deleted"], *change.get("lost", ())]
-            return [dropped_as_before(_lost_change(target, path)) for path in paths]
-        losses: list[Loss] = []
-        values = _with_present_names(target, change, losses, is_strict)
-        lost = {key: Unrestorable(_NO_RECORD) for key in change.get("lost", ())}
-        restored = []
-        for key in [*values, *change["deleted"]]:
-            encoded = values.get(key)
-            try:
-                if not is_settings(encoded) and self.advance(name, key, change["version"]):
-                    _restore_field(target, key, values)
-                    restored.append(key)
-                if has_settings(encoded):
-                    losses += self._restore_settings(name, target, key, change, encoded)
-            except Unrestorable as error:
-                lost[key] = error.with_traceback(None)  # its frames would keep the dependencies in a cycle
-        _join(target, change.get("links", ()), restored)
-        if not self._is_whole():
-            return losses + [dropped_as_before(_lost_change(target, key)) for key in lost]
-        return losses + [_loss_of(target, key, error) for key, error in lost.items()]
-
-    def _restore_settings(self, name: str, target: object, key: str, change: Record, encoded: Any) -> list[Loss]:
-        """Raises _MissingClient, unless the step has changed only cookies, which any response may set."""
-        version = change["version"]
-        latest = {it: data for it, data in encoded[SETTINGS].items() if self.advance(name, f"{key}.{it}", version)}
-        part = target.find(key) if isinstance(target, BuiltDeps) else Part(target, key, _fields(target).get(key))
+    @contextmanager
+    def observing(self, targets: Mapping[str, RunData], record: Record) -> Iterator[None]:
+        """Adds to `record` what a block changes in the targets, under their names."""
+        before = {name: data.snapshot() for name, data in targets.items()}
         try:
-            restore_settings(latest, part.value if part else None)
-        except Unrestorable as error:
-            if IS_HARMLESS not in change:
-                raise _MissingClient(*error.args) from None
-            return [Loss(f"{_lost_change(target, key)}, because {error}", CREATE_EARLIER, is_harmless=True)]
-        return []
+            yield
+        finally:
+            for name, data in targets.items():
+                if change := change_since(before[name], data):
+                    record[name] = {"version": self.next_version(), **change}
+
+    @contextmanager
+    def accumulating(self, data: RunData) -> Iterator[Callable[[], Record]]:
+        """Yields a function that returns all changes from now on, also those that the block restores.
+
+        What happens between two of its calls counts as one step.
+        """
+        first = data.snapshot()
+        lost: list[str] = []
+
+        def all_changes() -> Record:
+            nonlocal latest
+            lost.extend(change_since(latest, data).get("lost", ()))
+            latest = data.snapshot()
+            change = change_since(first, data, is_step=False) or {PASSED: {}}
+            return change | ({"lost": lost[:1]} if lost else {})
+
+        yield all_changes
+        latest = data.snapshot()
+
+    def restore(self, targets: Mapping[str, RunData], record: Record, *, is_strict: bool = True) -> list[Loss]:
+        """Applies the recorded changes of a step, and returns those that are lost. Raises Renamed."""
+        return [loss for name in targets if name in record for loss in self._restore(name, targets[name], record[name])]
+
+    def inner_context(self, value: object) -> InnerContext:
+        """Returns the context of an inner agent for one attempt of the tool around it."""
+        return InnerContext(value)
+
+    def _restore(self, name: str, data: RunData, change: Record) -> list[Loss]:
+        if "set" in change:  # a worker of 0.5.0 has taken this step
+            from littlehorse.agents.earlier_runs.state_changes import EarlierChanges
+
+            earlier = EarlierChanges()
+            earlier._versions, self._version = self._versions, max(self._version, change["version"])
+            return earlier.restore({name: data}, {name: change})
+        if PASSED not in change:
+            return [hidden_change(change)]
+        lost, restored = list(change.get("lost", ())), []
+        for recorded, value in (change[PASSED] | dict.fromkeys(change.get("deleted", ()))).items():
+            path = present_path(data.value, recorded, change.get("declared", {}))
+            assignment = _Assignment(change["version"], value, recorded in change.get("in_place", ()))
+            try:
+                restored += [path] if self._assign(name, data, path, assignment) else []
+            except SerdeException:
+                lost.append(f"{data.shown_name(path)} in the dependencies, and a release has changed its class")
+        for key in filter(data.value.__contains__, change["order"]) if "order" in change else ():
+            data.value[key] = data.value.pop(key)
+        data.join(change.get("links", ()), restored)
+        return list(map(loss_of, lost))
+
+    def _assign(self, name: str, data: RunData, path: str, assignment: _Assignment) -> bool:
+        """Returns false if a later step has replaced the field or one of its holders."""
+        is_replaced = any(self._versions.get((name, each), 0) > assignment.version for each in holders_of(path))
+        if not self.advance(name, path, assignment.version) or is_replaced:
+            return False
+        known = self._assignments[name]
+        known[path] = assignment
+        inner = [it for it, later in known.items() if later.version > assignment.version and it.startswith(f"{path}.")]
+        for each in [path, *sorted(inner, key=lambda it: known[it].version)]:
+            _apply(data, each, known[each])
+        return True
 
 
-def change_since(
-    old: Mapping[str, object], target: object, *, is_whole: bool = True, needed: Collection[str] | None = None
-) -> Record:
-    """Returns how a value differs from an earlier snapshot; empty if it does not.
+class InnerContext:
+    """Restores what inner steps have changed in a context that is not the run's, so that they need not run again.
 
-    A new client counts only beside another change. If the snapshot is several steps old, `needed` has those that count.
+    A tool usually creates that context for its agent, and creates an equal one when it is called again. A change is
+    therefore restored only to fields that have begun with the same value as before (11/E-6600).
     """
-    changed, deleted = target.change_since(old) if isinstance(target, BuiltDeps) else _difference(old, target, is_whole)
-    clients = {path for path, data in changed.items() if data == NEW_CLIENT}
-    if needed is None:
-        has_other = any(data != NEW_CLIENT and not has_only_cookies(data) for data in changed.values())
-        needed = clients if deleted or has_other else ()
-    changed = {path: data for path, data in changed.items() if path not in clients or path in needed}
-    if not (changed or deleted):
+
+    def __init__(self, value: object) -> None:
+        self._data = RunData(value, is_built=True)
+        self._start = StartValues(self._data, self._data.snapshot())
+        self._changes = StateChanges()
+
+    def snapshot(self) -> Any:
+        """Returns what `change_since` compares."""
+        return self._data.snapshot()
+
+    def change_since(self, before: Any) -> Record:
+        """Returns how the context differs from a snapshot; empty if it does not."""
+        change = change_since(before, self._data)
+        return change and change | {"version": self._changes.next_version(), "start": self._start_of(change)}
+
+    def restore(self, change: Record) -> bool:
+        """Applies a change. Returns false if that is impossible."""
+        if PASSED not in change or "lost" in change or change["start"] != self._start_of(change):
+            return False
+        return not self._changes.restore({"context": self._data}, {"context": change})
+
+    def _start_of(self, change: Record) -> list[str]:
+        return [self._start.digest(path) for path in sorted([*change[PASSED], *change.get("deleted", ())])]
+
+
+def change_since(old: Snapshot, data: RunData, *, is_step: bool = True) -> Record:
+    """Returns how an object differs from an earlier snapshot; empty if it does not.
+
+    A step may put a new client into an empty field if it changes nothing else, because the program creates it again.
+    """
+    difference = data.difference(old)
+    clients = new_clients(old, difference)
+    changed = {path: field for path, field in difference.changed.items() if path not in clients}
+    if not (changed or difference.deleted or difference.order):
         return {}
-    is_harmless = not deleted and all(map(has_only_cookies, changed.values()))
-    marks = dict.fromkeys([IS_SECRET, IS_HARMLESS] if is_harmless else [IS_SECRET], True)
-    if isinstance(target, BuiltDeps) and is_whole:
-        return _change(target.value, _within_limit(changed), deleted) | _links(target, changed) | marks
-    if isinstance(target, BuiltDeps):
-        return {"set": {}, "deleted": [], "lost": sorted(set(map(target.field_of, [*changed, *deleted])))}
-    if is_whole:
-        change = _change(target, changed, deleted) | _links(target, changed)
-        return change | marks if any(map(has_settings, changed.values())) else change
-    lost = sorted(key for key, data in changed.items() if is_unrecordable(data) or is_settings(data))
-    kept = {key: data for key, data in changed.items() if key not in lost}
-    return _change(target, kept, deleted) | ({"lost": lost} if lost else {})  # a worker of 0.4.0 ignores that list
+    in_place = [
+        path for path, it in changed.items() if path in old.fields and old.fields[path].part.value is it.part.value
+    ]
+    passed, lost, space = {}, [], CHANGE_BYTES_MAX
+    for path, field in changed.items():
+        is_stuck = field.has_resource or (field.part.holder is None and not can_refill(field.part.value))
+        if is_stuck or (value := passed_values.write(field.part.value)) is None:
+            lost.append(f"{data.shown_name(path)} in the dependencies, {_problem_of(field)}")
+        elif data.is_built and (size := len(json.dumps(json.dumps(value)))) > space:  # the journal stores a text
+            lost.append(f"{data.shown_name(path)} in the dependencies, by more than {CHANGE_BYTES_MAX:,} bytes")
+        else:
+            passed[path], space = value, space - size if data.is_built else space
+    for path in clients if is_step else ():
+        if not isinstance(
+            getattr(type(difference.changed[path].part.holder), path.rpartition(".")[2], None), cached_property
+        ):
+            lost.append(f"{data.shown_name(path)} in the dependencies to a new client, together with other fields")
+    parts = {
+        "deleted": difference.deleted,
+        "order": difference.order,
+        "in_place": in_place,
+        "links": data.links(passed),
+        "declared": layout_of(data.value, passed),
+        "lost": lost,
+        IS_SECRET: data.is_built,
+    }
+    return {PASSED: passed} | {key: part for key, part in parts.items() if part}
 
 
-def _difference(old: Mapping[str, object], target: object, is_whole: bool) -> tuple[dict[str, object], list[str]]:
-    """Like `BuiltDeps.change_since`, for a value whose fields are compared as a whole."""
-    new, values = snapshot(target, is_whole=is_whole), _fields(target)
-    differing = [key for key in new if key not in old or old[key] != new[key]]
-    changed = {key: recorded_form(old.get(key), new[key], values[key]) for key in differing}
-    if is_whole:
-        return changed, sorted(old.keys() - new.keys())
-    # 0.4.0 deleted a value that had lost its JSON form. The `None` in the place of a client stays.
-    had_json = {key for key, data in old.items() if not (is_unrecordable(data) or is_resource(data))}
-    outdated = {key for key in had_json if is_unrecordable(changed.get(key))}
-    placeholders = {key for key in outdated if old[key] is None and changed[key] == NEW_CLIENT}
-    return changed, sorted((had_json - new.keys()) | (outdated - placeholders))
+def new_clients(old: Snapshot, difference: Difference) -> list[str]:
+    """Returns the empty fields that have got an unused resource."""
+    unused = (path for path, field in difference.changed.items() if field.is_unused_resource)
+    return [path for path in unused if path not in old.fields or old.fields[path].part.value is None]
 
 
-def _within_limit(changed: Mapping[str, object]) -> dict[str, object]:
-    """Gives up the largest fields, such as a cache, which would fail the step."""
-    sizes = {path: len(json.dumps(json.dumps(data))) for path, data in changed.items()}  # the journal stores a text
-    kept, total = dict(changed), 0
-    for path in sorted(sizes, key=sizes.__getitem__):
-        total += sizes[path]
-        if total > CHANGE_BYTES_MAX:
-            kept[path] = {UNRECORDABLE: True}
-    return kept
+def _problem_of(field: Field) -> str:
+    kind = type(field.part.value).__name__
+    if isinstance(field.part.value, list | tuple | set | dict):
+        return f"and this {kind} has something that a task could not receive"
+    return f"and a task could not receive this {kind}"
 
 
-def _change(root: object, changed: Mapping[str, object], deleted: list[str]) -> Record:
-    layout = layout_of(root, changed)
-    return {"set": changed, "deleted": deleted} | ({"declared": layout} if layout else {})
-
-
-def _links(target: object, keys: Iterable[str]) -> Record:
-    links = target.links(keys) if isinstance(target, BuiltDeps) else links_in(target, _names_of(target, keys))
-    return {"links": links} if links else {}
-
-
-def _join(target: object, links: Iterable[Link], keys: Iterable[str]) -> None:
-    if isinstance(target, BuiltDeps):
-        target.join(links, keys)
-    else:
-        join(target, links, _names_of(target, keys))
-
-
-def _names_of(target: object, keys: Iterable[str]) -> set[Names]:
-    return {()} if isinstance(target, list) else {(key,) for key in keys}
-
-
-def _lost_change(target: object, path: str) -> str:
-    field = (target.field_of(path) if isinstance(target, BuiltDeps) else path).replace("\0", ".").strip(".")
-    return f"A step has changed {field or 'an item'} in the dependencies, and that change is lost"
-
-
-def _loss_of(target: object, path: str, error: Unrestorable) -> Loss:
-    fact = f"{_lost_change(target, path)}, because {error}"
-    if isinstance(error, _MissingClient):
-        return Loss(fact, CREATE_EARLIER)
-    remedy = (
-        "Create a client, a lock or an object around one in the function that builds the dependencies (`deps=`), and a "
-        "cache once for all runs. Keep other data outside the worker, or as JSON data, or as dataclasses or Pydantic "
-        "models of such data that are defined at the top level of a module"
-    )
-    return Loss(fact, remedy)
-
-
-@contextmanager
-def _reporting_rename(losses: list[Loss], is_strict: bool) -> Iterator[None]:
-    """Lets a run of 0.4.0 go on as it would have then, because it may never read the lost value (11/E-6614)."""
-    try:
-        yield
-    except Renamed as error:
-        if is_strict:
-            raise
-        losses.append(Loss("A run that began with 0.4.0 has lost a change", f"A new run would fail here: {error}"))
-
-
-def _with_present_names(target: object, change: Record, losses: list[Loss], is_strict: bool) -> dict[str, object]:
-    """Returns the recorded values. Raises Renamed if a release has renamed a changed field without an alias."""
-    root, layout = target.value if isinstance(target, BuiltDeps) else target, change.get("declared", {})
-    with _reporting_rename(losses, is_strict):
-        require_whole_instances(list(change["set"].values()))
-    present = {}
-    for path, value in change["set"].items():
-        with _reporting_rename(losses, is_strict):
-            present[present_path(root, path, layout)] = value
-    return present
-
-
-def _restore_field(target: object, key: str, values: Mapping[str, object]) -> None:
-    """Raises Unrestorable."""
-    if isinstance(target, BuiltDeps):
-        _restore_built(target, key, values)
-    elif key in values:
-        _assign(target, key, _decode_field(values[key], _fields(target).get(key)))
-    else:
-        _holder(target, key).pop(key, None)
-
-
-def _restore_built(deps: BuiltDeps, path: str, values: Mapping[str, object]) -> None:
-    """Raises Unrestorable."""
-    encoded = values.get(path)
-    _require_record(encoded)
-    if (part := deps.find(path)) is None:  # the object is lost, or a release has removed it
+def _apply(data: RunData, path: str, assignment: _Assignment) -> None:
+    if (part := data.find(path)) is None:  # a release has removed its holder, or a step that is replayed later adds it
         return
-    if path not in values:
+    if assignment.value is None:
         part.delete()
         return
-    value = _decode_field(encoded, part.value, deps.surroundings(path) if is_data_record(encoded) else None)
-    part.assign(_with_factory(value, part.value))
-
-
-def _require_record(encoded: object) -> None:
-    if encoded == NEW_CLIENT:
-        raise _MissingClient("the step has created a client and has also changed other fields")
-    if is_unrecordable(encoded):
-        raise Unrestorable(_NO_RECORD)
-
-
-def _decode_field(encoded: object, present: object, around: Surroundings | None = None) -> object:
-    """Returns the recorded value of a field, which may be the present object. Raises Unrestorable."""
-    _require_record(encoded)
-    if is_position(encoded):
-        return restore_position(encoded, present)
-    return restore_data(encoded, present, around or Surroundings()) if is_data_record(encoded) else decode(encoded)
-
-
-def _with_factory(value: object, old: object) -> object:
-    if isinstance(value, defaultdict) and isinstance(old, defaultdict):
-        value.default_factory = value.default_factory or old.default_factory  # a function is not recorded
-    return value
-
-
-def _fields(target: Any) -> dict[str, Any]:
-    """Returns the parts of a value that can change. A list or a set is a single part."""
-    if isinstance(target, (list, set)):
-        return {"": target}
-    if isinstance(target, dict):
-        others = {key: value for key, value in target.items() if not isinstance(key, str)}
-        return {key: value for key, value in target.items() if isinstance(key, str)} | {_OTHER_KEYS: others}
-    return attributes_of(target)
-
-
-def snapshot(target: Any, *, is_whole: bool = True) -> dict[str, Any]:
-    """Returns the JSON of each part of a value that can change."""
-    if isinstance(target, BuiltDeps):
-        return target.snapshot()
-    found: dict[str, Any] = {}
-    for key, value in _fields(target).items():
-        try:
-            found[key] = _encode_field(value, is_whole)
-        except _UNRECORDABLE:
-            if holds_data(value):
-                data = with_settings(encode_data(value), value)
-                found[key] = data if is_whole else {UNRECORDABLE: data}
-            elif (position := encode_position(value)) is not None:
-                found[key] = position if is_whole else {UNRECORDABLE: position}
-            else:
-                found[key] = stand_in_for(value)
-    return found
-
-
-def _encode_field(value: object, is_whole: bool) -> object:
-    """Raises like `encode_state`."""
-    if is_whole and is_data(type(value)):
-        return with_settings(encode_data(value), value)
-    try:
-        return encode_state(value)
-    except _UNRECORDABLE:
-        if _has_iterator(value) or (is_whole and (holds_data(value) or settings_of(value))):
-            raise
-    # An attribute of the object cannot be recorded, but the object's own JSON may leave that attribute out.
-    return encode(value)
-
-
-def _has_iterator(value: object, depth: int = DEPTH_MAX) -> bool:
-    """Returns whether writing a value as JSON would consume an iterator."""
-    if isinstance(value, Iterator):
-        return True
-    parts = attributes_of(value) if is_dataclass(type(value)) else value
-    items = parts.values() if isinstance(parts, dict) else parts if isinstance(parts, list | tuple | deque) else ()
-    return depth > 0 and any(_has_iterator(item, depth - 1) for item in list(items))
-
-
-def _holder(target: Any, key: str) -> dict[Any, Any]:
-    """Returns the dict in which a value keeps one of its parts."""
-    if isinstance(target, BaseModel) and key not in type(target).model_fields:
-        other = target.__pydantic_private__ if key in target.__private_attributes__ else target.__pydantic_extra__
-        if other is not None:
-            return other
-    return target if isinstance(target, dict) else vars(target)
-
-
-def _assign(target: Any, key: str, value: Any) -> None:
-    value = _with_factory(value, _fields(target).get(key))
-    if value is target:  # it was restored in place
-        return
-    if isinstance(target, list):
-        target[:] = value
-    elif isinstance(target, set):
-        target.clear()
-        target.update(value)
-    elif key == _OTHER_KEYS:
-        for other in _fields(target)[key]:
-            del target[other]
-        for other, item in value.items():
-            target[other] = item
-    elif isinstance(target, (dict, BaseModel)):
-        _holder(target, key)[key] = value
+    value = passed_values.read(assignment.value, part.value)
+    if assignment.is_in_place and type(value) is type(part.value) and can_refill(value):
+        refill(part.value, value)
     else:
-        object.__setattr__(target, key, value)  # a frozen dataclass can have a list that grows
+        part.assign(value)

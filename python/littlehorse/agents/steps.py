@@ -110,6 +110,8 @@ class Steps:
         self._interruption: BaseException | None = None
         self._has_executed = False
         """Whether this pass has executed a step. A stopping worker ends the pass only after it has made progress."""
+        self.refusal: Exception | None = None
+        """Why the run must have no further effect, although its running steps may finish."""
         self.may_park = False
         self._parked: asyncio.Future[list[Review]] = asyncio.get_running_loop().create_future()
         self._resumed = asyncio.Event()
@@ -131,7 +133,9 @@ class Steps:
 
     def suspend(self, approvals: list[Review]) -> None:
         """Ends the task of the pass, so that the workflow opens these forms."""
-        if self.may_park and not (self._parked.done() or self._running or self._writes):
+        if self.refusal is not None:
+            self.cancel_loop(self.refusal)
+        elif self.may_park and not (self._parked.done() or self._running or self._writes):
             self._parked.set_result(approvals)
         else:
             self.cancel_loop(Suspended(approvals))
@@ -282,11 +286,17 @@ class Steps:
             self._interruption = reason
             self._loop.cancel()
 
+    async def raise_refusal(self) -> None:
+        """Ends the loop if the run must have no further effect."""
+        if self.refusal is not None:
+            await self.interrupt(self.refusal)
+
     async def _before_step(self) -> None:
         """Ends the loop between two steps if the worker or the run is stopping, so that no step is interrupted."""
         if self._parked.done():
             self.abandon()
         self._raise_if_interrupted()
+        await self.raise_refusal()
         attempt = self.context._attempt
         if (attempt.is_draining or attempt.is_halted) and self._has_executed and not self._running:
             await self.interrupt(Suspended([]))

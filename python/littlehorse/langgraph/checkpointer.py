@@ -103,6 +103,7 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         namespace, parent = config["configurable"].get("checkpoint_ns", ""), config["configurable"].get("checkpoint_id")
         record = self._record_of(namespace, parent, checkpoint, metadata)
         await self._loop._in_own_event_loop(self._store(record))
+        await self._loop._in_own_event_loop(self._loop._steps.raise_refusal())  # any next node may have an effect
         return _config_of(config, checkpoint["id"])
 
     async def aput_writes(

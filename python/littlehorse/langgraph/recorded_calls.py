@@ -26,14 +26,13 @@ from langgraph.errors import GraphBubbleUp, GraphRecursionError, is_invalid_resu
 from pydantic import ValidationError
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents.built_deps import BuiltDeps
-from littlehorse.agents.client_settings import has_only_cookies
 from littlehorse.agents.failures import Diverged, Unsupported
 from littlehorse.agents.inner_langchain import arguments_of, variant_of
-from littlehorse.agents.journal import Record
+from littlehorse.agents.journal import PASSED, Record
 from littlehorse.agents.loop import Loop, Result
+from littlehorse.agents.losses import refuse_next_step
 from littlehorse.agents.paths import digest_of, enclosing_step
-from littlehorse.agents.state_changes import change_since, snapshot
+from littlehorse.agents.run_data import RunData
 from littlehorse.agents.step_context import StepContext
 from littlehorse.agents.steps import Step
 from littlehorse.langgraph.stored_values import StoredValues
@@ -44,6 +43,7 @@ current_interrupt = ContextVar("interrupt", default="")
 
 _SERDE = JsonPlusSerializer()
 _CONTEXT = "context"
+_PARTS_OF_CHANGE = (PASSED, "set", "deleted", "order", "lost", "links")
 HOOKS = (".before_agent", ".before_model", ".after_model", ".after_agent")
 """The ends of the names of the nodes that execute a middleware's hooks."""
 
@@ -68,10 +68,7 @@ class GraphLoop(Loop):
         super().__init__(*arguments)
         self._steps.is_restart = lambda error: isinstance(error, GraphBubbleUp) or is_invalid_resume(error)
         self._node_contexts: dict[str, StepContext] = {}
-        self._first_context: dict[str, object] = {}
-        self._latest_context: dict[str, object] = {}
-        self._needed_clients: set[str] = set()
-        """The fields of the context in which a new client would be missed."""
+        self._context_changes: Callable[[], Record] = dict
         self.values = StoredValues(self._steps.journal)
         self.tool_paths = ToolPaths(self._steps.journal, self.values)
         self.tools: dict[str, BaseTool] = {}
@@ -94,28 +91,23 @@ class GraphLoop(Loop):
 
     async def restore_context(self) -> None:
         """Repeats what the finished nodes have changed in the context, because they do not run again."""
-        if not (self._steps.journal.keeps_whole_state() or isinstance(self._deps_state, BuiltDeps)):
-            self._deps_state = BuiltDeps(self.deps, None)  # 0.4.0 restored nothing in the context of a graph
-        self._first_context = snapshot(self._deps_state)
+        if not (self._steps.journal.keeps_whole_state() or self._deps_state.is_built):
+            self._deps_state = RunData(self.deps, is_built=True)  # 0.4.0 restored nothing in the context of a graph
         record = self._steps.journal.records.get(_CONTEXT, {})
         self._steps.journal.warn(*record.get("warnings", ()))
-        await self._restore(record)
-        self._latest_context = snapshot(self._deps_state) if record else self._first_context
+        with self._changes.accumulating(self._deps_state) as self._context_changes:
+            await self._restore(record)
 
     def note_context(self) -> None:
         """Stores all changes of the context so far with the next checkpoint."""
-        latest = change_since(self._latest_context, self._deps_state).get("set", {})
-        self._needed_clients.update(path for path, data in latest.items() if not has_only_cookies(data))
-        self._latest_context = snapshot(self._deps_state)
-        is_whole = self._steps.journal.keeps_whole_state()
-        change = change_since(self._first_context, self._deps_state, is_whole=is_whole, needed=self._needed_clients)
-        change = change or {"set": {}, "deleted": []}
-        noted = self._steps.journal.records.get(_CONTEXT, {}).get("deps", {"set": {}, "deleted": []})
-        if any(noted.get(part) != change.get(part) for part in ("set", "deleted", "lost", "links")):
+        change = self._context_changes()
+        noted = self._steps.journal.records.get(_CONTEXT, {}).get("deps", {})
+        if any((noted.get(part) or None) != (change.get(part) or None) for part in _PARTS_OF_CHANGE):
             record: Record = {"deps": {"version": self._changes.next_version(), **change}}
             if warnings := self._steps.journal.warnings:  # this record lacks what is lost, and a crash drops the log
                 record["warnings"] = list(warnings)
             self._steps.journal.note(_CONTEXT, record)
+            refuse_next_step(self._steps, record)
 
     def from_thread(self, call: Coroutine[Any, Any, Result]) -> Result:
         """Waits for a step in the thread of a node without `async`."""

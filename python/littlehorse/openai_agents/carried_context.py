@@ -17,15 +17,13 @@ from typing import Any, NotRequired, TypedDict, get_type_hints
 
 from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 
-from littlehorse.agents.built_deps import NEW_CLIENT, BuiltDeps, Part, data_below, is_unrecordable, names_in
-from littlehorse.agents.client_settings import is_settings
-from littlehorse.agents.journal import Record
+from littlehorse.agents.journal import PASSED, Record
 from littlehorse.agents.losses import CREATE_EARLIER, Loss
-from littlehorse.agents.memory_state import is_position
-from littlehorse.agents.paths import digest_of
 from littlehorse.agents.recorded_values import SECRETS, attributes_of
 from littlehorse.agents.renamed_fields import Layout, present_path, with_present_names
+from littlehorse.agents.run_data import Part, RunData, StartValues, names_in
 from littlehorse.agents.same_objects import Link, is_within, keys_in
+from littlehorse.agents.state_changes import new_clients
 
 
 class CarriedField(TypedDict):
@@ -44,9 +42,10 @@ class CarriedField(TypedDict):
 class CarriedContext:
     """The context of one run. Without `shows_digests`, readers of the run could test guesses at masked values."""
 
-    def __init__(self, context: BuiltDeps, *, shows_digests: bool) -> None:
+    def __init__(self, context: RunData, *, shows_digests: bool) -> None:
         self._context = context
         self._given = context.snapshot()
+        self._start = StartValues(context, self._given)
         self._shows_digests = shows_digests
 
     def restore(self, fields: Mapping[str, CarriedField], layout: Layout) -> list[Loss]:
@@ -55,10 +54,10 @@ class CarriedContext:
         restored: dict[str, list[Link]] = {}
         for old_path, field in fields.items():
             path = present_path(self._context.value, old_path, layout)
-            given = {old_path + each.removeprefix(path): data for each, data in data_below(self._given, path).items()}
-            is_replaced = "given" in field and field["given"] != digest_of(given)
+            has_digest = "given" in field and self._start.is_known(path)
+            is_replaced = has_digest and field["given"] != self._start.digest(path, old_path)
             part = self._context.find(path)
-            if part is None or is_replaced or not self._context.is_own(path):
+            if part is None or is_replaced or any(map(self._context.is_shared, (part.holder, part.value))):
                 continue
             if field.get("is_lost"):
                 losses.append(_loss_of(path, field))
@@ -78,16 +77,17 @@ class CarriedContext:
 
         With `shown`, all its texts must occur there.
         """
-        changed, deleted = self._context.change_since(self._given)
-        fields = {path: CarriedField() for path in deleted}
-        parts = {path: part for path in changed if (part := self._context.find(path))}
-        omitted = []
-        links = self._context.links(parts)
-        for path, part in parts.items():
-            if isinstance(part.value, SECRETS) or changed[path] == NEW_CLIENT or is_settings(changed[path]):
-                omitted.append(path)  # the next run gets them again
+        difference = self._context.difference(self._given)
+        fields = {path: CarriedField() for path in difference.deleted}
+        omitted = new_clients(self._given, difference)
+        links = self._context.links(difference.changed)
+        for path, changed in difference.changed.items():
+            part = changed.part
+            if isinstance(part.value, SECRETS):
+                omitted.append(path)  # the next run gets it again
+            if path in omitted:
                 continue
-            if is_unrecordable(changed[path]) or is_position(changed[path]):
+            if changed.has_resource or part.holder is None:
                 fields[path] = CarriedField(is_lost=True)
                 continue
             field = _field_of(part)
@@ -98,7 +98,7 @@ class CarriedContext:
             fields[path] = field if is_shown else CarriedField(is_lost=True)
         fields |= _needed_fields(omitted, list(fields), steps)
         for path, field in fields.items() if self._shows_digests else ():
-            field["given"] = digest_of(data_below(self._given, path))
+            field["given"] = self._start.digest(path)
         return fields
 
 
@@ -119,7 +119,7 @@ def _needed_fields(omitted: list[str], carried: list[str], steps: Iterable[Recor
     """Returns the omitted fields that a step has changed together with a carried one."""
     needed: dict[str, CarriedField] = {}
     for step in steps:
-        paths = [*step.get("set", ()), *step.get("deleted", ())]
+        paths = [*step.get(PASSED, step.get("set", ())), *step.get("deleted", ())]
         if _touched(carried, paths):
             needed |= {path: CarriedField(is_lost=True, is_needed=True) for path in _touched(omitted, paths)}
     return needed

@@ -13,7 +13,6 @@ from agents.result import RunResult, RunResultStreaming
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import to_jsonable_python
 
-from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
 from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.followed_text import Streams, holds_text
@@ -75,8 +74,7 @@ class AgentLoop(Loop):
 
     def carried_context(self) -> CarriedContext:
         """Returns the part of the context that the conversation carries."""
-        state = self._deps_state if isinstance(self._deps_state, BuiltDeps) else BuiltDeps(self.deps, None)
-        return CarriedContext(state.with_whole_dicts(), shows_digests=not self._has_masked_input())
+        return CarriedContext(self._deps_state.with_whole_dicts(), shows_digests=not self._has_masked_input())
 
     def recorded_changes(self) -> list[Record]:
         """Returns what each step has changed in the context. Those of inner agents are left out."""
@@ -86,7 +84,7 @@ class AgentLoop(Loop):
 
     def shown_texts(self) -> str | None:
         """Returns what the conversation shows, if a function has built the context; otherwise None."""
-        if not isinstance(self._deps_state, BuiltDeps):
+        if not self._deps_state.is_built:
             return None
         shown = to_jsonable_python([self.messages, self._carried], bytes_mode="base64", fallback=repr)
         return "\n".join(texts_in(shown))

@@ -6,7 +6,6 @@ and change `ctx.deps` and `ctx.metadata`.
 
 from __future__ import annotations
 
-from collections import ChainMap
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
@@ -16,17 +15,15 @@ from typing import Any, NoReturn
 from pydantic_ai import RunContext, RunUsage, UserError
 from pydantic_ai.run import PendingMessage, PendingMessageQueue  # type: ignore[attr-defined]
 
-from littlehorse.agents.built_deps import BuiltDeps
 from littlehorse.agents.failures import Unsupported
 from littlehorse.agents.journal import Record
-from littlehorse.agents.losses import report_losses
+from littlehorse.agents.losses import refuse_next_step, report_losses
 from littlehorse.agents.recorded_values import decode, encode
 from littlehorse.agents.renamed_fields import Renamed
-from littlehorse.agents.state_changes import StateChanges
+from littlehorse.agents.run_data import RunData
+from littlehorse.agents.state_changes import changes_of
 from littlehorse.agents.steps import Steps
 from littlehorse.pydantic_ai.compaction_requests import encode_compaction, pending_compaction, restore_compaction
-
-_CHANGING_FIELDS = ("deps", "metadata")
 
 
 class QueueRecorder(PendingMessageQueue):
@@ -87,10 +84,10 @@ class RunChanges:
     if a lost change fails the run.
     """
 
-    def __init__(self, deps_state: object, steps: Steps) -> None:
+    def __init__(self, deps_state: RunData, steps: Steps) -> None:
         self._steps = steps
         self.deps_state = deps_state
-        self.state = StateChanges(steps.journal.keeps_whole_state)
+        self.state = changes_of(steps.journal)
 
     @contextmanager
     def recording(self, ctx: RunContext[Any], record: Record) -> Iterator[RunContext[Any]]:
@@ -115,9 +112,10 @@ class RunChanges:
         """Adds to `record` what a block changes in a context."""
         usage, compaction = copy(ctx.usage), pending_compaction(ctx)
         try:
-            with self.state.observing(self._targets(ctx), record, _CHANGING_FIELDS):
+            with self.state.observing(self._targets(ctx), record):
                 yield
         finally:
+            refuse_next_step(self._steps, record)
             if ctx.usage != usage:
                 record["usage"] = encode(ctx.usage - usage)
             if ctx._cancellation is not None and ctx._cancellation.cancel_requested:
@@ -132,10 +130,9 @@ class RunChanges:
             ctx.usage.incr(usage)
         for method, arguments in record.get("queue", ()):
             getattr(ctx.pending_messages, method)(*decode(arguments))
-        targets = {name: self._targets(ctx)[name] for name in _CHANGING_FIELDS}
         journal = self._steps.journal
         try:
-            report_losses(journal, self.state.restore(targets, record, is_strict=journal.has_paths))
+            report_losses(journal, self.state.restore(self._targets(ctx), record, is_strict=journal.has_paths))
         except (Unsupported, Renamed) as error:
             await self._steps.interrupt(error)
         if "compaction" in record and self.state.advance("compaction", "", record["compaction"]["version"]):
@@ -143,7 +140,5 @@ class RunChanges:
         if "cancels" in record:
             ctx.cancel()
 
-    def _targets(self, ctx: RunContext[Any]) -> Mapping[str, object]:
-        """Follows the fields of the context, which a tool may also replace."""
-        is_built = isinstance(self.deps_state, BuiltDeps)
-        return ChainMap({"deps": self.deps_state} if is_built else {}, vars(ctx))
+    def _targets(self, ctx: RunContext[Any]) -> Mapping[str, RunData]:
+        return {"deps": self.deps_state, "metadata": RunData(ctx.metadata)}

@@ -12,9 +12,10 @@ import pytest
 import requests
 from pydantic import BaseModel, PrivateAttr, SecretStr
 
-from littlehorse.agents.built_deps import BuiltDeps
+from littlehorse.agents.earlier_runs.built_deps import BuiltDeps
+from littlehorse.agents.run_data import RunData
+from tests.agents.earlier_runs.replays import recorded, replay
 from tests.agents.provider import Provider
-from tests.agents.replays import recorded, replay
 from tests.agents.runs import PATIENT, Crashes, failure, in_event_loop, log_of, started, with_both_rules
 
 
@@ -179,27 +180,27 @@ TURNS: dict[str, tuple[list[Any], str]] = {
     "header and guard": ([lambda it: (it.http.headers.update({"key": "sesame"}), setattr(it, "calls", 1))], "http"),
     "header and secret": (
         [lambda it: (it.http.headers.update({"key": "a"}), setattr(it, "token", SecretStr("a")))],
-        "",
+        "http",
     ),
     "cookie and count": ([lambda it: (it.http.post("/login"), setattr(it, "calls", 1))], "http"),
-    "cookie alone": ([lambda it: it.http.post("/login"), lambda it: setattr(it, "calls", 1)], ""),
-    "client and guard": ([lambda it: vars(it).update(http=connect(), calls=1)], "http"),
+    "cookie alone": ([lambda it: it.http.post("/login"), lambda it: setattr(it, "calls", 1)], "http"),
+    "client and guard": ([lambda it: vars(it).update(token=connect(), calls=1)], "token"),
 }
 
 
 @pytest.mark.parametrize("name", TURNS)
 def test_a_turn_fails_if_it_has_only_a_part_of_a_change(name: str) -> None:
-    """11/E-6607."""
+    """11/E-6607: the next turn is a new run, which does not go on without a client's headers or cookies."""
     from littlehorse.openai_agents.carried_context import CarriedContext
 
     changes, missing = TURNS[name]
     first, second = Shop(), Shop()
-    context = CarriedContext(BuiltDeps(first, Shop).with_whole_dicts(), shows_digests=True)
+    context = CarriedContext(RunData(first, Shop).with_whole_dicts(), shows_digests=True)
     steps = [recorded(BuiltDeps(first, Shop), partial(change, first)).get("deps", {}) for change in changes]
     fields = context.changes("", steps)
-    losses = CarriedContext(BuiltDeps(second, Shop).with_whole_dicts(), shows_digests=True).restore(fields, {})
+    losses = CarriedContext(RunData(second, Shop).with_whole_dicts(), shows_digests=True).restore(fields, {})
     facts = [loss.fact for loss in losses if not loss.is_harmless]
-    assert [f"field {missing} " in fact for fact in facts] == ([True] if missing else [])
+    assert any(f"field {missing} " in fact for fact in facts) if missing else not facts
     assert missing or second.calls == first.calls
     assert "sesame" not in str(fields)
 

@@ -38,7 +38,7 @@ from google.protobuf.message import Message
 from pydantic import BaseModel
 
 from littlehorse._values.classes import is_installed
-from littlehorse.agents.database_rows import is_django_row, is_query_set, loaded_rows
+from littlehorse.agents.earlier_runs.database_rows import is_django_row, is_query_set, loaded_rows
 from littlehorse.agents.recorded_values import _class_named, _name_of, attributes_of, decode, encode_exactly
 
 RECORD_BYTES_MAX = 256 * 1024

@@ -32,10 +32,10 @@ from sqlalchemy import ForeignKey, create_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, relationship
 
 from littlehorse.agents import DurableLoop, Loop
-from littlehorse.agents.built_deps import BuiltDeps
-from littlehorse.agents.state_changes import StateChanges
+from littlehorse.agents.earlier_runs.built_deps import BuiltDeps
+from littlehorse.agents.earlier_runs.state_changes import EarlierChanges
+from tests.agents.earlier_runs.replays import Change, recorded, replay
 from tests.agents.libraries import Shop
-from tests.agents.replays import Change, recorded, replay
 from tests.agents.runs import PATIENT, Crashes, answer, in_event_loop, report_of_loss, started, with_both_rules
 
 
@@ -315,7 +315,7 @@ def test_a_row_keeps_its_uncommitted_changes(
     deps.session.close()
     deps = load()
     for record in records:
-        StateChanges().restore({"deps": BuiltDeps(deps, load)}, record)
+        EarlierChanges().restore({"deps": BuiltDeps(deps, load)}, record)
     assert (deps.order.status, deps.order.customer.name) == expected
     deps.session.commit()
     stored = load().order
@@ -326,3 +326,39 @@ def test_an_uncommitted_relationship_is_named(load: Callable[[], SimpleNamespace
     """11/E-6617."""
     found = replay(load, lambda deps: deps.order.customer.orders.append(Order(id=8)))
     assert "has changed order.customer.orders" in found.warnings[0]
+
+
+CONTAINERS: dict[str, tuple[Callable[[], object], Callable[[Any], object]]] = {
+    "mapping": (UserDict, lambda it: it.update(item="tea")),
+    "array": (lambda: array("i", [1]), lambda it: it.append(2)),
+    "bytes": (lambda: bytearray(b"a"), lambda it: it.extend(b"b")),
+    "text file": (io.StringIO, lambda it: it.write("tea")),
+    "binary file": (io.BytesIO, lambda it: it.write(b"tea")),
+    "document": (lambda: Element("order"), lambda it: SubElement(it, "tea")),
+}
+
+
+@pytest.mark.parametrize("kind", CONTAINERS)
+def test_a_change_inside_a_standard_container_is_seen(kind: str) -> None:
+    """11/E-6601: unless all runs share the container."""
+    create, change = CONTAINERS[kind]
+    shared = create()
+
+    def build() -> dict[str, object]:
+        return {"own": create(), "unchanged": create(), "shared": shared}
+
+    deps = BuiltDeps(value := build(), build)
+    before = deps.snapshot()
+    change(value["own"])
+    change(shared)
+    changed, deleted = deps.change_since(before)
+    assert (list(changed), deleted) == (["own"], [])
+
+
+def test_a_change_inside_a_namespace_is_recorded() -> None:
+    """11/E-6601."""
+    cart = SimpleNamespace(items=[])
+    deps = BuiltDeps({"cart": cart}, None)
+    before = deps.snapshot()
+    cart.items.append("tea")
+    assert deps.change_since(before) == ({"cart.items": ["tea"]}, [])

@@ -29,8 +29,8 @@ from littlehorse.agents.in_memory import ToolApproval
 from littlehorse.config import LHConfig
 from littlehorse.model import GetLatestWfSpecRequest
 from littlehorse.testing import World
+from tests.agents.earlier_runs.replays import Change, replay
 from tests.agents.provider import Provider
-from tests.agents.replays import Change, replay
 from tests.agents.runs import (
     PATIENT,
     Crashes,
@@ -317,8 +317,8 @@ def test_a_warning_shows_no_key() -> None:
 
 def test_the_related_rows_of_django_are_restored() -> None:
     """11/E-6617: whether they were loaded before the step or in it."""
-    command = [sys.executable, "-m", "tests.agents.django_rows"]
-    cases = json.loads(subprocess.check_output(command, cwd=Path(__file__).parents[2]))
+    command = [sys.executable, "-m", "tests.agents.earlier_runs.django_rows"]
+    cases = json.loads(subprocess.check_output(command, cwd=Path(__file__).parents[3]))
     assert {name: it for name, it in cases.items() if it["replayed"] != it["alone"] or it["warnings"]} == {}
 
 

@@ -19,8 +19,14 @@ from typing import Any, NamedTuple
 from pydantic import BaseModel
 
 from littlehorse._values.classes import is_installed
-from littlehorse.agents.client_settings import SETTINGS, has_settings, is_http_client, own_settings, settings_of
-from littlehorse.agents.database_rows import (
+from littlehorse.agents.earlier_runs.client_settings import (
+    SETTINGS,
+    has_settings,
+    is_http_client,
+    own_settings,
+    settings_of,
+)
+from littlehorse.agents.earlier_runs.database_rows import (
     discard_change,
     is_django_row,
     is_loaded_relation,
@@ -31,7 +37,7 @@ from littlehorse.agents.database_rows import (
     loaded_rows,
     uncommitted_fields,
 )
-from littlehorse.agents.library_data import (
+from littlehorse.agents.earlier_runs.library_data import (
     Surroundings,
     can_be_closed,
     encode_data,
@@ -43,7 +49,7 @@ from littlehorse.agents.library_data import (
     is_table,
     slots_of,
 )
-from littlehorse.agents.memory_state import encode_position, trace_of
+from littlehorse.agents.earlier_runs.memory_state import encode_position, trace_of
 from littlehorse.agents.recorded_values import SECRETS, attributes_of, encode_exactly
 from littlehorse.agents.same_objects import Link, Names, join, links_in
 
@@ -118,20 +124,15 @@ class Part(NamedTuple):
 class BuiltDeps:
     """The data in the dependencies, by dotted paths. `rebuild` calls their function again, if they have one."""
 
-    def __init__(self, value: object, rebuild: Callable[[], object] | None, entries_max: int = ENTRIES_MAX) -> None:
+    def __init__(self, value: object, rebuild: Callable[[], object] | None) -> None:
         self.value = value
         self._rebuild = rebuild
-        self._entries_max = entries_max
         self._ignored: set[str] | None = None
         is_collection = isinstance(value, _COLLECTIONS) or is_data(type(value))
-        is_whole = is_collection and not isinstance(value, dict) and entries_max >= 0
+        is_whole = is_collection and not isinstance(value, dict)
         self._is_whole = is_whole or _is_http_client_of_library(type(value))
         self._root = self._as_root(value)
         self._shared_parts: dict[str, frozenset[int]] = {}
-
-    def with_whole_dicts(self) -> BuiltDeps:
-        """Returns the same dependencies, in which only fields with an annotation have paths."""
-        return BuiltDeps(self.value, self._rebuild, entries_max=-1)
 
     def snapshot(self) -> Snapshot:
         """Returns what `change_since` compares. It is valid only in this process."""
@@ -243,7 +244,7 @@ class BuiltDeps:
                 yield path, self._data_of_field(path, value)
 
     def _is_record(self, value: object) -> bool:
-        return type(value) is dict and len(value) <= self._entries_max and all(isinstance(key, str) for key in value)
+        return type(value) is dict and len(value) <= ENTRIES_MAX and all(isinstance(key, str) for key in value)
 
     def _own_fields(self, holder: object) -> dict[str, object]:
         """Leaves out the private attributes of a library's classes, such as the caches of its clients."""

@@ -14,7 +14,7 @@ from types import ModuleType
 from typing import Any, NamedTuple
 
 from littlehorse._values.classes import is_installed
-from littlehorse.agents.library_data import Unrestorable, slots_of
+from littlehorse.agents.earlier_runs.library_data import Unrestorable, slots_of
 from littlehorse.agents.recorded_values import _class_named, _name_of, decode, encode_exactly
 
 NESTING_MAX = 2

@@ -8,7 +8,7 @@ import django
 from django.conf import settings
 from django.db import connection, models
 
-from tests.agents.replays import replay
+from tests.agents.earlier_runs.replays import replay
 
 DATABASE = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
 settings.configure(DATABASES={"default": DATABASE}, INSTALLED_APPS=["tests.agents"])

@@ -21,7 +21,7 @@ from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 
 from littlehorse._values.classes import is_installed
-from littlehorse.agents.library_data import (
+from littlehorse.agents.earlier_runs.library_data import (
     Unrestorable,
     can_be_closed,
     encode_data,

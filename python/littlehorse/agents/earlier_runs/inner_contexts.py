@@ -6,13 +6,13 @@ therefore restored only to fields that have begun with the same value as before 
 
 from __future__ import annotations
 
-from littlehorse.agents.built_deps import BuiltDeps, data_below, is_unrecordable
-from littlehorse.agents.client_settings import has_only_cookies, is_settings
+from littlehorse.agents.earlier_runs.built_deps import BuiltDeps, data_below, is_unrecordable
+from littlehorse.agents.earlier_runs.client_settings import has_only_cookies, is_settings
+from littlehorse.agents.earlier_runs.library_data import can_restore_data, is_data_record
+from littlehorse.agents.earlier_runs.memory_state import distance_to, is_position
+from littlehorse.agents.earlier_runs.state_changes import EarlierChanges, change_since
 from littlehorse.agents.journal import Record
-from littlehorse.agents.library_data import can_restore_data, is_data_record
-from littlehorse.agents.memory_state import distance_to, is_position
 from littlehorse.agents.paths import digest_of
-from littlehorse.agents.state_changes import StateChanges, change_since
 
 _START = "start"
 """The key of a digest of the values with which the changed fields have begun."""
@@ -24,7 +24,11 @@ class InnerContext:
     def __init__(self, value: object) -> None:
         self.state = BuiltDeps(value, None)
         self._first = self.state.snapshot()
-        self._changes = StateChanges()
+        self._changes = EarlierChanges()
+
+    def snapshot(self) -> dict[str, object]:
+        """Returns what `change_since` compares."""
+        return self.state.snapshot()
 
     def change_since(self, before: dict[str, object]) -> Record:
         """Returns how the context differs from a snapshot; empty if it does not."""
