@@ -11,13 +11,15 @@ import pytest
 
 from littlehorse.agents import DurableLoop, Loop
 from littlehorse.agents.definition import AgentDefinition
+from littlehorse.agents.journal import Journal
 from littlehorse.agents.steps import Step, Steps
 from littlehorse.client import AsyncClient, AsyncRun
 from littlehorse.testing import async_until
 from littlehorse.worker import WorkerContext, Workers
 from tests.agents.libraries import LIBRARIES, PROMPT, Library, Shop
 from tests.agents.provider import Provider
-from tests.agents.runs import answer, failure, in_event_loop, open_form
+from tests.agents.runs import PATIENT, answer, failure, in_event_loop, open_form, started
+from tests.agents.test_carried_state import readers_of
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 
@@ -151,3 +153,60 @@ async def test_a_kept_pass_has_no_effect_without_a_task() -> None:
         await form.complete("ada", {"approved": True})
         await run.result()
     assert shop.effects == ["paid"]
+
+
+@in_event_loop
+async def test_cold_workers_read_in_proportion_to_the_approvals(monkeypatch: pytest.MonkeyPatch) -> None:
+    """11/E-6623: the copies have the secret changes too, and a failure in them has been rescued."""
+    reads, effects, read = [], [], WorkerContext._read_checkpoint
+
+    async def counted_read(context: WorkerContext, id: object) -> object:
+        checkpoint = await read(context, id)
+        reads.append(id)
+        return checkpoint
+
+    def pay(deps: dict[str, str], number: int) -> None:
+        effects.append(number)
+        if effects == [0, 1]:
+            raise ConnectionError
+        deps[f"token {number}"] = "sesame"
+
+    async def work(loop: Loop, prompt: str) -> int:
+        for number in range(27):
+            await loop.approve("pay", {"number": number})
+            await loop.tool("pay", {"number": number}, partial(pay, loop.deps, number))
+        return len(loop.deps)
+
+    monkeypatch.setattr(WorkerContext, "_read_checkpoint", counted_read)
+    monkeypatch.setattr("littlehorse.agents.copies.TASKS_PER_COPY", 3)
+    async with started(partial(DurableLoop, work, deps=lambda _: {})) as run:
+        for number in range(27):
+            await answer(run, {"approved": True})
+            if number == 1:
+                await failure(run)
+                await run.rescue()
+        assert await run.result() == 27
+    assert effects == [0, 1, *range(1, 27)]
+    assert len(reads) <= 7 * 27  # without copies, more than 27 * 27
+    assert readers_of("sesame") == set()
+
+
+@in_event_loop
+async def test_a_crash_after_a_copy(monkeypatch: pytest.MonkeyPatch) -> None:
+    """11/E-6623: the next attempt finds that copy among its own checkpoints."""
+    monkeypatch.setattr("littlehorse.agents.copies.TASKS_PER_COPY", 2)
+    copy, crashed = Journal._copy, set()
+
+    async def copy_and_crash(journal: Journal, count: int) -> None:
+        await copy(journal, count)
+        if len(journal.tasks) not in crashed:
+            crashed.add(len(journal.tasks))
+            raise ConnectionAbortedError
+
+    monkeypatch.setattr(Journal, "_copy", copy_and_crash)
+    payer = Payer()
+    async with served(DurableLoop(payer.pay, name="payer", model=PATIENT)) as run:
+        for _ in range(3):
+            await answer(run, {"approved": True})
+        await run.result()
+    assert (payer.shop.effects, crashed) == (["paid 0", "paid 1", "paid 2"], {2})

@@ -9,7 +9,7 @@ loop runs again, and recorded steps return their results without being executed.
 | `definition`, `agent_workflow` | what is deployed for an agent of any library, and its workflow |
 | `agent_tasks`, `failures` | the task functions, and what follows an exception of the loop |
 | `paths`, `recorder` | find a step by its path; decide whether it is replayed, executed or retried |
-| `steps`, `journal` | execute or replay a step; store its record |
+| `steps`, `journal`, `copies` | execute or replay a step; store its record, also for faster reading |
 | `followed_text` | shows the model's text to followers, and withdraws what the agent rejects |
 | `kept_passes` | keeps a pass that waits for people in memory, so that it needs no replay |
 | `supervisor` | ends a pass that waits for people, has left its recorded path, or hangs |

@@ -111,6 +111,8 @@ class AgentTasks:
         if journal.failure:  # the attempt that has failed may have crashed before it could withdraw its text
             loop.steps.text.withdraw_earlier_attempts()
         outcome = {} if journal.failure else await loop.run(prompt, deps_in(deps))
+        if outcome.get("approvals"):
+            await _copy_steps(loop.steps)
         if loop.steps.is_parked:
             journal.tasks[-1]["kept"] = self._kept.keep(loop, inputs, decisions)
         conversation = _without_masked(loop.conversation(), context)
@@ -259,6 +261,15 @@ class LoopPass(ABC):
     def _fits(self, size: int) -> bool:
         """Returns whether a result of this size can be stored. The server stores it together with the history."""
         return self._history_size + size <= STORED_VALUE_MAX_BYTES - _STATE_BYTES_MAX
+
+
+async def _copy_steps(steps: Steps) -> None:
+    """The retry of a task whose copy has failed replays the run."""
+    try:
+        await steps.journal.copy_if_due()
+    except BaseException:
+        steps.abandon()
+        raise
 
 
 def _without_masked(conversation: dict[str, Any], context: WorkerContext) -> dict[str, Any]:

@@ -6,6 +6,7 @@ A checkpoint is a JSON array of entries, as text, so that the server changes no 
 * `{"end": KEY, "record": {...}}`: the outcome of a step.
 * `{"forget": KEY, "attempt": N}`: the step must be executed again, and N of its attempts have failed.
 * `{"failure": {...}}`: the run fails. Only a rescue continues it.
+* `{"copy": true}`: the other entries repeat those of several tasks (`copies.py`), with `{"next_task": true}` between.
 * `{"passed": true}`: a record has changes in the format of 0.6.0. An earlier worker fails its attempt at this entry.
 
 Changes to the dependencies that are marked as secret are moved to the type notes of the checkpoint. The server returns
@@ -32,6 +33,7 @@ from littlehorse._connection.reads import ignoring
 from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse._text.truncation import truncate_text
 from littlehorse._values.notes.format import Kind, decode_notes, encode_notes, notes_of, with_notes
+from littlehorse.agents.copies import Segment, count_to_copy
 from littlehorse.model import (
     CheckpointId,
     PutCheckpointRequest,
@@ -62,6 +64,9 @@ PASSED = "passed"
 IS_HARMLESS = "is_harmless"
 """Marks secret `deps` without which a rerun can go on, because they have only cookies."""
 
+_COPY = {"copy": True}
+_NEXT_TASK = {"next_task": True}
+
 _SECRETS = "journal"
 """The key of the secrets in the type notes. The server's `read/get.rs` knows it."""
 
@@ -80,6 +85,8 @@ class TaskCheckpoints(TypedDict):
     checkpoints: int
     kept: NotRequired[str]
     """The token under which the worker of this task has kept its pass."""
+    copied: NotRequired[int]
+    """The number of tasks, up to this one, whose entries are repeated in the checkpoint after its others."""
 
 
 class ConversationTooLarge(Exception):
@@ -111,6 +118,7 @@ class Journal:
         self._writing = asyncio.Lock()
         self.tasks: list[TaskCheckpoints] = []
         """The tasks whose checkpoints were read, the oldest first. After `load`, the last is the current task."""
+        self._segments: list[Segment] = []
         self.records: dict[str, Record] = {}
         self.begun: set[str] = set()
         """Tools without an outcome."""
@@ -125,11 +133,9 @@ class Journal:
 
     async def load(self, finished: list[TaskCheckpoints]) -> None:
         """Reads the checkpoints of finished tasks, of tasks that a rescue has replaced, and of earlier attempts."""
-        for task in finished:
-            await self._read(task)
-            if self.failure:  # the workflow has reported it, so this run was rescued
-                self.failure = {}
-                self.failed_attempts.clear()
+        for tasks in _grouped_by_copy(finished):
+            await self._read(*tasks)
+            self._apply(_NEXT_TASK)
         for task in await replaced_tasks(self._context, _position_after(finished)):
             await self._read(task)
         await self._read(
@@ -143,8 +149,24 @@ class Journal:
         if await replaced_tasks(context, _position_after(self.tasks)):
             return False
         self._context = context
-        self.tasks.append(_checkpoints_of(context.task_run_id, 0))
+        await self._read(_checkpoints_of(context.task_run_id, 0))
         return True
+
+    async def copy_if_due(self) -> None:
+        """Ends a task. It may store the entries of the latest tasks again, in one checkpoint. Raises like `write`."""
+        if count := count_to_copy(self._segments):
+            await self._context._attempt.write_checkpoint(self._copy(count))
+
+    async def _copy(self, count: int) -> None:
+        entries = [_COPY]
+        for segment in self._segments[-count:]:
+            found = (self._entries_in(value) for value in segment.values)
+            own = (each for each in found if (_COPY in each) == (segment.task_count > 1))
+            entries += [entry for each in own for entry in each if entry != _COPY] + [_NEXT_TASK]
+        task, task_count = self.tasks[-1], sum(segment.task_count for segment in self._segments[-count:])
+        value = await self._store("the steps so far, for faster replays", entries)
+        task.update(checkpoints=task["checkpoints"] - 1, copied=task_count)
+        self._segments[-count:] = [Segment(task_count, [value])]
 
     def note(self, key: str, record: Record) -> None:
         """Adds a record that is stored with the next checkpoint."""
@@ -188,17 +210,22 @@ class Journal:
     async def _write(self, log: str, entries: tuple[Entry, ...]) -> None:
         async with self._writing:
             notes, self._notes = self._notes, []
-            shown, secrets = _split_secrets(_with_format([*notes, *entries]))
-            text = json.dumps(shown, ensure_ascii=False, separators=(",", ":"))
-            # UTF-8 cannot encode a lone surrogate, but JSON can escape it.
-            if sendable(text) != text:
-                text = json.dumps(shown, separators=(",", ":"))
-            stored = text.replace(self._prompt, _PROMPT) if self.is_prompt_masked else text
-            value = with_notes(VariableValue(str=stored), secrets)
-            await self._put(value, truncate_text(self._masked.mask(sendable(log)), settings.LOG_MAX_BYTES))
-            self.size += len(text.encode())
+            value = await self._store(log, _with_format([*notes, *entries]))
+            self._segments[-1].values.append(value)
+            self.size += value.ByteSize() + value.str.count(_PROMPT) * len(self._prompt)
             for entry in entries:
                 self._apply(entry)
+
+    async def _store(self, log: str, entries: list[Entry]) -> VariableValue:
+        shown, secrets = _split_secrets(entries)
+        text = json.dumps(shown, ensure_ascii=False, separators=(",", ":"))
+        # UTF-8 cannot encode a lone surrogate, but JSON can escape it.
+        if sendable(text) != text:
+            text = json.dumps(shown, separators=(",", ":"))
+        stored = text.replace(self._prompt, _PROMPT) if self.is_prompt_masked else text
+        value = with_notes(VariableValue(str=stored), secrets)
+        await self._put(value, truncate_text(self._masked.mask(sendable(log)), settings.LOG_MAX_BYTES))
+        return value
 
     async def _put(self, value: VariableValue, log: str) -> None:
         request = PutCheckpointRequest(
@@ -221,10 +248,14 @@ class Journal:
             raise RuntimeError("The step was not recorded, because this attempt of the task has ended")
         self.tasks[-1]["checkpoints"] = response.created_checkpoint.id.checkpoint_number + 1
 
-    async def _read(self, task: TaskCheckpoints) -> None:
-        self.tasks.append(task)
+    async def _read(self, *tasks: TaskCheckpoints) -> None:
+        """Reads the checkpoints of a task, or the copy that the last of several tasks has made."""
+        self.tasks += tasks
+        self._segments.append(Segment(len(tasks), []))
+        task, is_copied = tasks[-1], len(tasks) > 1
         id = TaskRunId(wf_run_id=run_id_of(task["run"]), task_guid=task["task"])
-        ids = [CheckpointId(task_run=id, checkpoint_number=number) for number in range(task["checkpoints"])]
+        numbers = [task["checkpoints"]] if is_copied else range(task["checkpoints"])
+        ids = [CheckpointId(task_run=id, checkpoint_number=number) for number in numbers]
         for first in range(0, len(ids), READS_AT_ONCE):
             try:
                 found = await asyncio.gather(*map(self._context._read_checkpoint, ids[first : first + READS_AT_ONCE]))
@@ -233,11 +264,17 @@ class Journal:
                     raise StepsMissing(f"The earlier steps were deleted with the run {task['run']}") from error
                 raise
             for checkpoint in found:
-                self.size += checkpoint.value.ByteSize()
-                entries = json.loads(checkpoint.value.str.replace(_PROMPT, self._prompt))
-                _restore_secrets(entries, notes_of(checkpoint.value))
-                for entry in entries:
-                    self._apply(entry)
+                self._segments[-1].values.append(checkpoint.value)
+                entries = self._entries_in(checkpoint.value)
+                if is_copied or _COPY not in entries[:1]:  # an attempt may have crashed after its copy
+                    self.size += checkpoint.value.ByteSize()
+                    for entry in entries:
+                        self._apply(entry)
+
+    def _entries_in(self, value: VariableValue) -> list[Entry]:
+        entries: list[Entry] = json.loads(value.str.replace(_PROMPT, self._prompt))
+        _restore_secrets(entries, notes_of(value))
+        return entries
 
     def _apply(self, entry: Entry) -> None:
         match entry:
@@ -254,7 +291,11 @@ class Journal:
                 self.failed_attempts[key] = attempt
             case {"failure": failure}:
                 self.failure = failure
-            case {"passed": True}:
+            case {"next_task": True}:
+                if self.failure:  # the workflow has reported it, so this run was rescued
+                    self.failure = {}
+                    self.failed_attempts.clear()
+            case {"passed": True} | {"copy": True}:
                 pass
             case _:
                 raise ValueError(f"A checkpoint has an unknown entry with {list(entry)}: the worker is too old")
@@ -267,6 +308,15 @@ class UnstoredJournal(Journal):
         """Keeps entries in memory."""
         for entry in entries:
             self._apply(entry)
+
+
+def _grouped_by_copy(tasks: list[TaskCheckpoints]) -> list[list[TaskCheckpoints]]:
+    groups, end = [], len(tasks)
+    while end:
+        start = end - tasks[end - 1].get("copied", 1)
+        groups.append(tasks[start:end])
+        end = start
+    return groups[::-1]
 
 
 def _with_format(entries: list[Entry]) -> list[Entry]:

@@ -87,7 +87,7 @@ class StateChanges:
 
         What happens between two of its calls counts as one step.
         """
-        first = data.snapshot()
+        first = latest = data.snapshot()
         lost: list[str] = []
 
         def all_changes() -> Record:

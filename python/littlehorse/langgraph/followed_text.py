@@ -167,7 +167,12 @@ class GraphText:
             # An earlier attempt has shown or held this response, which a hook may still reject.
             is_draft = self._middleware.may_change_text and not responses[-1].tool_calls
             dialogue.latest = Passage(written, is_draft, is_complete=True)
-            if is_first and dialogue.messages[-1] is responses[-1] and self._middleware.holds_text(namespace):
+            if (
+                is_first
+                and isinstance(messages, list)
+                and messages[-1] is responses[-1]
+                and self._middleware.holds_text(namespace)
+            ):
                 dialogue.latest = Passage(written, not responses[-1].tool_calls, is_held=True, pieces=[written])
             self._text.begin(dialogue.latest)
         for inner in [each for each in self._dialogues if each != namespace and each[: len(namespace)] == namespace]:

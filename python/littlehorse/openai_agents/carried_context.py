@@ -119,7 +119,7 @@ def _needed_fields(omitted: list[str], carried: list[str], steps: Iterable[Recor
     """Returns the omitted fields that a step has changed together with a carried one."""
     needed: dict[str, CarriedField] = {}
     for step in steps:
-        paths = [*step.get(PASSED, step.get("set", ())), *step.get("deleted", ())]
+        paths = [*step.get(PASSED, ()), *step.get("set", ()), *step.get("deleted", ())]
         if _touched(carried, paths):
             needed |= {path: CarriedField(is_lost=True, is_needed=True) for path in _touched(omitted, paths)}
     return needed

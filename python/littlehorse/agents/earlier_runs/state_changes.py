@@ -84,7 +84,8 @@ class EarlierChanges(StateChanges):
     def accumulating(self, data: RunData) -> Iterator[Callable[[], Record]]:
         """See `StateChanges`."""
         target = self._target_of(data)
-        first, needed = snapshot(target), set[str]()
+        first = latest = snapshot(target)
+        needed = set[str]()
 
         def all_changes() -> Record:
             nonlocal latest
