@@ -160,5 +160,5 @@ async def progress_of(run: AsyncRun) -> list[Progress]:
 
 def text_on_page(reports: list[Progress]) -> str:
     """Returns what remains on the page of `examples/agent`, which discards the text of earlier attempts."""
-    last = reports[-1]
-    return "".join(each.value for each in reports if (each.position, each.attempt) == (last.position, last.attempt))
+    latest = [(each.position, each.attempt) for each in reports[-1:]]
+    return "".join(each.value for each in reports if (each.position, each.attempt) in latest)

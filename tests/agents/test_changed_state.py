@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import csv
+import gc
 import io
 import itertools
+import json
 import logging
 import queue
 import random
 import sqlite3
+import subprocess
+import sys
 import tempfile
 import threading
+import warnings
 from collections import Counter, UserDict, defaultdict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -45,6 +50,14 @@ from tests.agents.replays import Change, recorded, replay
 from tests.agents.runs import answer, failure, in_event_loop, started
 
 pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
+
+
+@pytest.fixture(autouse=True, scope="module")
+def collected_resources() -> Iterator[None]:
+    """Keeps the files and connections that these tests leave open from warning in later ones."""
+    yield
+    with warnings.catch_warnings(action="ignore"):
+        gc.collect()
 
 
 class Plain:
@@ -340,6 +353,14 @@ def test_a_row_needs_its_commit(name: str, tmp_path: Path) -> None:
     found = replay(build, step)
     assert found.fails == fails
     assert name != "unsaved" or found.deps.draft.status == "draft"
+
+
+def test_a_row_of_django_is_restored_or_named() -> None:
+    command = [sys.executable, "-m", "tests.agents.earlier_runs.django_rows", "--new-run"]
+    cases = json.loads(subprocess.check_output(command, cwd=Path(__file__).parents[2]))
+    silent = {name: it for name, it in cases.items() if not it["warnings"]}
+    assert [name for name, it in silent.items() if it["replayed"] != it["alone"]] == []
+    assert {"lazy column", "selected column", "prefetched read"} <= silent.keys()
 
 
 def test_code_that_has_taken_a_list_out_sees_its_change() -> None:

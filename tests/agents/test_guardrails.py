@@ -252,7 +252,7 @@ async def test_followers_read_what_a_wrapper_of_the_model_returns(kind: str) -> 
         reports = await progress_of(run)
     expected = "Is it lost?Done: order 7 is lost" if kind == "prompt" else "Is it ***?Done: order 7 is ***"
     assert text_on_page(reports) == expected
-    assert len(reports) > 2
+    assert (len(reports) > 2) == (kind == "prompt")  # any other text is held, and arrives in one piece
 
 
 @pytest.mark.usefixtures("talking_model")

@@ -224,7 +224,7 @@ async def test_followers_get_only_accepted_text(kind: str, verdict: str, has_cra
     shown = "".join(each.value for each in reports)
     if has_crashes:
         assert (DRAFT in shown) == (DRAFT in VERDICTS[verdict])
-        assert text_on_page(reports).strip().endswith(VERDICTS[verdict]) if reports else verdict == "fail"
+        assert text_on_page(reports).strip().endswith(VERDICTS[verdict])
     else:
         assert shown.strip() == (BESIDE + VERDICTS[verdict]).strip()
 

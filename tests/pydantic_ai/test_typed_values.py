@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import Counter, OrderedDict, defaultdict, deque
+from copy import copy
 from dataclasses import dataclass, field
 from datetime import date
 from decimal import Decimal
@@ -99,7 +100,7 @@ CHANGES: dict[str, tuple[Any, Any, Any, Any]] = {
         Ledger,
         {},
         change_ledger,
-        lambda deps: (deps.totals[1], deps.totals[2], deps.lines, [*deps.numbers]),
+        lambda deps: (deps.totals[1], deps.totals[2], deps.lines, [*copy(deps.numbers)]),
     ),
     "numbers as keys": (dict[int, int], {"1": 1}, lambda deps: deps.update({2: deps.pop(1)}), repr),
     "set": (set[int], [1], lambda deps: deps.add(2), repr),

@@ -165,7 +165,7 @@ class Journal:
             entries += [entry for each in own for entry in each if entry != _COPY] + [_NEXT_TASK]
         task, task_count = self.tasks[-1], sum(segment.task_count for segment in self._segments[-count:])
         value = await self._store("the steps so far, for faster replays", entries)
-        task.update(checkpoints=task["checkpoints"] - 1, copied=task_count)
+        task["checkpoints"], task["copied"] = task["checkpoints"] - 1, task_count
         self._segments[-count:] = [Segment(task_count, [value])]
 
     def note(self, key: str, record: Record) -> None:

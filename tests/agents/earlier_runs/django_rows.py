@@ -1,6 +1,7 @@
 """Prints what a later step sees of Django's rows, without and after a replay. Django needs a process of its own."""
 
 import json
+import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -8,7 +9,8 @@ import django
 from django.conf import settings
 from django.db import connection, models
 
-from tests.agents.earlier_runs.replays import replay
+from tests.agents import replays
+from tests.agents.earlier_runs import replays as earlier
 
 DATABASE = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
 settings.configure(DATABASES={"default": DATABASE}, INSTALLED_APPS=["tests.agents"])
@@ -60,6 +62,7 @@ QUERIES = {
 }
 STEPS: dict[str, Callable[[Any], object]] = {
     "read": lambda deps: (deps["order"].customer, list(deps["order"].lines.all())),
+    "column": lambda deps: rename(deps["order"]),
     "related": lambda deps: rename(deps["order"].customer),
     "collection": lambda deps: rename(deps["order"].lines.all()[0]),
     "invoice": lambda deps: (rename(deps["order"].invoice), rename(deps["order"].invoice.order)),
@@ -84,7 +87,7 @@ def compare(query: Any, step: Callable[[Any], object]) -> dict[str, object]:
         return {"order": query.get(), "other": None, "customers": Customer.objects.order_by("pk")}
 
     step(alone := build())
-    found = replay(build, step)
+    found = (replays if "--new-run" in sys.argv else earlier).replay(build, step)
     return {"alone": seen(alone), "replayed": seen(found.deps), "warnings": found.warnings}
 
 

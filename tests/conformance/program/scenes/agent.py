@@ -16,14 +16,20 @@ def ask_model(claim: Claim) -> str:
     return "close it"
 
 
+def reverse(claim: Claim) -> None:
+    claim.amount = -claim.amount
+
+
 async def settle(loop: Loop, prompt: str) -> Claim:
     claim = loop.deps
     arguments = {"number": claim.number}
     await loop.tool("open", arguments, partial(ledger.book, "opened", vars(claim)))
+    await loop.tool("reverse", arguments, partial(reverse, claim))
     await loop.model(prompt, partial(ask_model, claim))
     decision = await loop.approve("close", arguments)
     if not decision.approved:
         raise ValueError("the approval has arrived as a refusal")
+    reverse(claim)  # a replay must have restored the first reversal
     await loop.tool("close", arguments, partial(ledger.book, "closed", vars(claim)))
     return claim
 
