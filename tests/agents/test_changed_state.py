@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import csv
-import gc
 import io
 import itertools
 import json
@@ -16,7 +15,6 @@ import subprocess
 import sys
 import tempfile
 import threading
-import warnings
 from collections import Counter, UserDict, defaultdict, deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -49,15 +47,19 @@ from tests.agents.provider import Provider
 from tests.agents.replays import Change, recorded, replay
 from tests.agents.runs import answer, failure, in_event_loop, started
 
-pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
+OPEN: list[Any] = []
 
 
-@pytest.fixture(autouse=True, scope="module")
-def collected_resources() -> Iterator[None]:
-    """Keeps the files and connections that these tests leave open from warning in later ones."""
+def closed_later(resource: Any) -> Any:
+    OPEN.append(resource)
+    return resource
+
+
+@pytest.fixture(autouse=True)
+def close_resources() -> Iterator[None]:
     yield
-    with warnings.catch_warnings(action="ignore"):
-        gc.collect()
+    while OPEN:
+        OPEN.pop().close()
 
 
 class Plain:
@@ -173,7 +175,7 @@ def connect() -> httpx.Client:
 
 
 def database(path: object = ":memory:") -> sqlite3.Connection:
-    connection = sqlite3.connect(str(path), isolation_level=None)
+    connection = closed_later(sqlite3.connect(str(path), isolation_level=None))
     connection.execute("create table if not exists cart (item)")
     return connection
 
@@ -214,8 +216,8 @@ REFUSED: dict[str, tuple[Callable[[], object], Change]] = {
     "cycle": (lambda: itertools.cycle("ab"), next),
     "nested iterators": (lambda: enumerate(map(str, [1, 2])), next),
     "reader": (lambda: csv.reader(io.StringIO("a\nb\n")), next),
-    "read file": (lambda: Path(__file__).open(), next),  # noqa: SIM115
-    "temporary file": (tempfile.TemporaryFile, lambda it: (it.write(b"tea"), it.seek(0))),
+    "read file": (lambda: closed_later(Path(__file__).open()), next),  # noqa: SIM115
+    "temporary file": (lambda: closed_later(tempfile.TemporaryFile()), lambda it: (it.write(b"tea"), it.seek(0))),  # noqa: SIM115
     "database in memory": (database, lambda it: it.execute("insert into cart values (1)")),
     "queue": (queue.Queue, lambda it: it.put("tea")),
     "simple queue": (queue.SimpleQueue, lambda it: it.put("tea")),
@@ -234,7 +236,10 @@ USED: dict[str, tuple[Callable[[], object], Change]] = {
     "SDK": (openai_client, lambda it: it.chat.completions.create(model="fake", messages=[{"role": "user"}])),
     "pool": (ThreadPoolExecutor, lambda it: it.submit(int).result()),
     "pool in a queue": (queue.Queue, lambda it: it.put(connect())),
-    "engine": (lambda: create_engine("sqlite://"), lambda it: it.connect().execute(text("select 1"))),
+    "engine": (
+        lambda: create_engine("sqlite://", creator=database),
+        lambda it: closed_later(it.connect()).execute(text("select 1")),
+    ),
     "logger": (lambda: logging.Logger("shop"), lambda it: it.debug("tea")),
     "lock": (threading.Lock, lambda it: it.acquire()),
     "mock": (MagicMock, lambda it: it.pay(7)),
@@ -341,18 +346,21 @@ ROW_STEPS: dict[str, tuple[Change, bool]] = {
 
 @pytest.mark.parametrize("name", ROW_STEPS)
 def test_a_row_needs_its_commit(name: str, tmp_path: Path) -> None:
-    engine = create_engine(f"sqlite:///{tmp_path}/shop.db")
+    engine = create_engine("sqlite:///shop", creator=lambda: closed_later(sqlite3.connect(tmp_path / "shop.db")))
     Table.metadata.create_all(engine)
     with Session(engine) as session, session.begin():
         session.add(Order(id=7, status="new"))
 
     def build() -> object:
-        return SimpleNamespace(session=(session := Session(engine)), order=session.get(Order, 7), draft=None)
+        session = closed_later(Session(engine))
+        return SimpleNamespace(session=session, order=session.get(Order, 7), draft=None)
 
     step, fails = ROW_STEPS[name]
     found = replay(build, step)
     assert found.fails == fails
     assert name != "unsaved" or found.deps.draft.status == "draft"
+    for session in [each for each in OPEN if isinstance(each, Session)]:
+        session.close()
 
 
 def test_a_row_of_django_is_restored_or_named() -> None:
