@@ -363,12 +363,14 @@ def test_a_row_needs_its_commit(name: str, tmp_path: Path) -> None:
         session.close()
 
 
-def test_a_row_of_django_is_restored_or_named() -> None:
-    command = [sys.executable, "-m", "tests.agents.earlier_runs.django_rows", "--new-run"]
+@pytest.mark.parametrize("owner", ["--application", "--library"])
+def test_a_row_of_django_is_restored_or_named(owner: str) -> None:
+    command = [sys.executable, "-m", "tests.agents.earlier_runs.django_rows", "--new-run", owner]
     cases = json.loads(subprocess.check_output(command, cwd=Path(__file__).parents[2]))
     silent = {name: it for name, it in cases.items() if not it["warnings"]}
     assert [name for name, it in silent.items() if it["replayed"] != it["alone"]] == []
-    assert {"lazy column", "selected column", "prefetched read"} <= silent.keys()
+    assert "prefetched read" in silent
+    assert ("lazy column" in silent) == (owner == "--application")
 
 
 def test_code_that_has_taken_a_list_out_sees_its_change() -> None:

@@ -45,6 +45,8 @@ class Reader:
         self.objects: dict[int, object] = {}
         """All objects in the value by their ids, apart from scalars and tuples."""
         self.resource_count = 0
+        self._service_count = 0
+        """Number of resources without contents, such as locks. An iterator does not make a client of its holder."""
 
     def read(self, value: object) -> object:
         """Returns the fingerprint. That of a value which is nested too deeply differs from all others."""
@@ -62,15 +64,16 @@ class Reader:
         if kind is not tuple:
             self.objects[id(value)] = value
         if (resource := as_resource(value)) is None:
-            count = self.resource_count
+            count = self._service_count
             if (parts := _parts_of(value)) is not None:
                 found = [self._read(part) for part in parts]
-                if self.resource_count == count or _shows_parts(kind):
+                if self._service_count == count or _shows_parts(kind):
                     return Fingerprint(kind, found, value)
                 for part in filter(lambda it: isinstance(it, Fingerprint), found):
                     self._forget(part)
             resource = resource_around(value)
         self.resource_count += 1
+        self._service_count += not resource.contents
         return Fingerprint(kind, [self._read(part) for part in resource], value, resource)
 
     def _forget(self, fingerprint: Any) -> None:

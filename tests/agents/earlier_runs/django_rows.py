@@ -9,7 +9,7 @@ import django
 from django.conf import settings
 from django.db import connection, models
 
-from littlehorse._values.classes import claim_package
+from littlehorse._values import classes
 from tests.agents import replays
 from tests.agents.earlier_runs import replays as earlier
 
@@ -93,7 +93,10 @@ def compare(query: Any, step: Callable[[Any], object]) -> dict[str, object]:
 
 
 if __name__ == "__main__":
-    claim_package(__name__)  # as the definition of an agent does
+    if "--library" in sys.argv:  # as with the users of django.contrib.auth
+        classes.is_library_module = lambda *_: True
+    else:
+        classes.claim_package(__name__)  # as the definition of an agent does
     with connection.schema_editor() as editor:
         for model in (Customer, Order, Line, Invoice):
             editor.create_model(model)
