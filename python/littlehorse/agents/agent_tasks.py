@@ -111,6 +111,8 @@ class AgentTasks:
         if journal.failure:  # the attempt that has failed may have crashed before it could withdraw its text
             loop.steps.text.withdraw_earlier_attempts()
         outcome = {} if journal.failure else await loop.run(prompt, deps_in(deps))
+        if outcome.get("approvals"):
+            await _copy_steps(loop.steps)
         if loop.steps.is_parked:
             journal.tasks[-1]["kept"] = self._kept.keep(loop, inputs, decisions)
         for review in outcome.get("approvals", ()):  # approvers must see the call, but not the secrets in it
@@ -189,7 +191,8 @@ class LoopPass(ABC):
         adapt_libraries()
         if "run" not in self.steps.journal.records:
             id = uuid.uuid5(uuid.NAMESPACE_URL, self.steps.context.unique_idempotency_key)
-            self.steps.journal.note("run", {"id": str(id), "has_paths": True, "has_call_key": True})
+            rules = dict.fromkeys(("has_paths", "has_call_key", "passes_changes"), True)
+            self.steps.journal.note("run", {"id": str(id), **rules})
         self._require_same_prompt(prompt)
         return await self.steps.run_loop(self._run_agent(prompt, deps))
 
@@ -272,6 +275,15 @@ def _with_frames(failure: dict[str, str], context: WorkerContext) -> dict[str, s
     if not (failure and masked.hides_all):
         return failure
     return failure | {"traceback": MASK, "frames": masked.mask(failure["traceback"]).encode().hex()}
+
+
+async def _copy_steps(steps: Steps) -> None:
+    """The retry of a task whose copy has failed replays the run."""
+    try:
+        await steps.journal.copy_if_due()
+    except BaseException:
+        steps.abandon()
+        raise
 
 
 def _without_masked(conversation: dict[str, Any], context: WorkerContext) -> dict[str, Any]:
