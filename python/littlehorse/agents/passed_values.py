@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from copy import deepcopy
 from typing import Any, NotRequired, TypedDict
 
 from littlehorse._text.class_names import class_name, loaded_class
 from littlehorse._values.boundaries import Boundary
-from littlehorse._values.classes import declared_fields, former_names, is_installed
+from littlehorse._values.classes import declared_fields, is_installed
 from littlehorse._values.compiled import converter_for
 from littlehorse._values.notes.format import Note, compact, decode_notes, notes_of, with_notes
 from littlehorse._values.passing.sending import Sender
@@ -56,30 +55,9 @@ def read(passed: PassedValue, present: object) -> object:
     for name, fields in passed.get("declared", {}).items():
         if (kind := loaded_class(name)) is not None:
             require_same_fields(kind, fields, fields)
-            if not former_names(kind).keys().isdisjoint(fields):
-                passed = deepcopy(passed)
-                for note in passed.get("notes", ()):
-                    _follow_aliases([passed["json"]], note)
     notes = passed.get("kind", "") + "\n".join(map(compact, passed.get("notes", ())))
     message = with_notes(VariableValue(json_arr=json.dumps([passed["json"]])), notes.encode())
     (value,) = converter_for(Any).read_in_workflow(message)
     if isinstance(value, defaultdict) and isinstance(present, defaultdict) and loses_factory(present):
         return defaultdict(present.default_factory, value)
     return value
-
-
-def _follow_aliases(data: Any, note: Any) -> None:
-    """Gives the fields of records their present names. The reader does so only if an annotation names their class."""
-    if not isinstance(note, dict):
-        return
-    present = former_names(kind) if (kind := loaded_class(note.get("class", ""))) else {}
-    for fields in (each for each in (data, note.get("parts"), note.get("own")) if isinstance(each, dict)):
-        for name in list(fields):
-            fields[present.get(name, name)] = fields.pop(name)
-    _follow_aliases(data, note.get("of"))
-    for embedded in (it for part in ("own", "private", "attributes") for it in note.get(part, {}).values()):
-        _follow_aliases(embedded[0], embedded[-1] if embedded[1:] else None)
-    items = data.items() if isinstance(data, dict) else enumerate(data) if isinstance(data, list) else ()
-    for number, (key, item) in enumerate(items):
-        common = note.get("each", [None])[note["at"][number] if "at" in note else 0]
-        _follow_aliases(item, note.get("parts", {}).get(str(key), common))

@@ -27,6 +27,7 @@ from typing import Any
 from littlehorse._values.classes import (
     attributes_of,
     declared_fields,
+    former_names,
     has_declared_fields,
     is_named_tuple,
     is_pydantic_model,
@@ -445,8 +446,8 @@ def _current_name(cls: type, codec: TypeCodec, written_name: str) -> str:
     """Returns the name of a field that its sender may know by a former one, which the class keeps as an alias."""
     if written_name in declared_fields(cls):
         return written_name
-    former_names: dict[str, str] = getattr(codec, "aliases", {})
-    return former_names.get(written_name, written_name)
+    aliases: dict[str, str] = getattr(codec, "aliases", None) or former_names(cls)
+    return aliases.get(written_name, written_name)
 
 
 def _is_misread(cls: type, read: object) -> bool:
