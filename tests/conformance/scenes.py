@@ -45,6 +45,7 @@ _OF_JOBS = _WITHOUT_WAIT_IN_CODE | {"supplied result"}
 SCENES = {
     "workflow": Scene("plain_workflow.py"),
     "child": Scene("child.py", waits_in_child=True),
+    "validated model": Scene("validated.py"),
     "job": Scene("job.py", _JOB, _OF_JOBS, searchable=()),
     "builder workflow": Scene(
         "builder.py",

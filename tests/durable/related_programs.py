@@ -135,7 +135,7 @@ async def publisher(topic: str) -> None:
 @workflow
 async def careless(id: str) -> list[str]:
     errors = []
-    for call in (send_event("number", "text", run_id=id), names.with_options(key=id).start(), send_event("number")):
+    for call in (send_event("number", "text", run_id=id), names.with_options(key=id).start()):
         try:
             await call
         except (ValueError, TypeError) as error:

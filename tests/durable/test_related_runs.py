@@ -102,7 +102,7 @@ def test_events_reach_another_run_once_and_in_order(site: Site) -> None:
     client = site.client
     listener = client.start(programs.listener, 3, key="a/1")
     errors = client.start(programs.careless, listener.id).result(timeout=SECONDS)
-    assert [each.partition(":")[0] for each in errors] == ["ValueError", "ValueError", "TypeError"]
+    assert [each.partition(":")[0] for each in errors] == ["ValueError", "ValueError"]
     assert "belongs to a run of listener" in errors[1]
     sender = client.start(programs.sender, "a/1", [1, 2, 3])
     assert (sender.result(timeout=SECONDS), listener.result(timeout=SECONDS)) == ("sent", [1, 2, 3])

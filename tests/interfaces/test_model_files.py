@@ -18,7 +18,7 @@ from littlehorse.testing import Server, World
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
 from tests.support.driver import DEADLINE_SECONDS, eventually
-from tests.web.api.conftest import ok, serving
+from tests.web.api.conftest import serving
 
 PDF = b"%PDF-\xff\xfe"
 # Its text is valid base64, so that decoding it once too often goes unnoticed by the decoder.
@@ -139,13 +139,17 @@ def test_a_dataclass_may_contain_such_a_model(lh_server: Server) -> None:
         assert run.result(timeout=DEADLINE_SECONDS) == repr(folder)
 
 
-def test_an_input_is_described_as_the_text_that_its_model_reads(lh_server: Server) -> None:
-    """06/E-5739. A caller that followed a description as base64 would deliver that text instead of its bytes."""
+def test_a_text_that_is_no_base64_is_no_file(lh_server: Server) -> None:
+    """03/E-6302, 06/E-5739."""
     assert "format" not in schema_of(Scan)["$defs"]["Scan"]["properties"]["page"]
     assert schema_of(Logo)["$defs"]["Logo"]["properties"]["image"]["format"] == "byte"
-    with served(lh_server, measure), serving(lh_server.address) as api:
-        state = ok(api.post("/workflows/measure/runs?wait=50", json={"scan": {"page": "é"}}), 201)
-    assert state["result"] == repr("é".encode())
+    with served(lh_server, measure, collect) as client, serving(lh_server.address) as api:
+        assert "must be base64" in api.post("/workflows/measure/runs", json={"scan": {"page": "é"}}).text
+        run = client.start(collect)
+        first = form_of(run)
+        assert api.post(f"/user-tasks/{first.id}/complete", json={"user": "ann", "answers": {"pdf": "PDF!"}}).is_success
+        second = eventually(lambda: next((it for it in run.user_tasks() if it.id != first.id), None), "it asks again")
+        assert "must be base64" in second.notes
 
 
 @pytest.mark.parametrize("model", [Scan, Upload])

@@ -106,16 +106,27 @@ def test_files_pass_through_events_and_lh(
     assert [run.result() for run in runs] == [repr(programs.folder_of(file))] * 3
 
 
-def test_other_texts_and_own_encodings_are_not_decoded(api: httpx.Client) -> None:
+def test_each_kind_of_base64_is_decoded_and_other_texts_are_refused(api: httpx.Client) -> None:
     """03/E-6302."""
     contents = result_of(api, "own-encodings", texts={"content": "test"}, hexadecimal={"content": "cafe"})
     assert list(map(base64.b64decode, contents)) == [b"test", b"\xca\xfe"]
 
     folder = result_of(api, "make-folder", file="")
-    folder["pages"] = {"text": "no base64!", "url": "-_-_", "lines": base64.encodebytes(b"a" * 90).decode()}
+    folder["pages"] = {"url": "-_-_", "lines": base64.encodebytes(b"a" * 90).decode()}
     expected = programs.folder_of(b"")
-    expected.pages = {"text": b"no base64!", "url": b"\xfb\xff\xbf", "lines": b"a" * 90}
+    expected.pages = {"url": b"\xfb\xff\xbf", "lines": b"a" * 90}
     assert result_of(api, "take-folder", folder=folder) == repr(expected)
+
+    waiting = ok(api.post("/workflows/await-folder/runs", json={}), 201)["run"]
+    for text in ("no base64!", "dGVzdA", "dGVzdA==\n"):
+        damaged = folder | {"pages": {"first": text}}
+        for path, body in (
+            ("/workflows/take-folder/runs", {"folder": damaged}),
+            ("/workflows/task-file-folder/runs", {"folder": damaged}),
+            (f"/runs/{waiting}/events/folder", {"content": damaged}),
+        ):
+            response = api.post(path, json=body)
+            assert (response.is_client_error, "must be base64" in response.text) == (True, True), response.text
 
 
 @pytest.mark.parametrize("text", ["NaN", "Infinity", "-Infinity"])

@@ -107,7 +107,8 @@ def test_a_deployment_makes_bytes_base64(
         assert client.run_task(app.measure, app.Note(text=b"test")).result(timeout=SECONDS) == 4
         inputs = {"note": {"text": "test"}}
         assert ok(api.post("/workflows/task-measure/runs?wait=50", json=inputs), 201)["result"] == length
-        doubled = ok(api.post("/workflows/double/runs?wait=50", json={"note": {"text": "a"}}), 201)["result"]
+        letter = {"text": "YQ==" if is_redeployed else "a"}
+        doubled = ok(api.post("/workflows/double/runs?wait=50", json={"note": letter}), 201)["result"]
         assert doubled["text"] == ("YWE=" if is_redeployed else "aa")
 
         run = client.start(app.translated)

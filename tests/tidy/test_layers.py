@@ -48,7 +48,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "memory",
         "compiler activation",
         "first_compiler state",
-        "mocks external_workflows",
+        "mocks external_workflows misuse",
         "discovery services",
         "definitions+compiled primitives",
         "library",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from littlehorse._connection.admin.retry_extensions_pb2 import BackoffExtension, NextAttempt
+from littlehorse._connection.admin.retry_extensions_pb2 import BackoffExtension, CallExtension, NextAttempt
 from littlehorse.model import ExponentialBackoffRetryPolicy, PutWfSpecRequest, TaskNode, TaskRun, WfSpec
 
 UNSUPPORTED_POLICY = "the server has neither jitter nor a deadline for retries"
@@ -15,6 +15,11 @@ def extension_of(policy: ExponentialBackoffRetryPolicy) -> BackoffExtension:
     extension = BackoffExtension.FromString(policy.SerializeToString())
     extension.DiscardUnknownFields()
     return extension
+
+
+def attempt_options_of(node: TaskNode) -> bytes:
+    """Returns the serialized AttemptOptions of a node (04/E-7610)."""
+    return CallExtension.FromString(node.SerializeToString()).attempt_options
 
 
 def is_in_backoff(task_run: TaskRun) -> bool:

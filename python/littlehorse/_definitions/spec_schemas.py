@@ -14,6 +14,7 @@
 | `caught`, also in a declared task | the exception classes that it names, and that other applications may raise |
 | `raised` in a task | the attributes that the version may read of its exceptions, by class |
 | `masked_fields`, also in a task | the paths that clients must not see, by input, `return` and `event NAME` |
+| `plain_classes`, also in a task or a child | the classes in its signature that have no validators (03/E-7600) |
 | `events` | the contents of the events that it receives, by name |
 | `event_types` | the contract's types of these events, in place of the shared ones (`event_types.py`) |
 | `forms` | the answers of its user tasks, by the names of their UserTaskDefs |
@@ -35,6 +36,7 @@ from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import WfSpec
 
 COMPILER_KEY = "compiler"
+PLAIN_CLASSES = "plain_classes"
 REFUSES_LOSSES = "refuses_losses"
 """In the schemas of a task or an agent: whether a typo is refused, as it is with COMPILER_KEY (03/E-6316).
 

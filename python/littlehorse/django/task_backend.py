@@ -29,6 +29,7 @@ from littlehorse.client import ClientError
 from littlehorse.django.task_results import AttemptError, Request, find_result, is_retried, new_result
 from littlehorse.django.transactions import outbox
 from littlehorse.durable import CONTEXT, Limit, TaskDefinition
+from littlehorse.durable.task_defaults import TaskDefaults
 from littlehorse.outbox.writer import KeyOptions
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.call_keys import key_of_plain_call
@@ -36,7 +37,7 @@ from littlehorse.worker.call_keys import key_of_plain_call
 _DEFAULT_OPTIONS = {"retries": 0, "timeout": 86_400, "heartbeat_timeout": 60}
 """Django's tasks have no time limit and are not repeated. Heartbeats still reveal a dead worker soon."""
 
-_OPTIONS = (*_DEFAULT_OPTIONS, "backoff", "no_retry", "retention", "failed_retention")
+_OPTIONS = tuple(TaskDefaults.__annotations__)
 
 _queue_tasks: dict[str, tuple[Mapping[str, Any], TaskDefinition[..., str]]] = {}
 """The task of each queue with its options, by its name. Django creates a backend for each thread."""

@@ -14,6 +14,7 @@
 | `deployer.py` | connects these objects with the compiler and deployments |
 | `applications.py` | names the application that owns them |
 | `decorator_arguments.py`, `options.py`, `task_defaults.py` | their options |
+| `misuse.py` | checks the arguments of the functions for workflows |
 | `limit.py`, `schedule.py` | the limits and schedules that decorators declare |
 | `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |
 | `discovery.py`, `declarations.py` | find the tasks and workflows of a program |

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Literal, TypedDict
 
 from littlehorse.durable.limit import Limit
@@ -11,17 +11,10 @@ from littlehorse.durable.schedule import Schedule
 from littlehorse.durable.task_defaults import TaskDefaults
 
 
-def require_known(options: Mapping[str, object], known: Iterable[str], kind: str) -> None:
-    """Raises TypeError for an option that the decorator does not have."""
-    if unknown := sorted(options.keys() - set(known)):
-        raise TypeError(f"@{kind} has no option {', '.join(unknown)}; it has {', '.join(known)}")
-
-
 class TaskArguments(TaskDefaults, total=False):
     """The options of `task` and `external_task`."""
 
     name: str
-    heartbeat_timeout: Duration | None
     masked: str | Iterable[str]
     reveals: bool
     limits: Limit | Iterable[Limit]

@@ -35,12 +35,14 @@ from littlehorse._values.compiled.direct_calls import (
     passed_workflow_result,
     with_passed_arguments,
 )
+from littlehorse._values.converter.as_sent import has_code
+from littlehorse._values.notes.annotations import record_classes_in
 from littlehorse._values.schemas import definitions_with_defaults, function_schemas, parameters_schema
 from littlehorse.durable.awaited_calls import require_await
 from littlehorse.durable.declarations import CallOfTask, call_in_world
 from littlehorse.durable.declared_keys import declare_key
 from littlehorse.durable.decorated import _Definition
-from littlehorse.durable.decorator_arguments import TaskArguments, WorkflowArguments, require_known
+from littlehorse.durable.decorator_arguments import TaskArguments, WorkflowArguments
 from littlehorse.durable.direct import (
     UNFINISHED_HANDLER,
     Continued,
@@ -59,14 +61,19 @@ from littlehorse.durable.machine.unstarted import note_undeployed_call
 from littlehorse.durable.options import (
     RESULT,
     Backoff,
+    CallArguments,
     Duration,
+    NoRetry,
     TaskOptions,
     WorkflowOptions,
+    attempt_options,
     final_error_test,
+    heartbeat_seconds,
     name_set,
     optional_seconds,
     own_limits,
-    seconds_of,
+    require_known,
+    require_own_worker,
     task_overrides,
     workflow_overrides,
 )
@@ -76,13 +83,13 @@ from littlehorse.durable.signatures import (
     inner_parameters,
     inputs_of,
     parameter_names,
+    plain_classes,
     unknown_parameters,
 )
 from littlehorse.durable.task_defaults import defaults_for
 from littlehorse.durable.written_values import setting_defaults, unwritten_defaults
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
-from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
 from littlehorse.worker.calling.traits import TaskTraits, is_coroutine_function, set_traits
 from littlehorse.worker.task_definition import (
     DeclaredTask,
@@ -145,7 +152,7 @@ class TaskDefinition[**P, R](_Definition, DeclaredTask):
     def __init__(self, function: Callable[..., Any], options: TaskArguments, is_external: bool) -> None:
         masked = name_set(options.get("masked", ()))
         super().__init__(function, options.get("name"), "task", masked)
-        require_known(options, TaskArguments.__annotations__, "task")
+        require_known(options, TaskArguments.__annotations__, "@task")
         if unknown := unknown_parameters(function, {name.partition(".")[0] for name in masked} - {RESULT}):
             raise ValueError(f"masked names {', '.join(unknown)}, but {function_name(function)} has no such parameter")
         self.reveals = options.get("reveals", False)
@@ -165,19 +172,14 @@ class TaskDefinition[**P, R](_Definition, DeclaredTask):
         self.declared_options = self.options
         """The options of the decorator, whatever `with_options` has set."""
         self.given_options = frozenset(name for name, it in options.items() if it is not None)
-        if is_external and "no_retry" in options:
-            raise ValueError(f"{self.name} is an external task: only its own worker can tell its errors apart")
+        if is_external:
+            require_own_worker(self.name, sorted(self.given_options))
         if is_external and self.given_options & {"retention", "failed_retention"}:
             raise ValueError(f"{self.name} is an external task: only its own program can give its jobs a retention")
         self._is_final = final_error_test(options.get("no_retry", ()))
         self.is_used_by_workflow = False
         """Whether this program serves a workflow that calls it."""
-        heartbeat = options.get("heartbeat_timeout")
-        if is_external and heartbeat is not None:
-            raise ValueError(f"{self.name} is an external task: only its own worker can have a heartbeat timeout")
-        self._heartbeat_timeout = (
-            None if heartbeat is None else checked_heartbeat_timeout(seconds_of(heartbeat, "heartbeat timeout"))
-        )
+        self._heartbeat_timeout = heartbeat_seconds(options.get("heartbeat_timeout"))
         self.is_external = is_external
 
     @cached_property
@@ -205,14 +207,26 @@ class TaskDefinition[**P, R](_Definition, DeclaredTask):
         __call__ = CallOfTask(__call__, _check_call)
 
     def with_options(
-        self, *, retries: int | None = None, backoff: Backoff | None = None, timeout: Duration | None = None
+        self,
+        *,
+        retries: int | None = None,
+        backoff: Backoff | None = None,
+        no_retry: NoRetry | None = None,
+        timeout: Duration | None = None,
+        heartbeat_timeout: Duration | None = None,
     ) -> Self:
-        """Returns the task with other options, for calls and jobs: `charge.with_options(timeout=5)(order)`."""
-        variant = self._with(task_overrides(retries=retries, backoff=backoff, timeout=timeout))
-        changed = {name: it for name, it in variant.overrides.items() if name != "exponential_backoff"}
+        """Returns the task with other options, for calls and jobs: `charge.with_options(timeout=5)(order)`.
+
+        They are as in `task`, but `no_retry` takes only classes. Raises TypeError or ValueError for an invalid one.
+        """
+        options: Any = {name: it for name, it in locals().items() if name in CallArguments.__annotations__}
+        overrides = task_overrides(**options)
+        if self.is_external:
+            require_own_worker(self.name, overrides)
+        variant = self._with(overrides)
+        changed = {name: overrides[name] for name in ("retries", "timeout_seconds") if name in overrides}
         variant.options = replace(self.options, backoff=backoff or self.options.backoff, **changed)
-        given = {"retries": retries, "backoff": backoff, "timeout": timeout}
-        variant.given_options |= {name for name, it in given.items() if it is not None}
+        variant.given_options |= {name for name, it in options.items() if it is not None}
         return variant
 
     def listed_as(self, name: str) -> Self:
@@ -256,7 +270,7 @@ class TaskDefinition[**P, R](_Definition, DeclaredTask):
         has_other_parameters = len(self._inputs.signature.parameters) < len(self._passed_signature.parameters)
         result = self._passed_signature.return_annotation
         traits = TaskTraits(
-            schemas=self._accepted_schemas,
+            schemas=lambda: self._accepted_schemas() | plain_classes(self.signature),
             result_name=f"the result of {self.__name__}",
             masks_result=RESULT in self._masked or is_masked(result),
             follows_masks=not self.reveals,
@@ -285,12 +299,16 @@ class TaskDefinition[**P, R](_Definition, DeclaredTask):
             "timeout_seconds": own.timeout_seconds,
             "exponential_backoff": own.backoff.to_message() if "backoff" in given else None,
             "default_backoff": own.backoff.to_message() if own.retries else None,
+            "attempt_options": attempt_options(self.overrides),
         }
 
     def schemas(self) -> dict[str, Any]:
         """Returns the JSON Schemas of its `inputs` and its `result`, with an `id` that only equal ones have."""
         schemas = function_schemas(self.signature, input_name, has_defaults=False)
-        return schemas | {"id": hashlib.sha256(json.dumps(schemas).encode()).hexdigest()[:16]} | self.masked_fields
+        # A worker must notice that a class has got its first validator, which no schema may show.
+        checked = sorted({cls.__name__ for cls in record_classes_in(self.signature) if has_code(cls)})
+        digest = hashlib.sha256((json.dumps(schemas) + "".join(checked)).encode())
+        return schemas | {"id": digest.hexdigest()[:16]} | self.masked_fields
 
     def task_def_schemas(self) -> dict[str, Any]:
         """Returns the `schemas` with the defaults of the inputs' fields, which the server gives to a job (03/E-1880).
@@ -386,7 +404,7 @@ class WorkflowDefinition[**P, R](_Definition):
     def __init__(self, function: Callable[..., Any], options: WorkflowArguments) -> None:
         masked = name_set(options.get("masked", ()))
         super().__init__(function, options.get("name"), "workflow", masked)
-        require_known(options, WorkflowArguments.__annotations__, "workflow")
+        require_known(options, WorkflowArguments.__annotations__, "@workflow")
         if isinstance(function, type):
             advice = "write an `async` function that creates the object, and registers its methods with on(...)(...)"
             raise TypeError(f"The class {function.__name__} cannot be a workflow: {advice}")

@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import inspect
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Any, Literal, get_args
+from functools import partial
+from typing import Any, Final, Literal, TypedDict, Unpack, get_args
 
-from littlehorse._connection.admin.retry_extensions_pb2 import BackoffExtension
+from littlehorse._connection.admin.retry_extensions_pb2 import AttemptOptions, BackoffExtension
 from littlehorse._definitions.calls import PLAIN_CALLS, CallRules
 from littlehorse._definitions.retry_policy import extension_of
+from littlehorse._text.class_names import class_name
 from littlehorse._text.keys import Key, id_of_key
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.schedule import Schedule
 from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy
+from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
+from littlehorse.worker.calling.retry_advice import has_final_class
 
 Duration = float | timedelta
 """A number of seconds, or a timedelta."""
@@ -163,19 +167,86 @@ class WorkflowOptions:
     failed_retention_seconds: int | None = None
 
 
-def task_overrides(
-    *, retries: int | None = None, backoff: Backoff | None = None, timeout: Duration | None = None
-) -> dict[str, Any]:
-    """Returns the options of a task's `with_options` as fields of a TASK node. Raises TypeError or ValueError."""
-    seconds = optional_seconds(timeout, "timeout")
+class CallArguments(TypedDict, total=False):
+    """The options of `task` that a single call can set, too."""
+
+    retries: int
+    backoff: Backoff
+    no_retry: NoRetry
+    timeout: Duration | None
+    heartbeat_timeout: Duration | None
+
+
+OPTIONS_OF_WORKER: Final = ("heartbeat_timeout", "no_retry")
+"""The options that only our workers apply. A TASK node has them in its AttemptOptions."""
+
+
+def require_known(options: Iterable[str], known: Collection[str], owner: str) -> None:
+    """Raises TypeError for an option that a decorator or a function does not have."""
+    if unknown := sorted(set(options).difference(known)):
+        raise TypeError(f"{owner} has no option {', '.join(unknown)}; it has {', '.join(known)}")
+
+
+def task_overrides(**options: Unpack[CallArguments]) -> dict[str, Any]:
+    """Returns the options of a task's `with_options`. Raises TypeError or ValueError.
+
+    Apart from OPTIONS_OF_WORKER, they are fields of a TASK node.
+    """
+    require_known(options, CallArguments.__annotations__, "a call of a task")
+    retries, backoff, no_retry = options.get("retries"), options.get("backoff"), options.get("no_retry")
+    seconds = optional_seconds(options.get("timeout"), "timeout")
     # The object is created only to validate the options.
     TaskOptions(0 if retries is None else retries, DEFAULT_BACKOFF if backoff is None else backoff, seconds)
     policy: Any = backoff and backoff.to_message()
     # Without a jitter or a deadline, the policy stays the plain dict that existing bundles and rows have.
     if backoff and not extension_of(policy).ByteSize():
         policy = {field.name: value for field, value in policy.ListFields()}
-    fields = {"retries": retries, "timeout_seconds": seconds, "exponential_backoff": policy}
+    fields = {
+        "retries": retries,
+        "timeout_seconds": seconds,
+        "exponential_backoff": policy,
+        "heartbeat_timeout": heartbeat_seconds(options.get("heartbeat_timeout")),
+        "no_retry": None if no_retry is None else _final_class_names(no_retry),
+    }
     return {name: value for name, value in fields.items() if value is not None}
+
+
+def attempt_options(overrides: Mapping[str, Any]) -> bytes:
+    """Returns the serialized AttemptOptions for some `task_overrides`; nothing if these have no OPTIONS_OF_WORKER."""
+    if overrides.keys().isdisjoint(OPTIONS_OF_WORKER):
+        return b""
+    seconds, names = overrides.get("heartbeat_timeout"), overrides.get("no_retry")
+    return AttemptOptions(
+        heartbeat_timeout_ms=None if seconds is None else round(seconds * 1000),
+        no_retry=None if names is None else AttemptOptions.Classes(names=names),
+    ).SerializeToString()
+
+
+def require_own_worker(task: str, options: Iterable[str]) -> None:
+    """Raises ValueError if the options for an external task have one that only its worker could apply."""
+    if given := [name for name in options if name in OPTIONS_OF_WORKER]:
+        raise ValueError(f"{task} is an external task: only its own worker can have {' and '.join(given)}")
+
+
+def heartbeat_seconds(duration: Duration | None) -> float | None:
+    """Returns a heartbeat timeout in seconds, or None for None. Raises TypeError or ValueError."""
+    return None if duration is None else checked_heartbeat_timeout(seconds_of(duration, "heartbeat timeout"))
+
+
+def _final_classes(no_retry: Any) -> tuple[type[BaseException], ...] | None:
+    """Returns the classes of the option `no_retry`; None if it is a predicate. Raises TypeError."""
+    if callable(no_retry) and not isinstance(no_retry, type) and not inspect.iscoroutinefunction(no_retry):
+        return None
+    classes = tuple(no_retry) if isinstance(no_retry, Iterable) else get_args(no_retry) or (no_retry,)
+    if not all(isinstance(each, type) and issubclass(each, BaseException) for each in classes):
+        raise TypeError(f"no_retry is {no_retry!r}: give classes of exceptions, or a function without `async` of one")
+    return classes
+
+
+def _final_class_names(no_retry: NoRetry) -> tuple[str, ...]:
+    if (classes := _final_classes(no_retry)) is None:
+        raise TypeError("a call's no_retry takes classes of exceptions: give a function to @task(no_retry=...)")
+    return tuple(map(class_name, classes))
 
 
 def final_error_test(no_retry: NoRetry) -> Callable[[BaseException], bool]:
@@ -184,22 +255,24 @@ def final_error_test(no_retry: NoRetry) -> Callable[[BaseException], bool]:
     An exception group is not retried if that holds for all its members. Raises TypeError unless the option has
     exception classes or a function without `async`.
     """
-    given: Any = no_retry
-    is_predicate = callable(given) and not isinstance(given, type) and not inspect.iscoroutinefunction(given)
-    classes = () if is_predicate else tuple(given) if isinstance(given, Iterable) else get_args(given) or (given,)
-    if not all(isinstance(each, type) and issubclass(each, BaseException) for each in classes):
-        raise TypeError(f"no_retry is {given!r}: give classes of exceptions, or a function without `async` of one")
-
-    def is_final(error: BaseException) -> bool:
-        if isinstance(error, BaseExceptionGroup) and not isinstance(error, classes):
-            return all(map(is_final, error.exceptions))
-        return bool(given(error)) if is_predicate else isinstance(error, classes)
-
-    return is_final
+    predicate: Any = no_retry
+    if (classes := _final_classes(no_retry)) is None:
+        return lambda error: all(map(predicate, _members_of(error)))
+    return partial(has_final_class, lambda error: isinstance(error, classes))
 
 
-def workflow_overrides(*, key: Key | None = None) -> dict[str, Any]:
+def _members_of(error: BaseException) -> Iterator[BaseException]:
+    """Yields the exceptions in a group at any depth, and any other exception itself."""
+    if isinstance(error, BaseExceptionGroup):
+        for member in error.exceptions:
+            yield from _members_of(member)
+    else:
+        yield error
+
+
+def workflow_overrides(*, key: Key | None = None, **others: object) -> dict[str, Any]:
     """Returns the options of a workflow's `with_options`. Raises TypeError or ValueError."""
+    require_known(others, ("key",), "a call of a workflow")
     return {} if key is None else {"key": id_of_key(key)}
 
 

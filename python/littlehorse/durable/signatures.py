@@ -18,7 +18,9 @@ from types import CodeType, NoneType, SimpleNamespace
 from typing import Annotated, Any, ForwardRef, NamedTuple, get_args, get_type_hints
 
 from littlehorse._definitions.calls import CallRules
-from littlehorse._values.notes.annotations import AnyArgument, accepts_anything, is_passable
+from littlehorse._definitions.spec_schemas import PLAIN_CLASSES
+from littlehorse._values.converter.as_sent import is_plain, name_as_sent
+from littlehorse._values.notes.annotations import AnyArgument, accepts_anything, is_passable, record_classes_in
 from littlehorse._values.notes.secrets import Path
 from littlehorse._values.passing.masked_fields import masked_paths
 from littlehorse.durable.wrappers import changes_positions
@@ -211,3 +213,9 @@ def inner_parameters(code: CodeType) -> set[str]:
     for inner in (constant for constant in code.co_consts if isinstance(constant, CodeType)):
         names.update(inner.co_varnames[: inner.co_argcount], inner_parameters(inner))
     return names
+
+
+def plain_classes(signature: Signature) -> dict[str, list[str]]:
+    """Returns the key PLAIN_CLASSES for the schemas of a function, unless it would be empty."""
+    names = sorted({name_as_sent(cls) for cls in record_classes_in(signature) if is_plain(cls)})
+    return {PLAIN_CLASSES: names} if names else {}

@@ -4,21 +4,26 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import TypedDict, Unpack
+from typing import Unpack
 
 from littlehorse.durable.applications import application_of
 from littlehorse.durable.declarations import running_module
-from littlehorse.durable.options import Backoff, Duration, NoRetry, final_error_test, optional_seconds, task_overrides
+from littlehorse.durable.options import (
+    Backoff,
+    CallArguments,
+    Duration,
+    final_error_test,
+    heartbeat_seconds,
+    optional_seconds,
+    require_known,
+    task_overrides,
+)
 from littlehorse.worker.task_definition import function_name
 
 
-class TaskDefaults(TypedDict, total=False):
+class TaskDefaults(CallArguments, total=False):
     """The options of `task` that can have a default."""
 
-    retries: int
-    backoff: Backoff
-    no_retry: NoRetry
-    timeout: Duration | None
     retention: Duration | None
     failed_retention: Duration | None
 
@@ -47,14 +52,16 @@ def set_task_defaults(**options: Unpack[TaskDefaults]) -> None:
         backoff: The delay before a retry.
         no_retry: Classes of exceptions that are not retried, or a function that returns True for such an exception.
         timeout: Maximum time for each attempt, in seconds or as a timedelta.
+        heartbeat_timeout: Time after which the attempt of a silent worker fails, or 0 for none.
         retention: How long a job is kept after it ends.
         failed_retention: How long a failed job is kept, if that is longer than `retention`.
     """
-    if unknown := sorted(options.keys() - TaskDefaults.__annotations__.keys()):
-        known = ", ".join(TaskDefaults.__annotations__)
-        raise TypeError(f"set_task_defaults has no option {', '.join(unknown)}: it has {known}")
+    require_known(options, TaskDefaults.__annotations__, "set_task_defaults")
     # These calls only validate the options.
-    task_overrides(retries=options.get("retries"), backoff=options.get("backoff"), timeout=options.get("timeout"))
+    task_overrides(
+        retries=options.get("retries", 0), backoff=options.get("backoff", Backoff()), timeout=options.get("timeout")
+    )
+    heartbeat_seconds(options.get("heartbeat_timeout"))
     final_error_test(options.get("no_retry", ()))
     optional_seconds(options.get("retention"), "retention")
     optional_seconds(options.get("failed_retention"), "failed_retention")

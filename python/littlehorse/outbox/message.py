@@ -53,6 +53,8 @@ class Message:
     expiry_seconds: int | None = None
     backoff: str = ""
     """An ExponentialBackoffRetryPolicy in Base64."""
+    attempt_options: str = ""
+    """An AttemptOptions in Base64."""
 
     @property
     def stream(self) -> str:
@@ -68,6 +70,8 @@ class Message:
         """Returns the stored form, which is JSON in ASCII."""
         stored = {attribute.name: getattr(self, attribute.name) for attribute in fields(self)}
         stored["values"] = _encoded(self.values)
+        if not self.attempt_options:  # a sender of 0.5.0 can then read the row
+            del stored["attempt_options"]
         return json.dumps(stored, separators=(",", ":"))
 
     @classmethod

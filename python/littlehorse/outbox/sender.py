@@ -222,6 +222,7 @@ class _StoredJobCall(JobCall):
             backoff,
             message.expiry_seconds,
             self.call_rules.is_masked,
+            base64.b64decode(message.attempt_options),
         )
 
     def _inputs_for(self, task_def: TaskDef) -> dict[str, VariableValue]:

@@ -325,5 +325,6 @@ def _set_job(message: Message, job: Job) -> None:
     message.retries = job.retries
     message.timeout_seconds = job.timeout_seconds
     message.expiry_seconds = job.expiry_seconds
+    message.attempt_options = base64.b64encode(job.attempt_options).decode()
     if job.backoff is not None:
         message.backoff = base64.b64encode(job.backoff.to_message().SerializeToString()).decode()

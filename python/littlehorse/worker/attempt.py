@@ -115,6 +115,8 @@ class RunningAttempt:
         self.has_lease = False
         self.heartbeat_end = math.inf
         """Time at which the function must stop unless a server confirms a heartbeat; infinite if it needs none."""
+        self.heartbeat_timeout = 0.0
+        """Seconds for which a confirmed heartbeat lets the function continue."""
         self.outlasts_silence = False
         """Whether its function continues after `heartbeat_end`, because no other attempt could begin (04/E-2820)."""
         self.is_extra = False

@@ -113,7 +113,7 @@ class Dispatcher:
         self._watch = AttemptWatch(self._server, config, f"watch {task.task_name}", self.running, servers)
         self._watch.session = self._progress.session = session
         self._heartbeats = None
-        if session is not None and any(heartbeat_timeout):
+        if session is not None:
             self._heartbeats = Heartbeats(session, self._watch, heartbeat_timeout, self._unreported)
         self._hosts = {} if session is None else session.activation_hosts
         """The hosts of all workflows of the session, among which a task finds the host for its early activation."""

@@ -40,6 +40,7 @@ from littlehorse.worker.calling.activations import ActivationCall, ActivationPre
 from littlehorse.worker.calling.exception_details import describe, masked_details
 from littlehorse.worker.calling.masked_texts import MaskedTexts, has_secret
 from littlehorse.worker.calling.processes import RemoteTraceback
+from littlehorse.worker.calling.retry_advice import current_options
 from littlehorse.worker.calling.task_log import TaskLog, current_log
 from littlehorse.worker.compatibility.expected_schemas import add_caught_names
 from littlehorse.worker.compatibility.unknown_members import lacks_member, require_deployed_function
@@ -74,6 +75,8 @@ async def run_task(
     variables = delivered.variables[:]
     if VERSION_CHECKS and call_admin:
         await _check_version(task, attempt.task, call_admin)
+    if delivered.attempt_options:
+        current_options.set(delivered.attempt_options)
     caller = None
     if delivered.expected_schemas and task.schemas is not None:
         caller = task.schemas.caller_with(delivered.expected_schemas)

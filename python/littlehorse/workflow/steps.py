@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Any
 
 from littlehorse.model.common_enums_pb2 import VariableType
-from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy, TaskNode
+from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy
 from littlehorse.model.external_event_pb2 import CorrelatedEventConfig
 from littlehorse.model.object_id_pb2 import ExternalEventDefId, TaskDefId, WorkflowEventDefId
 from littlehorse.model.wf_spec_pb2 import (
@@ -24,7 +24,7 @@ from littlehorse.workflow.events import ExternalEventDefRegistration, ExternalEv
 from littlehorse.workflow.expressions import LHFormatString, Operand, to_variable_assignment
 from littlehorse.workflow.literals import require_number, require_text
 from littlehorse.workflow.outputs import NodeOutput
-from littlehorse.workflow.task_calls import require_unambiguous, task_call, task_options
+from littlehorse.workflow.task_calls import require_unambiguous, task_call, task_node
 from littlehorse.workflow.thread_graph import ThreadGraph
 from littlehorse.workflow.variables import WfRunVariable
 
@@ -94,7 +94,8 @@ class Steps(ThreadGraph):
             "retries": self.default_retries,
             "exponential_backoff": self.default_exponential_backoff,
         }
-        node = TaskNode(variables=call.inputs, **task_options(task_name, given, defaults))
+        node = task_node(task_name, given, defaults)
+        node.variables.extend(call.inputs)
         if isinstance(call.name, str):
             label = call.name
             node.task_def_id.CopyFrom(TaskDefId(name=call.name))

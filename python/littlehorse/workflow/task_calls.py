@@ -7,8 +7,9 @@ from inspect import Parameter
 from types import NoneType
 from typing import Annotated, Any, NamedTuple, get_args, get_origin
 
+from littlehorse._connection.admin.retry_extensions_pb2 import CallExtension
 from littlehorse._values.converter.type_hints import has_type, value_writer
-from littlehorse.model.common_wfspec_pb2 import VariableAssignment, VariableDef
+from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment, VariableDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.utils import with_escaped_json
 from littlehorse.worker.task_definition import (
@@ -63,14 +64,16 @@ def require_unambiguous(task: Any, positional: int, options: dict[str, Any]) -> 
             )
 
 
-def task_options(task: Any, given: dict[str, Any], defaults: dict[str, Any]) -> dict[str, Any]:
-    """Returns the options of a TASK node: those of the call, else of the task's decorator, else of the workflow."""
+def task_node(task: Any, given: dict[str, Any], defaults: dict[str, Any]) -> TaskNode:
+    """Returns a TASK node with the options of the call, else of the task's decorator, else of the workflow."""
     if isinstance(task, str) and (known := known_task(task)) is not None:
         task = getattr(known.function, "definition", known.function)
     own = task.node_options() if isinstance(task, DeclaredTask) else {}
     backoff = own.pop("default_backoff", None)
     implied = {"exponential_backoff": backoff} if given.get("retries") is None else {}
-    return {name: it for each in (implied, defaults, own, given) for name, it in each.items() if it is not None}
+    extension = CallExtension(attempt_options=own.pop("attempt_options", b""))
+    chosen = {name: it for each in (implied, defaults, own, given) for name, it in each.items() if it is not None}
+    return TaskNode.FromString(TaskNode(**chosen).SerializeToString() + extension.SerializeToString())
 
 
 def inputs_by_name(name: Any, arguments: tuple[Any, ...]) -> list[VariableAssignment]:

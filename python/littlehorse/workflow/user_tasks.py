@@ -11,7 +11,7 @@ from littlehorse.model.wf_spec_pb2 import UserTaskNode
 from littlehorse.workflow.expressions import LHFormatString, to_variable_assignment
 from littlehorse.workflow.literals import require_text
 from littlehorse.workflow.outputs import NodeOutput
-from littlehorse.workflow.task_calls import task_call, task_options
+from littlehorse.workflow.task_calls import task_call, task_node
 from littlehorse.workflow.thread_graph import ThreadGraph
 from littlehorse.workflow.variables import WfRunVariable
 
@@ -148,9 +148,8 @@ class UserTasks(ThreadGraph):
     ) -> None:
         node = self._current_user_task(user_task)
         call = task_call(task_def_name, args)
-        task = TaskNode(
-            task_def_id=TaskDefId(name=call.name), variables=call.inputs, **task_options(task_def_name, {}, {})
-        )
+        task = task_node(task_def_name, {}, {})
+        task.MergeFrom(TaskNode(task_def_id=TaskDefId(name=call.name), variables=call.inputs))
         node.actions.add(
             task=UTActionTrigger.UTATask(task=task), delay_seconds=to_variable_assignment(delay_in_seconds), hook=hook
         )

@@ -283,6 +283,7 @@ fn task(source: &mut Source<'_>, names: &[String]) -> Kind {
         timeout_seconds: source.pick(&[0, 1, 60, i32::MAX, -1]),
         retries: source.pick(&[0, 0, 1, 3, i32::MAX, -1]),
         exponential_backoff,
+        attempt_options: Vec::new(),
         variables: (0..inputs)
             .map(|_| match source.one_in(2) {
                 true => values::assignment(source, 2, names),

@@ -59,6 +59,7 @@ pub use effects::{
     Effects, HeartbeatAttempt, OutboxMessage, RefusedStart, Reply, RunEnd, TaskDispatch, ThrownEvent, TimerUpdate,
 };
 pub use missing_records::{load_records, missing_records};
+pub use node::task_heartbeats::HEARTBEAT_TIMEOUT_MS;
 pub use read::{Read, ReadOutcome, read};
 pub use rejection::{RefusalReason, Rejection, RejectionCode};
 pub use run::activation::affinity::{QueuedActivation, queued_activations};

@@ -74,6 +74,15 @@ impl SchemaChecks {
     #[pyo3(signature = (task, output, /))]
     fn task_result(&self, task: &str, output: &[u8]) -> PyResult<Option<String>> {
         let schemas = (self.0.schemas(), None);
-        Ok(entrances::task_result(schemas, task, decode(output)?, (None, &AbsentStructDefs), VERSION).err())
+        // Even the fake of an external task is Python, to which the present rules for other languages do not apply.
+        Ok(entrances::task_result(
+            schemas,
+            task,
+            decode(output)?,
+            (None, &AbsentStructDefs),
+            MachineVersion::FIRST,
+            VERSION,
+        )
+        .err())
     }
 }

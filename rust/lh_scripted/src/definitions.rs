@@ -227,7 +227,7 @@ pub(crate) fn raising(failure: String) -> Node {
 
 fn task_node(task_def: &str, retries: i32, variables: Vec<pb::VariableAssignment>) -> pb::TaskNode {
     let task_to_execute = Some(pb::task_node::TaskToExecute::TaskDefId(pb::TaskDefId { name: task_def.to_owned() }));
-    pb::TaskNode { task_to_execute, timeout_seconds: TIMEOUT_SECONDS, retries, variables, exponential_backoff: None }
+    pb::TaskNode { task_to_execute, timeout_seconds: TIMEOUT_SECONDS, retries, variables, ..Default::default() }
 }
 
 /// Returns a node with marks. A mark is stored as a failure handler that catches the name of the mark.

@@ -248,7 +248,7 @@ def test_a_backoff_without_the_new_options_is_stored_as_before() -> None:
 
 @workflow
 async def misconfigured() -> None:
-    await tasks.pay.with_options(no_retry=KeyError)("key")  # type: ignore[call-arg]
+    await tasks.pay.with_options(retention=5)("key")  # type: ignore[call-arg]
 
 
 def test_invalid_options_are_refused() -> None:
@@ -261,8 +261,7 @@ def test_invalid_options_are_refused() -> None:
             backup_with(no_retry=no_retry)
     with pytest.raises(ValueError, match="initial <= maximum"):
         backup_with(backoff=Backoff(initial=3600, maximum=600))
-    with pytest.raises(ValueError, match="with_options takes retries, backoff, timeout, but not no_retry"):
-        misconfigured.compile()
+    assert "has no option retention; it has retries" in str(misconfigured.compile().forgotten_awaits[0])
     with pytest.raises(ValueError, match="only its own worker"):
         external_task(no_retry=KeyError)(asyncio.sleep)
     with pytest.raises(TypeError, match="The delay is '30'"):

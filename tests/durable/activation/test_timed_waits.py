@@ -51,13 +51,12 @@ async def patient(seconds: float) -> list[str]:
         lambda: receive("paid", timeout=seconds),
         lambda: ask(Approval, group="finance", timeout=timedelta(seconds=seconds)),
         lambda: ask_signed(Approval, group="finance", timeout=seconds),
-        lambda: receive("paid", timeout="1"),
     ]
     errors = []
     for wait in waits:
         try:
             await wait()
-        except (TimeoutError, TypeError) as error:
+        except TimeoutError as error:
             errors.append(type(error).__name__)
     return errors
 
@@ -143,7 +142,7 @@ def test_an_event_that_is_stored_at_its_key_wins_too(client: Client) -> None:
 @pytest.mark.parametrize("seconds", [0, 0.05])
 def test_a_wait_ends_with_its_timeout(place: str, seconds: float, request: pytest.FixtureRequest) -> None:
     """03/E-6405"""
-    assert result_in(place, request, patient, [seconds]) == [*["TimeoutError"] * 3, "TypeError"]
+    assert result_in(place, request, patient, [seconds]) == ["TimeoutError"] * 3
 
 
 def test_a_wait_with_a_timeout_has_its_result(world: World) -> None:

@@ -21,6 +21,7 @@ from littlehorse.durable.deploying.plan import Plan
 from littlehorse.durable.deploying.schedules import stored_schedules
 from littlehorse.model import TaskDefId
 from littlehorse.testing import Server
+from tests.applications.projects import Project
 from tests.durable.teams.company import Company, Release
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
@@ -63,6 +64,23 @@ def shop(company: Company, number: int, head: str = "") -> Release:
     return company.release(shop=head + SHOP.replace("NUMBER", str(number)))
 
 
+MANAGE = """
+import os, sys
+from django.core.management import execute_from_command_line
+
+os.environ["DJANGO_SETTINGS_MODULE"] = "settings"
+execute_from_command_line(sys.argv)
+"""
+SETTINGS = 'INSTALLED_APPS = ["littlehorse.django"]\nLITTLEHORSE = {{"MODULES": ["{module}"]}}\n'
+
+
+def as_project(release: Release) -> Project:
+    """Makes the folder of a release a Django project."""
+    (release.folder / "manage.py").write_text(MANAGE)
+    (release.folder / "settings.py").write_text(SETTINGS.format(module=release.source.removesuffix(".py")))
+    return Project(release.folder, release.folder, release.company.environment)
+
+
 def in_force(call: Call) -> set[int]:
     """Returns the numbers in the options of the task, in the limit and in the schedule."""
     options = json.loads(call(RPC.GetTaskDefSchema, TaskDefId(name="charge")).json)
@@ -74,7 +92,12 @@ def in_force(call: Call) -> set[int]:
 
 @pytest.mark.parametrize("seed", [pytest.param(seed, marks=pytest.mark.slow if seed > 3 else ()) for seed in range(20)])
 def test_new_runs_use_the_release_that_a_person_has_chosen_last(
-    seed: int, company: Company, client: Client, call: Call, load: Load, monkeypatch: pytest.MonkeyPatch
+    seed: int,
+    company: Company,
+    client: Client,
+    call: Call,
+    load: Load,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     choices = random.Random(seed)
     head, has_numbers = NAME * (seed % 2), seed % 4 > 1
@@ -86,13 +109,19 @@ def test_new_runs_use_the_release_that_a_person_has_chosen_last(
         release = releases[number]
         settings = {"LHC_WORKFLOW_RELEASE": str(number) if has_numbers else ""}
         goes_back = number <= newest and choices.random() < 0.3
-        match choices.choice(("command", "python") if goes_back else ("command", "python", "worker")):
+        entrances = ("command", "python", "django") + (() if goes_back else ("worker", "django worker"))
+        monkeypatch.setenv("LHC_WORKFLOW_RELEASE", settings["LHC_WORKFLOW_RELEASE"])
+        match choices.choice(entrances):
             case "command":
                 company.lh(f"{'rollback' if goes_back else 'deploy'} shop.py", 0, release.folder, **settings)
             case "python":
-                monkeypatch.setenv("LHC_WORKFLOW_RELEASE", settings["LHC_WORKFLOW_RELEASE"])
                 module = load(release)
                 deploy(module.price, module.report, rollback=goes_back)
+            case "django":
+                as_project(release).manage("lh", "rollback" if goes_back else "deploy")
+            case "django worker":
+                with as_project(release).running("worker", "manage.py", "lh", "work", "--deploy"):
+                    pass
             case "worker":
                 if workers:
                     workers.pop().stop()
@@ -196,6 +225,7 @@ def test_every_entrance_refuses_the_same_edit(company: Company, client: Client, 
     refusal = "This deployment would break open runs"
     for command in ("deploy bank.py", "rollback bank.py", "work bank.py --deploy"):
         assert refusal in company.lh(command, 1, new.folder)
+        assert refusal in as_project(new).manage("lh", *command.replace("bank.py", "").split(), exit_code=1)
     for entrance in (deploy, lh_server.workers):
         with pytest.raises(DeploymentError, match=f"(?s){refusal}.*TARIFF.*force=True"):
             entrance(load(new).payout)

@@ -16,6 +16,7 @@ from littlehorse.model import (
     CompleteUserTaskRunRequest,
     DeleteScheduledWfRunRequest,
     ListNodeRunsRequest,
+    ListUserTaskRunRequest,
     NodeRun,
     PollTaskRequest,
     PutCorrelatedEventRequest,
@@ -95,6 +96,12 @@ class Sender:
 
         [node] = eventually(nodes, "the user task")
         return node.user_task.user_task_run_id
+
+    def user_task_notes(self, run: str) -> list[str]:
+        """Returns the notes of all user tasks of a run."""
+        return [
+            each.notes for each in self.stub.ListUserTaskRuns(ListUserTaskRunRequest(wf_run_id={"id": run})).results
+        ]
 
     def answer(self, run: str, **texts: str) -> None:
         """Completes the user task of a run, each field with a STR."""

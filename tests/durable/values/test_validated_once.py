@@ -22,11 +22,13 @@ from pydantic import (
 )
 
 from littlehorse._text.class_names import class_name
+from littlehorse._values.boundaries import Boundary
 from littlehorse._values.compiled import converter_for
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.notes.annotations import declared_type
 from littlehorse._values.notes.format import as_sent_line, notes_of, with_line, with_notes
 from littlehorse._values.passing.losses import Unstorable
+from littlehorse._values.passing.sending import Sender
 from littlehorse.client import RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import task, workflow
@@ -69,6 +71,7 @@ LEAVES = {
     "PurePosixPath": lambda draw: "a/b",
     "tuple[int, str]": lambda draw: [1, "a"],
 }
+DEFAULTS = {"int": " = 7", "Decimal": " = Decimal('0.50')", "Annotated[int, AfterValidator(counted)]": " = 99"}
 MEMBERS = (
     "@field_validator('own')\n    @classmethod\n    def check(cls, it): return counted(it)",
     "@model_validator(mode='after')\n    def price(self):\n        self.own = counted(self.own)\n        return self",
@@ -79,9 +82,10 @@ MEMBERS = (
 )
 
 
-def draw_models(draw: random.Random) -> tuple[str, dict[str, Any]]:
+def draw_models(draw: random.Random, has_validators: bool = True) -> tuple[str, dict[str, Any]]:
     """Returns the source of three nested models, of which `M2` is the outermost, and data that may be valid."""
     source, data = HEAD, {}
+    leaves, members = ([it for it in table if has_validators or "counted" not in it] for table in (LEAVES, MEMBERS))
     for number in range(3):
         inner, data = data, {"own": draw.randrange(95)}
         source += f"\nclass M{number}(BaseModel):\n    own: int\n"
@@ -90,12 +94,13 @@ def draw_models(draw: random.Random) -> tuple[str, dict[str, Any]]:
             shapes = [(name, inner), (f"list[{name}]", [inner, inner]), (f"dict[str, {name} | None]", {"a": inner})]
             annotation, data["inner"] = draw.choice(shapes)
             source += f"    inner: {annotation}\n"
-        for index, annotation in enumerate(draw.sample(list(LEAVES), 3)):
+        for index, annotation in enumerate(draw.sample(leaves, 3)):
             is_optional = draw.random() < 0.5
-            source += f"    f{index}: {annotation}{' | None = None' if is_optional else ''}\n"
+            default = draw.choice((" | None = None", DEFAULTS.get(annotation, " | None = None"))) if is_optional else ""
+            source += f"    f{index}: {annotation}{default}\n"
             if not is_optional or draw.random() < 0.5:
                 data[f"f{index}"] = LEAVES[annotation](draw)
-        source += f"    {draw.choice(MEMBERS)}\n"
+        source += f"    {draw.choice(members)}\n"
     return source, data
 
 
@@ -185,6 +190,10 @@ def test_a_computed_fee_survives_the_next_release(create: Any, monkeypatch: pyte
     sent = VariableValue.FromString(converter.step_argument_writer("it")(value))
     monkeypatch.setitem(RATE, "percent", 2)
     assert converter.read(sent) == value != create()
+
+
+def test_a_checkpoint_names_a_class_that_has_no_validator_yet() -> None:
+    assert class_name(Bank).encode() in notes_of(Sender(Bank, "it", Boundary.CHECKPOINT).send(Bank("North", [])))
 
 
 def test_a_dict_that_becomes_a_model_is_validated() -> None:

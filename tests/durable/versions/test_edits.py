@@ -22,6 +22,8 @@ ACCEPTED = {
     "Change a workflow, its helpers or its stored constants": {"fee": "commission", "// 10": "// 5"},
     "Change the body of a task": {'"no money"': '"expired"'},
     "Add a parameter with a default at the end": {"tries: int)": "tries: int, is_fast: bool = False)"},
+    "Add a field to a task's result that the workflow passes on": CURRENCY
+    | {"replace(order)": 'replace(order, currency="JPY")'},
     "Add a field with a default": CURRENCY | {FLAGGED: f"{FLAGGED}\n    score: int = 7"},
     "Widen the type of a parameter or of its field": {
         "charge_N(order: Order)": "charge_N(order: Order | None)",
@@ -51,10 +53,6 @@ REFUSED = {
     "Add a field without a default to a parameter": (
         {"    cents: int\n": "    cents: int\n    note: str\n", "Order(cents)": 'Order(cents, "")'},
         "order.note is required",
-    ),
-    "Add a field to a task's result that the workflow passes on": (
-        CURRENCY | {"replace(order)": 'replace(order, currency="JPY")'},
-        "would get its default instead",
     ),
     "Narrow the type of a parameter": ({"    cents: int": "    cents: bool"}, "order.cents may be an integer"),
     "Widen the type of a result": ({"risk: Risk": "risk: Risk | None"}, "result.risk may be null"),
@@ -154,8 +152,7 @@ REFUSED_OF_PARCELS = {
     "Reorder the fields of a named tuple": [
         ({"lat: float\n    lon": "lon: float\n    lat"}, "to.lat has another position"),
     ],
-    "Add a field to a task's result that the workflow passes on": [
-        (CURRENCY | {"Price(500)": 'Price(500, "JPY")'}, "so the reader of its result would get its default"),
+    "Add a field to a value that the workflow takes apart, sends as an event, or gets from a child": [
         ({"grams: int": "grams: int\n    tare: int = 0", "(20)": "(20, 1)"}, "so the receiver of the event weight-"),
     ],
     "Rename, remove or retype a field of an event or a form": [
@@ -220,13 +217,13 @@ async def test_positions_sent_values_and_exceptions_are_boundaries_too(
                 "    SNOW =": "    HAIL = auto()\n    SNOW =",
                 "FAST = auto()": "FAST = auto()\n    CHEAP = auto()",
                 "floor: int = 0": 'level: int = field(default=0, metadata={"formerly": "floor"})',
-                "text: str": 'text: str\n    check = field_validator("text")(lambda text: text)',
+                "text: str": 'text: str\n    check = field_validator("text")(lambda text: 1 / 0)',
                 "shelf: int": "rack: str",
             }
             deployment = Deployment(shop.load(edits, PARCELS))
             findings = deployment.check(config, is_required=True)
             assert (findings.breaking_changes, findings.conflicts) == ([], [])
-            assert re.search("passes Label to the task ship.* without its new validator", str(findings.notes))
+            assert "new validator" not in str(findings.notes)
             deployment.register(config)
         async with Workers(deployment.task_functions()):
             assert await run.result(timeout=DEADLINE_SECONDS) == [{"cents": 500}, "2 SNOW"]

@@ -161,6 +161,12 @@ async def test_the_check_sees_events_worker_supplied_functions_and_other_program
         assert re.search(expected, refusal(config, new["sale"], new["teller"]))
     new = bank.release(IN_YEN)
     deploy(new["quote"])
+    assert refusal(config, new["charge"]) == "", "the run passes the new field on"
+
+    copying = bank.release({"    if discount(cents": "    Price(Price(1).cents)\n    if discount(cents"})
+    deploy(copying["sale"], force=True, rollback=True)
+    await client.start(copying["sale"], -1)
+    deploy(new["quote"], rollback=True)
     assert "result.currency is sent" in refusal(config, new["charge"])
     deploy(new["charge"], force=True)
     assert "result.currency is sent" in refusal(config, new["quote"])

@@ -6,6 +6,9 @@ run could change the object or refuse it, because the date or the release is ano
 The sender and the receiver of a value must read its JSON alike, because its type notes are differences from that
 reading. So the sender reads it in `collecting`, and names the classes whose code it has left out. The receiver reads it
 in `skipping` with these names. Any other class, such as another application's own copy, validates as usual.
+
+A class without code is not named, which keeps most values free of notes. Its version lists it instead, and the line is
+added once a later release has given the class its first validator (`plain_classes` in `_definitions/spec_schemas.py`).
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ from littlehorse._text.class_names import cached_by_class, class_name
 from littlehorse._values.classes import (
     declared_fields,
     has_attrs_code,
+    has_declared_fields,
     is_pydantic_model,
     is_row_class,
     origin_of,
@@ -39,11 +43,11 @@ _CHECKS = frozenset((
 ))  # fmt: skip
 """The keys of a core schema that refuse or change a value of the right class."""
 
-_decide: ContextVar[Callable[[str], bool] | None] = ContextVar("littlehorse_as_sent", default=None)
+_decide: ContextVar[Callable[[type], bool] | None] = ContextVar("littlehorse_as_sent", default=None)
 
 
 @contextlib.contextmanager
-def _deciding(decide: Callable[[str], bool] | None) -> Iterator[None]:
+def _deciding(decide: Callable[[type], bool]) -> Iterator[None]:
     token = _decide.set(decide)
     try:
         yield
@@ -51,25 +55,34 @@ def _deciding(decide: Callable[[str], bool] | None) -> Iterator[None]:
         _decide.reset(token)
 
 
-def collecting(names: set[str]) -> contextlib.AbstractContextManager[None]:
-    """Leaves out the code of all classes during the block, and adds their names to the set."""
+def collecting(names: set[str], names_all: bool = False) -> contextlib.AbstractContextManager[None]:
+    """Leaves out the code of all classes during the block, and adds their names to the set.
 
-    def note(name: str) -> bool:
-        names.add(name)
-        return True
+    With `names_all`, it also adds the classes without code, for a receiver that cannot tell the sender's release.
+    """
+
+    def note(cls: type) -> bool:
+        if has_code(cls) or (names_all and is_plain(cls)):
+            names.add(name_as_sent(cls))
+        return has_code(cls)
 
     return _deciding(note)
 
 
 def skipping(names: Collection[str]) -> contextlib.AbstractContextManager[None]:
     """Leaves out the code of these classes during the block."""
-    return _deciding(names.__contains__)
+    return _deciding(lambda cls: has_code(cls) and name_as_sent(cls) in names)
 
 
 def is_skipped(cls: type) -> bool:
     """Returns whether a class has code that must not run now."""
     decide = _decide.get()
-    return decide is not None and has_code(cls) and decide(name_as_sent(cls))
+    return decide is not None and decide(cls)
+
+
+def is_plain(cls: type) -> bool:
+    """Returns whether a class of records runs no code when it is read, so that a later release may add some."""
+    return has_declared_fields(cls) and _can_be_blank(cls) and not has_code(cls)
 
 
 @cached_by_class

@@ -5,6 +5,7 @@ The data may be that of another version of the program: unknown fields are ignor
 
 from __future__ import annotations
 
+import contextlib
 import json
 from abc import abstractmethod
 from collections.abc import Callable
@@ -23,6 +24,8 @@ from littlehorse.lh_struct import deserialize_struct, get_struct_def_name
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import StructDefId
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
+
+type _Validate = Callable[..., object]
 
 
 class ObjectCodec(TypeCodec):
@@ -137,10 +140,14 @@ class PydanticCodec(ObjectCodec):
         return self._from_text(None, data)
 
     def _from_text(self, text: str | None, data: object = None) -> object:
-        read, read_objects = self._read, self._read_objects
         if is_skipped(self.kind):
             reader = reader_as_sent(self.kind)
-            read, read_objects = reader.validate_json, reader.validate_python
+            # Data that the fields no longer fit is left to the validators, which may convert the data of an old run.
+            with contextlib.suppress(ValueMismatch):
+                return self._parse(text, data, reader.validate_json, reader.validate_python)
+        return self._parse(text, data, self._read, self._read_objects)
+
+    def _parse(self, text: str | None, data: object, read: _Validate, read_objects: _Validate) -> object:
         try:
             try:
                 text = text or json.dumps(data)

@@ -16,6 +16,7 @@ by reading the JSON in the same way, and comparing the result with the original.
 | `restoring.py` | applies the notes |
 | `parts.py` | the steps from a value to its parts, which the sender and the receiver must take alike |
 | `senders.py` | tells the server who has written a value |
+| `unknown_fields.py` | the fields that a record keeps although its class lacks them |
 | `files.py` | the `bytes` of Pydantic models, which are base64 outside Python |
 | `records.py` | the fields of dataclasses, models, attrs classes and plain objects |
 | `derived.py` | the encodings of classes that are not registered |

@@ -449,6 +449,13 @@ def codecs_in(codec: TypeCodec) -> list[TypeCodec]:
     return list(found.values())
 
 
+def record_classes_in(signature: inspect.Signature) -> set[type]:
+    """Returns the classes of the records in the parameters and the result of a function, at any depth."""
+    annotations = (*(parameter.annotation for parameter in signature.parameters.values()), signature.return_annotation)
+    known = (it for it in annotations if is_passable(it) and it is not inspect.Signature.empty)
+    return {codec.kind for it in known for codec in codecs_in(full_codec_for(it)) if isinstance(codec, ObjectCodec)}
+
+
 def has_secrets(annotation: object) -> bool:
     """Returns whether an annotation has a secret type, such as `SecretStr`, at any depth. Raises nothing."""
     is_known = is_passable(annotation) and annotation is not inspect.Signature.empty

@@ -49,7 +49,16 @@ from littlehorse._values.notes.classes import name_of_class
 from littlehorse._values.notes.constants import names_of_constant
 from littlehorse._values.notes.exceptions import EXCEPTION_ENCODING
 from littlehorse._values.notes.files import contains_bytes
-from littlehorse._values.notes.format import AS_WRITTEN, CONTAINERS, LONG_INT, NUMBER_KEY, Kind, Note, compact
+from littlehorse._values.notes.format import (
+    AS_WRITTEN,
+    CONTAINERS,
+    LONG_INT,
+    NUMBER_KEY,
+    UNKNOWN_FIELDS,
+    Kind,
+    Note,
+    compact,
+)
 from littlehorse._values.notes.messages import (
     ITEMS,
     JsonWriter,
@@ -175,6 +184,8 @@ class Describer:
         """How much the value depends on the notes that have been found so far."""
         self.needs_constructors = False
         """Whether a part becomes a record only at the receiver, or has an attribute that cannot be passed."""
+        self.has_unknown_fields = False
+        """Whether a record has kept fields that its class lacks (`unknown_fields.py`)."""
         self.encrypted_columns: set[str] = set()
         """The names of the encrypted columns of the ORM rows in the value. `describe_whole` sets them."""
 
@@ -538,6 +549,7 @@ class Describer:
         * The class cannot or must not read the JSON (`is_raw`). The note also has the key `raw`.
         """
         cls = type(record)
+        self.has_unknown_fields |= UNKNOWN_FIELDS in getattr(record, "__dict__", ())
         is_hint = self._gives_hints and part.is_any
         if is_hint:
             part = Part(part.data, _codec_of(cls))

@@ -24,6 +24,7 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `files` | marks a line whose `parts` name the texts that are base64 (`files.py`) |
 | `sender` | in a line of its own, who has written the value (`senders.py`) |
 | `as_sent` | in a line of its own, the classes whose validators must not run again (`converter/as_sent.py`) |
+| `new_fields` | in a line of its own, if the reader lacks fields: the former kind (`unknown_fields.py`) |
 | `given_key` | only for the id of a run that a workflow starts: the key from which it was derived |
 | `hints` | around a whole note: the sender did not know the annotation, which therefore takes precedence |
 
@@ -59,6 +60,9 @@ MASKED = "masked"
 AS_SENT = "as_sent"
 _AS_SENT_START = b'{"as_sent":'
 """The server removes a line with exactly this start from what clients send, so no other spelling counts."""
+NEW_FIELDS = "new_fields"
+UNKNOWN_FIELDS = "__lh_unknown__"
+"""The attribute in which a record keeps the fields that its class lacks."""
 LONG_INT = "int"
 NOT_FINITE = ("nan", "inf", "-inf")
 SCALARS = (AS_WRITTEN, LONG_INT, *NOT_FINITE)

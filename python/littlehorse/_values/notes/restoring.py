@@ -48,6 +48,7 @@ from littlehorse._values.notes.format import (
     CONTAINERS,
     LONG_INT,
     MASKED,
+    NEW_FIELDS,
     NUMBER_KEY,
     SCALARS,
     Kind,
@@ -66,6 +67,9 @@ _EMBEDDED_BYTES_MAX = 64 << 20
 One note can apply to every item of a long list, so a small input could otherwise produce a huge value.
 """
 
+_WITHOUT_PARTS = ({MASKED}, {AS_SENT}, {NEW_FIELDS})
+"""The keys of the lines that say nothing about the parts of a value."""
+
 
 @dataclass(frozen=True)
 class Rules:
@@ -83,15 +87,18 @@ class Rules:
 
 def restore(notes: bytes, part: Part, rules: Rules) -> Any:
     """Returns the value of a part with notes. Raises ValueMismatch, and whatever its annotation raises for the JSON."""
-    is_optional = notes[:1] in (Kind.UNSET_FIELDS.value, Kind.OPTIONAL.value)
     try:
-        if notes[:1] == Kind.UNSET_FIELDS.value:  # such notes cannot make refused data valid
+        lines, kind = decode_notes(notes), notes[:1]
+        for note in lines:
+            if isinstance(note, dict) and NEW_FIELDS in note:
+                kind = note[NEW_FIELDS].encode()
+        is_optional = kind in (Kind.UNSET_FIELDS.value, Kind.OPTIONAL.value)
+        if kind == Kind.UNSET_FIELDS.value:  # such notes cannot make refused data valid
             _as_read(part := part.read())
-        lines = decode_notes(notes)
         for note in filter(_names_files, lines):
             part = Part(with_decoded_files(part.data, note), part.codec)
         for note in lines:
-            if isinstance(note, dict) and (note.keys() in ({MASKED}, {AS_SENT}) or "sender" in note or FILES in note):
+            if isinstance(note, dict) and (note.keys() in _WITHOUT_PARTS or "sender" in note or FILES in note):
                 note = None  # it is only for the server, or has been applied
             is_hint = isinstance(note, dict) and "hints" in note
             own_rules = Rules(

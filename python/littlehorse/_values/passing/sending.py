@@ -47,6 +47,7 @@ from littlehorse._values.notes.parts import Failed, Part
 from littlehorse._values.notes.restoring import Rules, restore
 from littlehorse._values.notes.secrets import with_masked_columns, without_secrets
 from littlehorse._values.notes.stand_ins import accepting_objects
+from littlehorse._values.notes.unknown_fields import has_new_fields, keepers, with_unknown_fields
 from littlehorse._values.passing.arguments import received
 from littlehorse._values.passing.losses import Unstorable
 from littlehorse._values.passing.passage import is_checked
@@ -88,7 +89,10 @@ def read_noted(
     except (LookupError, TypeError, ValueError, RecursionError) as error:
         raise ValueMismatch(f"its type notes do not fit it ({type(error).__name__})") from error
     with skipping(validated):
-        return restore(notes, whole_part(message, codec, read_plain), rules)
+        value = restore(notes, whole_part(message, codec, read_plain), rules)
+    for keep in keepers if has_new_fields(notes) else ():
+        keep(value, message)
+    return value
 
 
 class Sender:
@@ -130,7 +134,7 @@ class Sender:
     def _as_sent(self, value: object, plain: VariableValue) -> VariableValue | None:
         """Returns a message whose receiver runs no validator; None if the value cannot do without its constructors."""
         describer, skipped = Describer(), set[str]()
-        with collecting(skipped):
+        with collecting(skipped, names_all=self._boundary is Boundary.CHECKPOINT):
             try:
                 message = _with_notes(value, copy.deepcopy(plain), self._codec, describer, self._rules)
             except Unpassable:
@@ -168,7 +172,7 @@ def _with_notes(
     """Adds the notes of a value to its message, after checking that they restore the value. Raises Unpassable."""
     note = describer.describe_whole(value, whole_part(message, codec, codec.read))
     if note is None:
-        return with_masked_columns(message, describer.encrypted_columns)
+        return _completed(message, value, describer)
     notes = encode_notes(describer.kind, note)
     if describer.kind is not Kind.UNSET_FIELDS:
         try:
@@ -179,7 +183,14 @@ def _with_notes(
             raise Unpassable(
                 f"this {type(value).__qualname__} would not arrive as it is: describe it with register_type()"
             )
-    return with_masked_columns(with_notes(message, notes), describer.encrypted_columns)
+    return _completed(with_notes(message, notes), value, describer)
+
+
+def _completed(message: VariableValue, value: object, describer: Describer) -> VariableValue:
+    """Adds what the classes of a value do not write: its unknown fields, and the masks of its columns."""
+    if describer.has_unknown_fields:
+        message = with_unknown_fields(message, value)
+    return with_masked_columns(message, describer.encrypted_columns)
 
 
 def _name_of(annotation: Any) -> str:

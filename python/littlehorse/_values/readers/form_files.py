@@ -17,10 +17,13 @@ _FORMAT = "undecoded-file"
 """Marks these fields in a schema that never leaves this module."""
 
 
-def with_files(answer: object, form: type) -> object:
-    """Returns the JSON data of an answer, with bytes in place of the base64 that the form's class would not decode."""
+def with_files(answer: object, form: type, refuses_texts: bool = False) -> object:
+    """Returns the JSON data of an answer, with bytes in place of the base64 that the form's class would not decode.
+
+    With `refuses_texts`, it raises ValueMismatch for a file that is no base64.
+    """
     schema = _schema_with_files(form)
-    return answer if schema is None else with_converted_files(answer, [schema], schema, _FORMAT, bytes)
+    return answer if schema is None else with_converted_files(answer, [schema], schema, _FORMAT, bytes, refuses_texts)
 
 
 @functools.lru_cache(maxsize=256)

@@ -284,14 +284,22 @@ def parts_at(container: Schema, name: str | int) -> list[Schema]:
 
 
 def with_converted_files(
-    content: object, schemas: list[Schema], root: Schema, format: str, convert: Callable[[bytes], object]
+    content: object,
+    schemas: list[Schema],
+    root: Schema,
+    format: str,
+    convert: Callable[[bytes], object],
+    refuses_texts: bool = False,
 ) -> Any:
-    """Returns JSON in which `convert` has replaced the base64 of each text whose schemas have only this format."""
+    """Returns JSON in which `convert` has replaced the base64 of each text whose schemas have only this format.
+
+    With `refuses_texts`, it raises ValueMismatch if such a text is no base64.
+    """
     members = [member for schema in schemas for member in members_of(schema, root)]
 
     def part(name: str | int, inner: object) -> object:
         inner_schemas = [schema for member in members for schema in parts_at(member, name)]
-        return with_converted_files(inner, inner_schemas, root, format, convert)
+        return with_converted_files(inner, inner_schemas, root, format, convert, refuses_texts)
 
     if isinstance(content, dict):
         return {name: part(name, inner) for name, inner in content.items()}
@@ -301,6 +309,8 @@ def with_converted_files(
     if isinstance(content, str) and formats == {format}:
         with suppress(ValueError):  # any other text, such as a mask, stays as it is
             return convert(base64.b64decode(content, altchars=b"-_", validate=True))
+        if refuses_texts:
+            raise ValueMismatch('has a file that must be base64, such as "aGVsbG8="')
     return content
 
 

@@ -43,7 +43,7 @@ from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.deploying.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
 from littlehorse.durable.discovery import task_below
 from littlehorse.durable.mocks.replacements import task_behind, task_behind_fake
-from littlehorse.durable.options import whole_seconds
+from littlehorse.durable.options import attempt_options, whole_seconds
 from littlehorse.exceptions import SerdeException
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
@@ -235,6 +235,7 @@ class JobCall:
             retries=task.options.retries if "retries" in given else None,
             timeout_seconds=task.options.timeout_seconds or TIMEOUT_SECONDS_DEFAULT if "timeout" in given else None,
             backoff=task.options.backoff if "backoff" in given else None,
+            attempt_options=attempt_options(task.overrides),
         )
 
     def _inputs_with_binding(
@@ -401,6 +402,7 @@ def _job(
         whole_seconds(delay, "delay"),
         own.backoff,
         None if expires is None else whole_seconds(expires, "expiry"),
+        attempt_options=own.attempt_options,
     )
 
 

@@ -22,6 +22,8 @@ Nothing here talks to a server; `serving/` does that. Open `execution.py` first.
 | `losses.py`, `unstarted_calls.py`, `excused_calls.py` | fail a run with an unread failure or a forgotten call |
 | `skipped_results.py` | keeps a workflow from using the result of a skipped step |
 | `failed_handlers.py` | makes a handler of an event that has failed wait for a rescue |
-| `new_members.py`, `responses.py` | enum members of later releases, and HTTP responses in the exceptions of tasks |
+| `checked_calls.py` | fails a run that misuses a function of this package |
+| `new_members.py`, `new_fields.py` | the enum members and the fields of later releases |
+| `responses.py` | HTTP responses in the exceptions of tasks |
 | `unstorable.py` | explains what a run cannot keep across an `await` |
 """

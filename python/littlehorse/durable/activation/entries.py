@@ -30,6 +30,7 @@ from __future__ import annotations
 
 import builtins
 import contextlib
+import dis
 import enum
 import functools
 import gc
@@ -38,7 +39,7 @@ import json
 import sys
 import weakref
 from collections import defaultdict, deque
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from types import CodeType, FunctionType, MappingProxyType, ModuleType
 from typing import Any, NamedTuple, cast
 
@@ -47,6 +48,8 @@ from littlehorse._text.class_names import FROZEN_MODULE
 from littlehorse._values.errors import stand_in_class
 from littlehorse._values.libraries import LATER_EXCEPTIONS
 from littlehorse._values.notes.constants import VersionConstants
+from littlehorse.durable.activation.checked_calls import with_checks
+from littlehorse.durable.activation.new_fields import with_kept_fields
 from littlehorse.durable.activation.new_members import add_new_members
 from littlehorse.durable.activation.worker_supplied import (
     WORKER_PATH_PREFIX,
@@ -208,6 +211,8 @@ class Entries(Table):
         self._complete_definitions(shared_classes)
         self._name_objects()
         self._let_reminders_take_timedeltas()
+        for module in self._modules:
+            self.names |= {id(checked): self.names[id(plain)] for plain, checked in with_checks(vars(module))}
         self.main: Any = self.entry(self.facts["main"])
         self.signature: Definition = self._value(self.facts["signature"], "signature")
         self.types = {name: self._value(rows, f"type.{name}") for name, rows in self.facts["types"].items()}
@@ -465,6 +470,8 @@ class Entries(Table):
             unit["tree"], located["file"], located["lines"], unit["is_lazy"], is_debugged(), is_workflow
         )
         definition, *further = [self._renamed(code, namespace, compiled.numbers) for code in compiled.statements]
+        if unit["kind"] == "class":
+            self._load_names_of_annotations(definition)
         defined: dict[str, Any] = {}
         self._exec(definition, namespace, defined)
         _, value = defined.popitem()
@@ -477,6 +484,18 @@ class Entries(Table):
         for code in further:
             self._exec(code, namespace, {})
         return value
+
+    def _load_names_of_annotations(self, statement: CodeType) -> None:
+        """Loads what the annotations of a class name, if they call something, as in `AfterValidator(check)`.
+
+        Python gives such a call a ForwardRef for a missing name instead of raising NameError, and the result keeps it.
+        """
+        for code in _codes_in(statement):
+            if code.co_name == "__annotate__" and any(step.opname.startswith("CALL") for step in dis.Bytecode(code)):
+                for name in (name for inner in _codes_in(code) for name in inner.co_names):
+                    for entry in self._unloaded_entries(name):
+                        with contextlib.suppress(NameError, LookupError):  # it needs this class, as a subclass does
+                            self.entry(entry)
 
     def _exec(self, code: CodeType, namespace: Namespace, defined: Namespace) -> None:
         """Executes a statement. After a NameError, it loads the units with the missing name, and tries again."""
@@ -554,11 +573,18 @@ class Entries(Table):
         return None if number is None else self.facts["functions"][number]
 
 
+def _codes_in(code: CodeType) -> Iterator[CodeType]:
+    """Yields a code object, and those inside it."""
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _codes_in(constant)
+
+
 def _imported(module: str, path: str) -> object:
     try:
-        return recorded_values.with_recording(
-            functools.reduce(getattr, filter(None, path.split(".")), module_named(module))
-        )
+        imported = functools.reduce(getattr, filter(None, path.split(".")), module_named(module))
+        return with_kept_fields(recorded_values.with_recording(imported))
     except ImportError:
         if (module, path) not in LATER_EXCEPTIONS:
             raise

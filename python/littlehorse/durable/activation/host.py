@@ -30,13 +30,14 @@ from littlehorse.durable.activation.excused_calls import excuse_interrupted_call
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.activation.requests import REQUESTS
+from littlehorse.durable.activation.requests import OWN_FUNCTIONS, REQUESTS
 from littlehorse.durable.activation.skipped_results import gathering_of, ignores_result, may_use_results
 from littlehorse.durable.machine.failures import UNREADABLE
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Future
 from littlehorse.durable.machine.operations import Call, Definition
 from littlehorse.durable.machine.scope import Fault, Request, scope
+from littlehorse.durable.misuse import refusal_text
 from littlehorse.durable.state import tracebacks
 from littlehorse.exceptions import SerdeException
 from littlehorse.logs import Log
@@ -111,7 +112,12 @@ class RunHost:
         """See `Host`."""
         if self._repeats_calls:
             return self.plan.call(call.kind, call.target, call.place).node, b""
-        return REQUESTS[call.kind](call, self)
+        try:
+            return REQUESTS[call.kind](call, self)
+        except (TypeError, ValueError) as error:
+            if call.kind in OWN_FUNCTIONS and self.forbids_losses:
+                raise Fault(refusal_text(OWN_FUNCTIONS[call.kind], error)) from None
+            raise
 
     def read_content(self, content: Any, annotation: Any, what: str) -> Any:
         """See `Host`."""
@@ -119,7 +125,7 @@ class RunHost:
         if annotation in (Any, object) and not is_noted:
             return content
         try:
-            data = with_files(content, annotation) if what == _ANSWER else content
+            data = with_files(content, annotation, self.forbids_losses) if what == _ANSWER else content
             value = read_data(data, annotation, what.capitalize())
             if what in self.plan.unchecked_events and annotation not in (Any, object):
                 _require_fit(content.data if is_noted else content, value, annotation, what)

@@ -46,6 +46,7 @@ from littlehorse.durable.activation.failed_handlers import (
     paused_branches,
 )
 from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.new_fields import keep_new_fields
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.repairs import REPAIR_NOTES, Repairs
 from littlehorse.durable.activation.run_state import RunState
@@ -367,6 +368,8 @@ class Delivery:
                 if operation.detail:
                     value = after_result(value, touch(operation.detail), outcome.is_masked, self._masks.hide_columns)
                 result = self._program.plan.result_reader(operation.target)(value)
+                if operation.kind == kinds.CHILD and self._may_have_new_fields(operation.target):
+                    keep_new_fields(result, value)
             except Exception as error:
                 self._refuse_result(operation, error, outcome.is_masked)
             operation.settle(FINISHED, result, None)
@@ -389,6 +392,11 @@ class Delivery:
                 scope.host.answer_authors.append((answers, outcome.author))
         else:
             operation.set_result(None)
+
+    def _may_have_new_fields(self, child: kinds.Definition) -> bool:
+        """Returns whether a child may be of a later release. Unlike the worker of a task, it cannot mark its result."""
+        present = self._program.own_definitions.get((kinds.CHILD, child.name))
+        return self._program.is_other_version and not getattr(present, "is_external", False)
 
     def _settle_unfinished(self, operation: Operation, outcome: OperationOutcome) -> None:
         if outcome.kind == _CANCELLED:

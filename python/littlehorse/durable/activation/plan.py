@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from types import NoneType
 from typing import Any
 
+from littlehorse._connection.admin.retry_extensions_pb2 import CallExtension
 from littlehorse._definitions.calls import BINDING_ANNOTATION, PLAIN_CALLS, CallRules
 from littlehorse._values.compiled import Reader, Writer, converter_for
 from littlehorse._values.compiled.converters import Converter
@@ -21,6 +22,7 @@ from littlehorse._values.passing.saved_rows import may_have_rows
 from littlehorse.durable.format.bundle import call_key
 from littlehorse.durable.machine.operations import CHILD, HANDLE, RECEIVE, TASK, Definition
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.options import OPTIONS_OF_WORKER, attempt_options, require_own_worker
 from littlehorse.model import TaskNode
 
 _ANY_CALL_SITE = -1
@@ -65,10 +67,22 @@ class CallPlan:
         """Returns the serialized TaskNode with the options of `with_options`, and without arguments."""
         latest_options, node = self._task_node
         if options != latest_options:
+            fields = {name: value for name, value in options if name not in OPTIONS_OF_WORKER}
             # -1 means "not set", so that the retries of the WfSpec's node apply.
-            node = TaskNode(**{"retries": -1, **dict(options)}).SerializeToString()
+            node = TaskNode(**{"retries": -1, **fields}).SerializeToString()
+            if len(fields) < len(options):
+                node += self._extension(dict(options))
             self._task_node = options, node
         return node
+
+    def _extension(self, options: Mapping[str, Any]) -> bytes:
+        """Returns the serialized fields that a TaskNode gets for the options of its worker. Raises Fault."""
+        if self.is_external:
+            try:
+                require_own_worker(self._definition.name, options)
+            except ValueError as error:
+                raise Fault(f"{self._definition.__name__}.with_options() is invalid: {error}") from None
+        return CallExtension(attempt_options=attempt_options(options)).SerializeToString()
 
     @functools.cached_property
     def signature(self) -> inspect.Signature:

@@ -33,6 +33,7 @@ from littlehorse.durable.activation.entries import ATOMS, Entries
 from littlehorse.durable.activation.plan import VersionPlan
 from littlehorse.durable.activation.worker_supplied import is_settings_class
 from littlehorse.durable.format.functions import StoredSite
+from littlehorse.durable.format.record_uses import reads_attributes
 from littlehorse.durable.format.rows import Settings
 from littlehorse.durable.format.units import unit_entry
 from littlehorse.durable.machine.frames import Frame
@@ -65,6 +66,16 @@ class Program(Entries):
     def variants(self) -> dict[str, Program]:
         """The programs of this version, by the JSON of their settings. All of these programs share this dict."""
         return {}
+
+    @functools.cached_property
+    def can_keep_fields(self) -> bool:
+        """Whether its records may get an attribute for the fields that their classes lack."""
+        return not reads_attributes(self.bundle)
+
+    @property
+    def is_other_version(self) -> bool:
+        """Whether this worker has other code for the workflow, which may have further fields."""
+        return not self._is_own
 
     def with_settings(self, settings: Settings) -> Program:
         """Returns the version with the settings of a run. Raises CannotExecute."""

@@ -269,3 +269,6 @@ REQUESTS: dict[str, Callable[[Call, RequestContext], Request]] = {
     kinds.ASK: _ask,
 }
 """Each function raises what its call raises for wrong arguments, and Fault for a value that cannot be stored."""
+
+OWN_FUNCTIONS = {kinds.RECEIVE: "receive", kinds.SEND: "send_event", kinds.ASK: "ask"}
+"""The functions of this package whose wrong arguments only a request finds. Other calls raise as in plain Python."""

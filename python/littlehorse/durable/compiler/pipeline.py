@@ -79,6 +79,7 @@ from littlehorse.durable.compiler.spec.flow import Stop, find_flow
 from littlehorse.durable.compiler.spec.graph import Graph
 from littlehorse.durable.compiler.spec.guessed_types import guess_types
 from littlehorse.durable.compiler.spec.interfaces import Interfaces
+from littlehorse.durable.compiler.spec.invalid_calls import invalid_calls
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults, without_defaults
 from littlehorse.durable.compiler.spec.mistakes import (
     forgotten_awaits,
@@ -237,6 +238,7 @@ def _find_mistakes(workflow: FrozenWorkflow) -> tuple[CompileError, ...]:
     return (
         *first_attempts(workflow.freezer),
         *forgotten_awaits(trees),
+        *invalid_calls(trees),
         *nested_definitions(trees),
         *waits_in_transactions(trees),
         *undeployed_calls(workflow.freezer),

@@ -56,7 +56,10 @@ def _source_digest(module: str) -> str:
 
 def _timing(definition: AnyDefinition) -> Iterator[object]:
     for schedule in definition.options.schedules:
-        yield schedule.to_message(), digest_of(schedule.inputs)
+        declared = schedule.to_message()
+        if not schedule.time_zone:  # the default depends on the entrance, which must not make old code look new
+            declared.time_zone = ""
+        yield declared, digest_of(schedule.inputs)
     yield from (limit.to_message() for limit in definition.options.limits)
 
 

@@ -26,6 +26,7 @@ from typing import NamedTuple
 
 import grpc
 
+from littlehorse._connection.admin.retry_extensions_pb2 import AttemptOptions, CallExtension
 from littlehorse._connection.reads import NOT_FOUND, PERMISSION_DENIED, Call, ignoring
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.calls import (
@@ -38,7 +39,7 @@ from littlehorse._definitions.calls import (
     rules_by_name,
 )
 from littlehorse._definitions.retention import failed_retention_of, require_failed_retention, set_failed_retention
-from littlehorse._definitions.retry_policy import UNSUPPORTED_POLICY
+from littlehorse._definitions.retry_policy import UNSUPPORTED_POLICY, attempt_options_of
 from littlehorse._definitions.spec_extensions import EXPIRES
 from littlehorse._definitions.spec_schemas import task_of_jobs
 from littlehorse._definitions.workflow_release import set_release
@@ -52,6 +53,7 @@ from littlehorse.model import (
     RunWfRequest,
     TaskDef,
     TaskDefId,
+    TaskNode,
     ThreadSpec,
     VariableAssignment,
     VariableDef,
@@ -96,6 +98,8 @@ class Job:
     backoff: Backoff | None = None
     expiry_seconds: int | None = None
     masks_binding: bool = False
+    attempt_options: bytes = b""
+    """A serialized AttemptOptions."""
 
     def __post_init__(self) -> None:
         check_attempts(0 if self.retries is None else self.retries, self.timeout_seconds)
@@ -115,6 +119,7 @@ class _Branch:
     timeout_seconds: int = TIMEOUT_SECONDS_DEFAULT
     nulls: tuple[str, ...] = ()
     backoff: Backoff = DEFAULT_BACKOFF
+    attempt_options: bytes = b""
 
     @property
     def label(self) -> str:
@@ -129,6 +134,11 @@ class _Branch:
             words.append(f"jitter={self.backoff.jitter}")
         if self.backoff.deadline:
             words.append(f"deadline={self.backoff.deadline}s")
+        of_worker = AttemptOptions.FromString(self.attempt_options)
+        if of_worker.HasField("heartbeat_timeout_ms"):
+            words.append(f"heartbeat_timeout={of_worker.heartbeat_timeout_ms / 1000}s")
+        if of_worker.HasField("no_retry"):
+            words.append(f"no_retry={','.join(of_worker.no_retry.names)}")
         return " ".join(words)
 
 
@@ -159,6 +169,8 @@ def _branch_for(
     nulls = tuple(name for name in with_default if job.inputs.get(name) == null)
     retries = own.retries if job.retries is None else job.retries
     branch = _new_branch(retries, job.timeout_seconds or own.timeout_seconds, job.backoff or backoff, nulls)
+    if job.attempt_options:
+        branch = replace(branch, attempt_options=job.attempt_options)
     is_usual = branch.timeout_seconds in (TIMEOUT_SECONDS_DEFAULT, own.timeout_seconds)
     if branch in branches or len(branches) < EXACT_BRANCHES_MAX or is_usual:
         return branch
@@ -429,17 +441,21 @@ def _interface(spec: WfSpec | PutWfSpecRequest) -> _Interface:
     return _Interface(variables, has_result, _retention_seconds(spec), failed_retention_of(spec), encodes_files(spec))
 
 
-def _branches_of(thread: ThreadSpec) -> list[_Branch]:
-    """Returns the branches in the order of their nodes, whose names differ only in the number at their start."""
+def _tasks_of(thread: ThreadSpec) -> list[TaskNode]:
+    """Returns the node of each branch, in their order. Their names differ only in the number at their start."""
     names = [name for name, node in thread.nodes.items() if node.HasField("task")]
-    names.sort(key=lambda name: (len(name), name))
+    return [thread.nodes[name].task for name in sorted(names, key=lambda name: (len(name), name))]
+
+
+def _branches_of(thread: ThreadSpec) -> list[_Branch]:
     branches = []
-    for task in (thread.nodes[name].task for name in names):
+    for task in _tasks_of(thread):
         # The task's inputs are the first variables of the thread. A literal in place of such a variable is a None.
         inputs = zip(thread.variable_defs, task.variables, strict=False)
         nulls = tuple(variable.var_def.name for variable, input in inputs if input.HasField("literal_value"))
         backoff = Backoff.from_message(task.exponential_backoff) if task.retries else DEFAULT_BACKOFF
-        branches.append(_Branch(task.retries, task.timeout_seconds or TIMEOUT_SECONDS_DEFAULT, nulls, backoff))
+        timeout_seconds = task.timeout_seconds or TIMEOUT_SECONDS_DEFAULT
+        branches.append(_Branch(task.retries, timeout_seconds, nulls, backoff, attempt_options_of(task)))
     return branches
 
 
@@ -475,6 +491,8 @@ def _compile(
         thread.fail("unknown-options", f"This version has no step for the value of {OPTIONS}: use lh run-task")
 
     request = Workflow(name, entrypoint).compile()
+    for task, branch in zip(_tasks_of(_entrypoint(request)), branches, strict=True):
+        task.MergeFromString(CallExtension(attempt_options=branch.attempt_options).SerializeToString())
     set_release(request, None)  # programs of all releases share the workflow, and each may add a branch (02/V-8)
     return request
 

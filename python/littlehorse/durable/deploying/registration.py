@@ -47,6 +47,7 @@ from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS, has_task_def
 from littlehorse.durable.format.bundle import COMPILER
 from littlehorse.durable.refusal import CompileError, Location
+from littlehorse.durable.signatures import plain_classes
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_registration import ExplainedRefusal
@@ -118,6 +119,10 @@ class Registration(Workflow):
         schemas = schemas_of(request)
         tasks = schemas["tasks"]
         tasks |= {name: dict(expected) for name, expected in self.binding.tasks.items()}
+        schemas |= plain_classes(self.definition.signature)
+        for part, callees in (("tasks", self.compiled.tasks), ("children", self.compiled.children)):
+            for callee in (callee for callee in callees if not callee.is_external and callee.name in schemas[part]):
+                schemas[part][callee.name] |= plain_classes(callee.signature)
         for name, needed in self.raised.items():
             # The suffix makes the server pass these schemas to every worker, so that each checks its exceptions.
             tasks[name] |= {"raised": needed, "id": tasks[name]["id"] + FOR_ALL_WORKERS}

@@ -13,6 +13,7 @@ version. `tests/released` has open runs and bundles of earlier releases, which f
 | `functions.py` | the functions of a bundle, and the sites at which they wait |
 | `corrections.py` | the fixes that a worker applies to stored trees when it loads them |
 | `handlers.py` | what the `try` and `with` statements of a lowered function catch |
+| `record_uses.py` | whether the code lets records keep the fields that their classes lack |
 | `nodes.py` | the kinds of operations, and their nodes in the WfSpec |
 | `shortcuts.py` | the points to which the server can take a run by itself |
 | `flows.py` | which values derive from which, for masks |

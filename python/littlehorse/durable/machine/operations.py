@@ -10,10 +10,14 @@ under a new number. The activation sends it to the server, and a later activatio
 from __future__ import annotations
 
 import inspect
+import opcode
+import sys
 from asyncio import CancelledError
 from inspect import Parameter, Signature
+from types import FrameType
 from typing import Any, NoReturn
 
+from littlehorse._text.class_names import FROZEN_MODULE
 from littlehorse._text.keys import key_text
 from littlehorse.durable.declarations import TASK_START
 from littlehorse.durable.machine.frames import Awaiting, Resumable, throw
@@ -61,7 +65,10 @@ class Definition(Tracked):
             annotations = {name: parameter.annotation for name, parameter in signature.parameters.items()}
             annotations["return"] = signature.return_annotation
             return {name: annotation for name, annotation in annotations.items() if annotation is not Signature.empty}
-        raise AttributeError(f"In a workflow, {self.__name__} has no attribute {name!r}")
+        text = f"In a workflow, {self.__name__} has no attribute {name!r}"
+        # `hasattr` and the like need an AttributeError.
+        is_misuse = _calls_method(sys._getframe(1)) and scope.host.forbids_losses
+        raise Fault(text) if is_misuse else AttributeError(text)
 
     def _signature(self) -> Signature:
         """Returns the signature of the worker's own function if there is one, or else the stored signature.
@@ -84,16 +91,17 @@ class Definition(Tracked):
         """Returns a call that starts when it is awaited."""
         return Call(self.kind, self, args, kwargs or None)
 
-    def with_options(self, **options: Any) -> Definition:
+    def with_options(self, /, *others: Any, **options: Any) -> Definition:
         """Returns a copy with further options."""
         names, signature = (self.name, self.__name__), (self.parameters, self.result)
         variant = Definition(self.kind, names, signature, self.is_interruptible)
         overrides = task_overrides if self.kind == TASK else workflow_overrides
         try:
+            if others:
+                raise TypeError("give each option by its name")
             given = overrides(**options)
         except (TypeError, ValueError) as error:  # an `except` of the workflow would take it for a failure of the call
-            reason = str(error).replace(f"{overrides.__name__}()", "it")
-            raise Fault(f"{self.__name__}.with_options() is invalid: {reason}") from None
+            raise Fault(f"{self.__name__}.with_options() is invalid: {error}") from None
         if "key" in given and (text := key_text(options["key"])) != given["key"]:
             given["given_key"] = text
         variant.options = tuple((dict(self.options) | given).items())
@@ -118,6 +126,12 @@ class Definition(Tracked):
             raise Fault(UNFINISHED_HANDLER)
         touch(scope.loop).renewal = scope.host.request(Call(RENEW, self, args, kwargs or None))
         raise Renewing
+
+
+def _calls_method(caller: FrameType) -> bool:
+    """Returns whether a frame executes frozen code, and is looking up a method that it is about to call."""
+    operation, argument = caller.f_code.co_code[caller.f_lasti : caller.f_lasti + 2]
+    return FROZEN_MODULE in caller.f_globals and operation == opcode.opmap["LOAD_ATTR"] and bool(argument & 1)
 
 
 def _original_of(definition: Definition) -> Any:

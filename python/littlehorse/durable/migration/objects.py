@@ -23,6 +23,7 @@ from typing import Any, NamedTuple
 
 from littlehorse._values.classes import aliases_of
 from littlehorse._values.errors import RECEIVED
+from littlehorse._values.notes.unknown_fields import adopt_fields
 from littlehorse._values.schemas.comparison import reused_names
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.migration.annotations import field_annotations, fits
@@ -262,6 +263,10 @@ class ClassChange:
     def complete(self, old: object, new: object) -> None:
         """Gives a migrated instance the defaults of its new fields, and checks the types of its existing fields."""
         layout = self._new
+        try:
+            adopt_fields(new)
+        except ValueError as error:
+            raise CannotMove(f"It holds a {self._name} whose new field it cannot take: {error}") from None
         before = self._old.values(old)
         after = layout.values(new)
         added = (layout.names - self._known) | self._newly_constructed

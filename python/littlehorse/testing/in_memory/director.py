@@ -24,7 +24,7 @@ from datetime import UTC, datetime
 from littlehorse._connection.admin.retry_extensions_pb2 import RetryAdvice
 from littlehorse._connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse._connection.admin.workflow_activation_pb2 import OperationOutcome
-from littlehorse._definitions.retry_policy import extension_of
+from littlehorse._definitions.retry_policy import attempt_options_of, extension_of
 from littlehorse._text.run_ids import run_id_of
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.durable.machine import clock
@@ -254,7 +254,9 @@ class Director:
             checkpoints_of_run=run.checkpoints,
         )
         delivered = DeliveredTask(
-            task_run_id=_task_run_id(run.id, attempt.guid), attempt_number=attempt.earlier_attempts
+            task_run_id=_task_run_id(run.id, attempt.guid),
+            attempt_number=attempt.earlier_attempts,
+            attempt_options=attempt_options_of(attempt.call.node.task),
         )
         delivered.created_at.seconds = self.engine.now_ms // 1000
         delivered.created_at.nanos = self.engine.now_ms % 1000 * 1_000_000

@@ -19,7 +19,7 @@ from littlehorse.worker.attempt import AttemptCancelled, RunningAttempt, current
 from littlehorse.worker.calling.function_queue import call_in_thread
 from littlehorse.worker.calling.hooks import Hook, await_with_hooks, call_with_hooks, task_info
 from littlehorse.worker.calling.processes import ProcessPool
-from littlehorse.worker.calling.retry_advice import call_as, current_function
+from littlehorse.worker.calling.retry_advice import call_as, current_function, current_options
 from littlehorse.worker.calling.traits import is_coroutine_function
 
 
@@ -93,7 +93,7 @@ class TaskFunction:
     def _call_in_thread(self, call: Callable[[], Any], attempt: RunningAttempt, loop: asyncio.AbstractEventLoop) -> Any:
         if self._processes is not None:
             execute = partial(self._processes.call, attempt=attempt, loop=loop)
-            call = partial(call_as, self._declared, call)
+            call = partial(call_as, self._declared, current_options.get(), call)
             return execute(call) if (rows := current_rows.get()) is None else rows.call_in_process(execute, call)
         attempt.begin()
         attempt.is_in_thread = True

@@ -9,14 +9,18 @@ from __future__ import annotations
 
 import functools
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from littlehorse._connection.admin.admin_pb2 import ReportExtension
+from littlehorse._definitions.calls import is_omitted
+from littlehorse._definitions.spec_schemas import PLAIN_CLASSES
 from littlehorse._runs.fallback.names import is_job_workflow
 from littlehorse._text.class_names import loaded_class
 from littlehorse._values.classes import former_names, is_installed
 from littlehorse._values.converter.json_schema import Schema
+from littlehorse._values.notes.format import as_sent_line, with_line
+from littlehorse._values.notes.unknown_fields import mark_new_fields
 from littlehorse._values.raised.writer import attributes_of
 from littlehorse._values.schemas.comparison import Difference, Kind, differences
 from littlehorse._values.schemas.renaming import Renaming
@@ -69,6 +73,12 @@ class Caller:
             self._misread.append(
                 f"its parameters have other names than {' and '.join(unclear)}, so they may be mixed up"
             )
+        plain_in_run, plain_here = set(expected.get(PLAIN_CLASSES, ())), set(own.get(PLAIN_CLASSES, ()))
+        # An object of a class that has got its first validator on one side was complete when it left the other.
+        self._sent_plain = plain_in_run - plain_here
+        self._returned_plain = plain_here - plain_in_run if self._is_exact else set()
+        # A declaration may leave out fields on purpose.
+        self._has_new_fields = "external" not in expected and any(each.kind is Kind.DROPPED for each in result)
         self.caught: list[str] = expected.get("caught", [])
         self._inputs = _renaming(expected["inputs"], own["inputs"], inputs)
         self.renames_inputs = self._inputs is not None
@@ -88,11 +98,21 @@ class Caller:
             for each in task.variables:
                 parts = (it["properties"].get(each.var_name, {}) for it in (renaming.writer, renaming.reader))
                 renaming.apply(each.value, *parts)
+        for each in task.variables:
+            _skip_validators(each.value, self._sent_plain)
 
     def adapt_result(self, output: VariableValue) -> None:
         """Gives the result of the function the caller's field names."""
         if self._result is not None:
             self._result.apply(output, self._result.writer, self._result.reader)
+        _skip_validators(output, self._returned_plain)
+        if self._has_new_fields:
+            mark_new_fields(output)
+
+
+def _skip_validators(value: VariableValue, classes: Collection[str]) -> None:
+    if classes and value.WhichOneof("value") in ("json_obj", "json_arr", "array", "map") and not is_omitted(value):
+        with_line(value, as_sent_line(classes))
 
 
 def add_caught_names(report: ReportTaskRun, caught: list[str]) -> None:

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 
 import littlehorse.worker.settings as settings
 from littlehorse._connection.admin.admin_pb2 import HeartbeatReceipt
+from littlehorse._connection.admin.retry_extensions_pb2 import AttemptOptions
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
@@ -49,9 +50,15 @@ class Heartbeats:
     def begin(self, attempt: RunningAttempt) -> None:
         """Begins the heartbeat timeout of an attempt that the session has delivered."""
         attempt.outlasts_silence = attempt.delivered.outlasts_silence
-        if not (attempt.outlasts_silence or self._is_cancellable):  # a server of an earlier release needs none
+        timeout, is_cancellable = self._timeout, self._is_cancellable
+        if attempt.delivered.attempt_options:
+            of_call = AttemptOptions.FromString(attempt.delivered.attempt_options)
+            if of_call.HasField("heartbeat_timeout_ms"):
+                timeout, is_cancellable = of_call.heartbeat_timeout_ms / 1000, of_call.heartbeat_timeout_ms > 0
+        if not (attempt.outlasts_silence or is_cancellable):  # a server of an earlier release needs none
             return
-        attempt.heartbeat_end = attempt.claimed_after + self._timeout - settings.SESSION_MARGIN_SECONDS
+        attempt.heartbeat_timeout = timeout
+        attempt.heartbeat_end = attempt.claimed_after + timeout - settings.SESSION_MARGIN_SECONDS
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(_CHECK_SECONDS, self._check)
 
@@ -82,11 +89,11 @@ class Heartbeats:
         for attempt in self._attempts:
             left = attempt.heartbeat_end - now
             # An attempt that was late on arrival waits for its confirmation.
-            is_lost = left <= 0 and (attempt.has_begun or now >= attempt.received + self._timeout)
+            is_lost = left <= 0 and (attempt.has_begun or now >= attempt.received + attempt.heartbeat_timeout)
             if is_lost and not attempt.outlasts_silence:
                 attempt.cancel(Cancellation.LOST)
             # Heartbeats continue after that cancellation: a server that returns must get the report before a timeout.
-            if left < self._timeout / 2 and attempt.cancellation is not Cancellation.ENDED:
+            if left < attempt.heartbeat_timeout / 2 and attempt.cancellation is not Cancellation.ENDED:
                 if attempt not in self._rescues:
                     self._rescues[attempt] = asyncio.create_task(self._watch.send_heartbeats(attempt))
             elif attempt in self._rescues:

@@ -47,7 +47,7 @@ class SessionStream(PollStream):
         self._session = session
         self._claims = claims
         self._origin = claims.on_stream_opened()
-        self._origin.reports_timeouts = True
+        self._origin.reports_timeouts = self._origin.takes_attempt_options = True
         self._origin.absence_timeout_ms = round(heartbeat_timeout.absence * 1000)
         deliver = partial(on_deliveries, self)
         self.number, self.ended = session.open_stream(poll, heartbeat_timeout.silence, deliver, number, self._origin)

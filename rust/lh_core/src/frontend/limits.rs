@@ -160,9 +160,6 @@ pub const MAX_SESSION_ATTEMPTS: usize = 100_000;
 /// A response of a worker session takes no more tasks from this size on, so that acknowledgements never wait long.
 pub const SESSION_RESPONSE_BYTES: usize = 48 * 1024;
 
-/// Valid heartbeat timeouts, in ms. Workers send two heartbeats a second, and an election takes up to two seconds.
-pub const HEARTBEAT_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 2_000..=86_400_000;
-
 /// Time without a heartbeat after which the polls of a session are withdrawn: less than any heartbeat timeout, so that
 /// no retry goes to the same silent worker. If it was only slow, it polls again.
 pub const SESSION_SILENCE: Duration = Duration::from_millis(1_500);

@@ -274,11 +274,15 @@ fn claim(
     // Only our own workers, whose polls have an origin, read this field (04/E-4610).
     task.has_retry_left = command.origin.is_some() && (task_run.attempts.len() as i32) < task_run.total_attempts;
     crate::operations::rescue::task_rescue::add_replaced(&mut task, state);
+    if let Some(options) = state.attempt_options.as_deref() {
+        task.attempt_options = prost::Message::encode_to_vec(options);
+    }
     let due_ms = now_ms.saturating_add(i64::from(task_run.timeout_seconds) * 1000);
     let checkpoints = task_run.total_checkpoints;
     // `absence_timeout_ms` is stored with the deadline of the heartbeat check, so the claim needs no copy of it.
     let origin = command.origin.map(|origin| PollOrigin {
         absence_timeout_ms: 0,
+        takes_attempt_options: false,
         reports_timeouts: origin.reports_timeouts && MachineVersion::from_stamp(stamp).is_at_least(AWAITED_TIMEOUTS),
         ..origin
     });

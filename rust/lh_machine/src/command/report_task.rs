@@ -297,6 +297,7 @@ fn record_result(
     let hides_error = reported.status == TaskStatus::TaskOutputSerdeError && masking::is_marked(run, at.node_run);
     let spec = run.spec_of(at.node_run.thread).clone();
     let job_schemas = entrances::job_schemas(run);
+    let (first_version, version) = (run.first_version(), context.machine_version);
     let Some((task_run, task_state)) = run.task_mut(at) else { return invariant_broken("the TaskRun exists") };
     let return_type = task_state.return_type.as_ref();
     let masked = task::is_masked(task_state);
@@ -311,7 +312,7 @@ fn record_result(
         let name = task::task_def_name(task_run);
         let schemas = (job_schemas.as_deref().or(spec.schemas()), context.definitions.task_schemas(&tenant, name));
         let accepted =
-            entrances::task_result(schemas, name, output, (return_type, &definitions), context.machine_version)
+            entrances::task_result(schemas, name, output, (return_type, &definitions), first_version, version)
                 .map_err(|message| (TaskStatus::TaskFailed, message))
                 .and_then(|output| {
                     let exact = match schemas {

@@ -71,6 +71,13 @@ fn checked_inputs(
     }
     let shown = shown_inputs(&inputs, &spec, context);
     let version = context.machine_version;
+    if let Some((of_parent, own)) = run.spec_of(thread).schemas().zip(spec.schemas()) {
+        let classes = of_parent.newly_validated(&spec.id.name, own);
+        inputs
+            .values
+            .values_mut()
+            .for_each(|value| crate::value::type_notes::skip_validation(value, &classes, version));
+    }
     let values = match inputs.values {
         values if run.spec_of(thread).has_python_rules => entrances::require_bounds(&spec, &values, version)
             .and_then(|()| entrances::with_defaults(&spec, values, context.definitions, &run.tenant, version)),

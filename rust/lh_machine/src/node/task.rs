@@ -19,7 +19,9 @@ use super::{
     task_expiry,
 };
 use crate::{
-    MachineVersion, calls,
+    MachineVersion,
+    admin::AttemptOptions,
+    calls,
     command::unclaim_task,
     extensions::COMPUTING_TASK,
     internal::{self, deadline},
@@ -45,7 +47,7 @@ use crate::{
     state::Context,
     step_queues,
     value::{self, VarSubError, mask, truncate::truncate_middle},
-    version::{DERIVED_INPUT_MASKS, HANDED_BACK_TASKS, OMITTED_INPUTS, RETRY_OPTIONS, STEP_QUEUES},
+    version::{ATTEMPT_OPTIONS, DERIVED_INPUT_MASKS, HANDED_BACK_TASKS, OMITTED_INPUTS, RETRY_OPTIONS, STEP_QUEUES},
 };
 
 /// Timeout of a TaskNode whose `timeout_seconds` is 0 (04/TW-53).
@@ -151,7 +153,17 @@ pub(super) fn new_task_run(
         false => call_keys::next_key(run, CallDigest::of_task(&task_run), context.machine_version),
     };
     let return_type = task_def.return_type.clone();
-    Ok((task_run, internal::TaskState { return_type, masks_output, call_key, ..Default::default() }))
+    let attempt_options = attempt_options(run, node, context.machine_version);
+    Ok((task_run, internal::TaskState { return_type, masks_output, call_key, attempt_options, ..Default::default() }))
+}
+
+/// Returns the options of a call that concern its worker (04/E-7610). Unreadable options count as none.
+fn attempt_options(run: &mut Run, node: &pb::TaskNode, version: MachineVersion) -> Option<Box<AttemptOptions>> {
+    if node.attempt_options.is_empty() || version.is_before(ATTEMPT_OPTIONS) {
+        return None;
+    }
+    run.add_grown_bytes(node.attempt_options.len());
+    prost::Message::decode(node.attempt_options.as_slice()).ok().map(Box::new)
 }
 
 /// Returns the TaskDef of a node, if the run may schedule it (04/TW-78).

@@ -20,6 +20,9 @@ use crate::{
     version::{HEARTBEATS, OUTAGE_TOLERANCE},
 };
 
+/// Valid heartbeat timeouts, in ms. Workers send two heartbeats a second, and an election takes up to two seconds.
+pub const HEARTBEAT_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 2_000..=86_400_000;
+
 /// Interval of heartbeat checks, in heartbeat timeouts. It is long, because each check is a log entry, and matters only
 /// if worker and leader fail together.
 const TIMEOUTS_PER_CHECK: i64 = 4;
@@ -91,20 +94,25 @@ pub(crate) fn end_lost_attempt(
     state.put_back(run, related_runs);
 }
 
-/// Begins the heartbeats of an attempt that was just claimed, if its poll asks for them (04/E-2820). Returns whether
-/// its function continues when its worker loses contact.
+/// Begins the heartbeats of an attempt that was just claimed, if its call or its poll asks for them (04/E-2820, E-7610).
+/// Returns whether its function continues when its worker loses contact.
 pub(crate) fn begin(run: &mut Run, at: TaskRunRef, claim: &internal::ClaimTask, context: &mut Context<'_>) -> bool {
-    let origin = claim.origin.filter(|_| context.machine_version.is_at_least(OUTAGE_TOLERANCE));
-    let absence_timeout_ms = origin.map_or(0, |origin| origin.absence_timeout_ms);
-    let timeout_ms = claim.heartbeat_timeout_ms.max(absence_timeout_ms);
+    let origin = claim.origin.filter(|_| context.machine_version.is_at_least(OUTAGE_TOLERANCE)).unwrap_or_default();
+    let Some((task_run, task_state)) = run.task_mut(at) else { return false };
+    let options = task_state.attempt_options.as_deref().filter(|_| origin.takes_attempt_options);
+    let (silence_timeout_ms, absence_timeout_ms) = match options.and_then(|options| options.heartbeat_timeout_ms) {
+        None => (claim.heartbeat_timeout_ms, origin.absence_timeout_ms),
+        Some(0) => (0, 0),
+        Some(given_ms) => (given_ms.clamp(*HEARTBEAT_TIMEOUT_MS.start(), *HEARTBEAT_TIMEOUT_MS.end()), 0),
+    };
+    let timeout_ms = silence_timeout_ms.max(absence_timeout_ms);
     if timeout_ms == 0 || context.machine_version.is_before(HEARTBEATS) {
         return false;
     }
-    let Some((task_run, task_state)) = run.task_mut(at) else { return false };
     // A task that was just lost may be repeated even without retries, because a second loss in a row uses no retry
     // (04/E-2311).
     let may_be_repeated = (task_run.attempts.len() as i32) < task_run.total_attempts || task_state.losses_in_a_row > 0;
-    let can_be_cancelled = claim.heartbeat_timeout_ms > 0;
+    let can_be_cancelled = silence_timeout_ms > 0;
     let outlasts_silence = absence_timeout_ms > 0 && !(may_be_repeated && can_be_cancelled);
     let grace_ms = match outlasts_silence {
         true => task_run.timeout_seconds.unsigned_abs().saturating_mul(1000),

@@ -25,7 +25,8 @@ const BYTES_NOTE: &str = "bytes";
 /// Shortest line of base64 that is broken into lines, as in PEM. MIME and the command `base64` have longer ones.
 const LINE_LENGTH_MIN: usize = 64;
 
-/// Notes the files in a value from outside Python that are base64. Any other text stands for its UTF-8.
+/// Notes the files in a value from outside Python that are base64. Any other text was accepted before machine
+/// version 23, and stands for its UTF-8.
 ///
 /// Call it before the value gets its defaults, whose files are UTF-8 text.
 pub(super) fn note_base64(rule: (&Schema, &Rule), value: &mut VariableValue, version: MachineVersion) {
@@ -48,7 +49,7 @@ pub(super) fn encode_texts(rule: (&Schema, &Rule), value: &mut VariableValue) {
 type Encoder = fn(&str) -> Option<String>;
 
 /// Returns base64 in its standard alphabet and on one line; `None` for any other text.
-fn standard_base64(text: &str) -> Option<String> {
+pub(super) fn standard_base64(text: &str) -> Option<String> {
     let is_broken = text.find(['\r', '\n']).is_some_and(|length| length >= LINE_LENGTH_MIN);
     let characters = text.chars().filter(|character| !(is_broken && matches!(character, '\r' | '\n')));
     let standard = characters.collect::<String>().replace('-', "+").replace('_', "/");

@@ -14,6 +14,7 @@ mod decimal;
 pub mod entrances;
 pub mod event_types;
 mod files;
+mod foreign_texts;
 mod formats;
 mod ignored_fields;
 pub mod masked_fields;
@@ -62,6 +63,10 @@ pub struct Schemas {
     exception_aliases: Json,
     /// For each class that the version may raise and that has aliases: all its names.
     own_aliases: Vec<Vec<String>>,
+    /// The classes in its parameters that have no validators.
+    plain_classes: Vec<String>,
+    /// The same for its child runs, as the version knows them, by the names of their workflows.
+    plain_classes_of_children: BTreeMap<String, Vec<String>>,
 }
 
 #[derive(Debug)]
@@ -91,6 +96,7 @@ impl Schemas {
         // Code that 0.4.0 has deployed may rely on the refusal of NaN, and so may any task, which has no versions.
         let of_event = |schema: Schema| Schema { checks_special_floats: has_present_rules, ..schema };
         let of_inputs = |schema: Schema| Schema { reads_special_floats: has_present_rules, ..of_event(schema) };
+        let plain_classes = |of: &Json| serde_json::from_value(of["plain_classes"].clone()).unwrap_or_default();
         let mut task_results = BTreeMap::new();
         for (name, task) in members("tasks") {
             let (schema, is_external) = (compile(&task["result"])?, task["external"] == true);
@@ -117,6 +123,10 @@ impl Schemas {
                 .flat_map(|(_, class)| class["aliases"].as_array().into_iter().flatten())
                 .filter_map(|names| serde_json::from_value(names.clone()).ok())
                 .collect(),
+            plain_classes: plain_classes(&json),
+            plain_classes_of_children: members("children")
+                .map(|(name, child)| (name.clone(), plain_classes(child)))
+                .collect(),
             masked_fields: MaskedFields::parse(&json),
             owner_options: OwnerOptions::parse(&json),
             delegated_options: members("tasks")
@@ -140,6 +150,12 @@ impl Schemas {
         let expected = schema.has_rules_for_result(true).then_some(TaskResult { schema, is_external: true });
         let task_results = expected.map(|expected| (task_def.to_owned(), expected)).into_iter().collect();
         Ok(Self { task_results, ..Self::default() })
+    }
+
+    /// Returns the classes that this version passes to a child, and that have got their first validator since.
+    pub(crate) fn newly_validated(&self, workflow: &str, child: &Self) -> Vec<&String> {
+        let plain = self.plain_classes_of_children.get(workflow).into_iter().flatten();
+        plain.filter(|class| !child.plain_classes.contains(class)).collect()
     }
 
     /// Adds to the classes of a task's exception their new names, which an old worker does not know (04/E-5450).

@@ -43,9 +43,18 @@ impl<'a> Place<'a> {
 
     /// Returns whether a text at this place can only be the `bytes` of a model.
     pub fn is_file(&self) -> bool {
+        self.reads_text_only_as(|rule| rule.is_file)
+    }
+
+    /// Returns whether a text at this place can only be a decimal that no code of the user reads first.
+    pub fn is_decimal(&self) -> bool {
+        self.reads_text_only_as(|rule| matches!(rule.kind, RuleKind::Decimal(_)) && !rule.is_unchecked)
+    }
+
+    fn reads_text_only_as(&self, is_meant: fn(&Rule) -> bool) -> bool {
         let takes_text = |rule: &&&Rule| rule.is_textual() || matches!(rule.kind, RuleKind::Any);
         let mut textual = self.alternatives.iter().filter(takes_text).peekable();
-        textual.peek().is_some() && textual.all(|rule| rule.is_file)
+        textual.peek().is_some() && textual.all(|rule| is_meant(rule))
     }
 
     /// Drops the records that an object contradicts by a tag, unless that would leave no alternative.

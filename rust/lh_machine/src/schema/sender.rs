@@ -7,7 +7,7 @@
 use serde_json::{Value as Json, json};
 
 use super::{
-    files, ignored_fields,
+    files, foreign_texts, ignored_fields,
     reader::Mismatch,
     renaming,
     rule::{PatternBudget, Rule, Schema},
@@ -131,6 +131,16 @@ impl Sender {
         version: MachineVersion,
     ) -> Result<(), Mismatch> {
         if self.kind == SenderKind::Json { Ok(()) } else { wire::refuse_special_floats(rule, value, version) }
+    }
+
+    /// Refuses the texts that only Python may send, such as a file that is no base64 (03/E-6302, E-6309).
+    pub fn check_texts(
+        &self,
+        rule: (&Schema, &Rule),
+        value: &VariableValue,
+        version: MachineVersion,
+    ) -> Result<(), Mismatch> {
+        if self.writes_base64() { foreign_texts::check(rule, value, version) } else { Ok(()) }
     }
 
     /// Marks the files that are base64 in a value that has not got its defaults yet.

@@ -183,6 +183,15 @@ pub fn require_validation(value: &mut VariableValue, version: MachineVersion) {
     }
 }
 
+/// Lets the receiver of a value restore the objects of these classes as they were sent (03/E-7600).
+pub fn skip_validation(value: &mut VariableValue, classes: &[&String], version: MachineVersion) {
+    use crate::pb::variable_value::Value::{Array, JsonArr, JsonObj, Map};
+    let may_have_objects = matches!(value.value, Some(JsonObj(_) | JsonArr(_) | Array(_) | Map(_)));
+    if may_have_objects && !classes.is_empty() && !is_omitted(value) && version.is_at_least(VALIDATED_OBJECTS) {
+        add_informative_line(value, &serde_json::json!({"as_sent": classes}).to_string());
+    }
+}
+
 /// Returns the secrets in the notes of a value.
 pub fn secrets_of(value: &VariableValue) -> Vec<Json> {
     let lines = value.type_notes.get(1..).filter(|_| have_secret(value)).unwrap_or_default();

@@ -24,3 +24,7 @@ pub const UNKNOWN_MEMBERS: BehaviorChange = BehaviorChange::since(23);
 
 /// No text is a float. In version 22, `NaN`, `Infinity` and `-Infinity` were (03/E-6309).
 pub const FINITE_TEXTS: BehaviorChange = BehaviorChange::since(23);
+
+/// From outside Python, a file must be base64, and a decimal must be finite. In version 22, any other text stood for
+/// its UTF-8, and `Infinity` was a decimal (03/E-6302, E-6309).
+pub const STRICT_FOREIGN_TEXTS: BehaviorChange = BehaviorChange::since(23);

@@ -38,3 +38,7 @@ pub const AGENT_SCHEMAS: BehaviorChange = BehaviorChange::since(22);
 /// The inputs of a start and the content of an event cannot claim that their objects have been validated. Before
 /// version 23, no worker acted on that claim (03/E-7600).
 pub const VALIDATED_OBJECTS: BehaviorChange = BehaviorChange::since(23);
+
+/// A call can set the heartbeat timeout of its task, and the errors that are not retried. Before version 23, only the
+/// worker knew these options (04/E-7610).
+pub const ATTEMPT_OPTIONS: BehaviorChange = BehaviorChange::since(23);

@@ -91,6 +91,7 @@ impl<'a> ThreadBuilder<'a> {
             retries: random.within(0..5) as i32,
             exponential_backoff: random.chance(50).then_some(backoff),
             variables: vec![limits::input()],
+            attempt_options: Vec::new(),
         });
         let name = self.add("task", node);
         self.handle(&name, 50, random);

@@ -24,10 +24,11 @@ REFUSED_FIELDS = {
     ("UserTaskNode", 8): _STRUCT_RESULTS,
     ("StructFieldDef", 5): "OneOf groups in Structs",
 }
-# Our own additions to the contract: the fields of `lhadmin.BackoffExtension` and `lhadmin.RetentionExtension`.
+# Our own additions to the contract, which `proto/admin/retry_extensions.proto` describes.
 _OWN_FIELDS = {
     ("ExponentialBackoffRetryPolicy", 1145),
     ("ExponentialBackoffRetryPolicy", 1146),
+    ("TaskNode", 1900),
     ("WorkflowRetentionPolicy", 1110),
 }
 # Limits the memory and the lines of the log that one client can cause.

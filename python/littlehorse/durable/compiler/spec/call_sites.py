@@ -129,7 +129,6 @@ class CallSites:
             kind = _kind_of_call(call)
             if kind is not None:
                 placed_callees.add(_callee(call))
-                self._check_options(call, position.unit)
                 self._add_call(call, kind, position)
         self._add_hidden_calls(placed_callees)
 
@@ -152,24 +151,6 @@ class CallSites:
         call_site.site = site
         call_site.label = _label(site)
         return call_site
-
-    def _check_options(self, call: ast.Call, unit: Unit) -> None:
-        """Refuses the keywords that `with_options` does not have."""
-        callee = call.func.value if isinstance(call.func, ast.Attribute) else call.func
-        keywords: list[ast.keyword] = []
-        while isinstance(callee, ast.Call) and isinstance(callee.func, ast.Attribute):
-            keywords += callee.keywords
-            callee = callee.func.value
-        definition = static_value(callee)
-        if not keywords or not isinstance(definition, DEFINITION_CLASSES):
-            return
-        known = inspect.signature(definition.with_options).parameters
-        for keyword in keywords:
-            table = static_value(keyword.value)
-            given = [keyword.arg] if keyword.arg else list(table) if isinstance(table, dict) else []
-            if unknown := [str(name) for name in given if name not in known]:
-                reason = f"with_options takes {', '.join(known)}, but not {', '.join(unknown)}"
-                self._table.refuse(f"{reason}: see the options of the decorator", unit, keyword.lineno)
 
     def _add_call(self, call: ast.Call, kind: NodeKind, position: _Position) -> None:
         callee = static_value(_callee(call))

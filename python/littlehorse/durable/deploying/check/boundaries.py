@@ -6,7 +6,8 @@ default.
 
 A dropped field is harmless by itself. But if the new `charge` returns `Receipt.tax`, and the run passes the receipt on
 to the new `book`, then `book` gets the default of `tax` instead of its value. So a field is *lost* if it is dropped at
-one boundary and defaulted at another.
+one boundary and defaulted at another. The result of a task keeps its new fields, unless the
+run takes it apart (`format/record_uses.py`).
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import Any
 
 from littlehorse._definitions.compatibility import call_problems
 from littlehorse._definitions.spec_extensions import DETACHED, RENEWING, SENDING
+from littlehorse._definitions.spec_schemas import PLAIN_CLASSES
 from littlehorse._runs.versions import Version
 from littlehorse._values.converter.json_schema import ALIASES, OWN_DEFAULTS, Schema
 from littlehorse._values.schemas.comparison import Difference, Kind, differences
@@ -177,11 +179,23 @@ def passed_on_problems(name: str, expected: Schemas, stored: Schemas, defaulted:
         yield Problem(f"task {name}", text, OF_LOST_FIELD)
 
 
-def newly_validated(old: Schema, new: Schema) -> list[str]:
-    """Returns the names of the models that have gained their first validator. No schema shows what it refuses."""
+def extended_classes(old: Schema, new: Schema) -> dict[str, list[str]]:
+    """Returns the classes in an old schema that have got other fields or another name, each with its old fields."""
+    present = {it["title"]: it.get("properties", {}).keys() for it in new.get("$defs", {}).values()}
+    records = (it for it in old.get("$defs", {}).values() if "properties" in it)
+    return {
+        it["title"]: list(it["properties"]) for it in records if present.get(it["title"]) != it["properties"].keys()
+    }
+
+
+def newly_validated(expected: Schemas, new: Schemas) -> list[str]:
+    """Returns the models whose first validator would get the values of a version, as those of 0.5.0 (03/E-7600)."""
+    if PLAIN_CLASSES in expected:
+        return []
     # A model is marked with OWN_DEFAULTS exactly if it has validators.
-    plain = {name for name, model in old.get("$defs", {}).items() if not model.get(OWN_DEFAULTS)}
-    return [model["title"] for name, model in new.get("$defs", {}).items() if model.get(OWN_DEFAULTS) and name in plain]
+    plain = {name for name, model in expected["inputs"].get("$defs", {}).items() if not model.get(OWN_DEFAULTS)}
+    models = new["inputs"].get("$defs", {}).items()
+    return [model["title"] for name, model in models if model.get(OWN_DEFAULTS) and name in plain]
 
 
 def received_events(schemas: Schemas) -> set[str]:

@@ -58,6 +58,7 @@ from littlehorse.durable.deploying.check.task_defs import TaskDefCheck
 from littlehorse.durable.deploying.plan import Plan
 from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.task_schemas import function_id
+from littlehorse.durable.format.record_uses import keeps_fields
 from littlehorse.model import (
     ExternalEventDefId,
     GetLatestWfSpecRequest,
@@ -375,7 +376,7 @@ class DeploymentCheck:
         internal = {name: schemas for name, schemas in expected.items() if "external" not in schemas}
         compared = {name: schemas for name, schemas in expected.items() if "id" in schemas}
         foreign = self._tasks_of_other_programs(compared)
-        yield from self._foreign_task_problems(compared, foreign)
+        yield from self._foreign_task_problems(version, compared, foreign)
         yield from self._renamed_event_problems(version)
         yield from self._default_problems(version)
         yield from self._agent_problems(version)
@@ -535,19 +536,23 @@ class DeploymentCheck:
             if schemas["id"] != function_id(self._stored.schemas.get(name, {}))
         }
 
-    def _foreign_task_problems(self, called: Mapping[str, Schemas], foreign: dict[str, Schemas]) -> Iterator[Problem]:
+    def _foreign_task_problems(
+        self, version: Version, called: Mapping[str, Schemas], foreign: dict[str, Schemas]
+    ) -> Iterator[Problem]:
         """Yields the fields that a version would drop between a task of another program and a changed task."""
         changed = self._changed_tasks()
         for name, stored in foreign.items():
-            yield from boundaries.passed_on_problems(
-                name, called[name], stored, boundaries.defaulted_fields(called, changed)
-            )
+            defaulted = boundaries.defaulted_fields(called, changed)
+            if defaulted and "external" not in called[name] and self._passes_on(version, called[name], stored):
+                outside = self._defaulted_by_outside_readers(version)
+                defaulted = {field: reader for field, reader in defaulted.items() if field in outside}
+            yield from boundaries.passed_on_problems(name, called[name], stored, defaulted)
 
     def _task_problems(self, version: Version, name: str, defaulted: Defaulted) -> Iterator[Problem]:
         """Yields the problems between a version and the new code of one task that it calls."""
         expected = version.schemas["tasks"][name]
         new = self._tasks[name]
-        for model in boundaries.newly_validated(expected["inputs"], new["inputs"]):
+        for model in boundaries.newly_validated(expected, new):
             self._findings.note_on(
                 version,
                 f"passes {model} to the task {name} without its new validator. The task fails for a value that the "
@@ -556,6 +561,8 @@ class DeploymentCheck:
         is_kept = partial(self._keeps_default, name)
         is_harmless = partial(self._is_harmless, version, name)
         if "external" not in expected:
+            if defaulted and self._passes_on(version, expected, new):
+                defaulted = self._defaulted_by_outside_readers(version)
             yield from boundaries.task_problems(name, expected, new, defaulted, is_kept, is_harmless=is_harmless)
             return
         # A declaration may always have differed from the function, so only the new differences are breaking changes.
@@ -571,6 +578,22 @@ class DeploymentCheck:
                 self._findings.notes.append(f"{where}: {problem.text}")
             else:
                 yield problem
+
+    def _passes_on(self, version: Version, expected: Schemas, new: Schemas) -> bool:
+        """Returns whether a version keeps the new fields of a task's result in its records (03/E-7620)."""
+        classes = boundaries.extended_classes(expected["result"], new["result"])
+        bundle = self._code.readable_bundle(version) if classes and is_resumable(version.spec) else None
+        return bundle is not None and keeps_fields(bundle, classes)
+
+    def _defaulted_by_outside_readers(self, version: Version) -> Defaulted:
+        """Returns the new fields that a version does not send to the readers that never get kept fields."""
+        declared = {name: it for name, it in version.schemas["tasks"].items() if "external" in it and "id" in it}
+        defaulted = boundaries.defaulted_fields(
+            declared, self._tasks_of_other_programs(version.schemas["tasks"]) | self._tasks
+        )
+        for event, _, found in self._sent(version):
+            defaulted |= boundaries.defaulted_in(found, f"the receiver of the event {event}")
+        return defaulted
 
     def _task_problems_without_schemas(self, version: Version) -> Iterator[Problem]:
         """Assumes that a version expects what the last deployment of each task has stored."""

@@ -15,6 +15,7 @@ use crate::{
     run::{NodeRunRef, Run},
     spec::CompiledWfSpec,
     value,
+    version::ATTEMPT_OPTIONS,
 };
 
 /// Returns the node of a NodeRun with the arguments of its step; `None` if it has no step with arguments.
@@ -36,7 +37,9 @@ pub(super) fn drop_inputs(run: &mut Run, node_ref: NodeRunRef, version: MachineV
     let Some(step) = record.step.as_deref_mut() else { return };
     if let Ok(pb::Node { node: Some(Node::Task(task)), .. }) = pb::Node::decode(step.arguments.as_slice()) {
         let exponential_backoff = task.exponential_backoff.map(|policy| old_logs::known_policy(policy, version));
-        step.arguments = encode(Node::Task(pb::TaskNode { variables: Vec::new(), exponential_backoff, ..task }));
+        let attempt_options = if version.is_before(ATTEMPT_OPTIONS) { Vec::new() } else { task.attempt_options };
+        let options = pb::TaskNode { variables: Vec::new(), exponential_backoff, attempt_options, ..task };
+        step.arguments = encode(Node::Task(options));
     }
     if let Some(step) = super::branch_mut(run, node_ref.thread).and_then(|branch| branch.step.as_mut()) {
         step.arguments = Vec::new();
@@ -79,6 +82,7 @@ pub(super) fn combine(declared: &pb::Node, arguments: &[u8]) -> Option<Node> {
             retries: if given.retries >= 0 { given.retries } else { node.retries },
             exponential_backoff: given.exponential_backoff.or(node.exponential_backoff),
             variables: given.variables,
+            attempt_options: given.attempt_options,
         }),
         (Node::ExternalEvent(node), Node::ExternalEvent(given)) => {
             Node::ExternalEvent(pb::ExternalEventNode { correlation_key: given.correlation_key, ..node.clone() })

@@ -40,6 +40,9 @@ pub fn event<'a>(
         Some(sender) => adapt_event(sender, &receivers, name, &mut content, delivery)?,
         None => Vec::new(),
     };
+    if let Some(sender) = &sender {
+        check_texts(sender, &receivers, name, &content, version)?;
+    }
     let stored = read_event(receivers.iter().copied(), name, content, declared, version)?;
     // A number may be sent as JSON text to keep its digits. If no schema has read it as a decimal, it becomes an
     // ordinary number (03/E-1381).
@@ -109,6 +112,26 @@ fn adapt_event(
     let is_known =
         |path: &String| schemas[1..].iter().any(|it| path.rsplit('.').next().is_some_and(|last| it.declares(last)));
     Ok(paths.iter().filter(|path| !is_known(path)).map(|path| format!("content{path}")).collect())
+}
+
+/// Refuses an event with a text that only Python may send, unless one of its receivers takes that text.
+fn check_texts(
+    sender: &Sender,
+    receivers: &[&Arc<CompiledWfSpec>],
+    name: &str,
+    content: &VariableValue,
+    version: MachineVersion,
+) -> Result<(), Rejection> {
+    let mut schemas: Vec<&Schema> = receivers.iter().filter_map(|spec| event_schema(spec, name)).collect();
+    schemas.dedup_by_key(|schema| schema.digest);
+    let mut refusal = None;
+    for schema in schemas {
+        match sender.check_texts((schema, &schema.root), content, version) {
+            Ok(()) => return Ok(()),
+            Err(mismatch) => refusal = refusal.or(Some(mismatch)),
+        }
+    }
+    refusal.map_or(Ok(()), |mismatch| Err(event_refusal(name, mismatch)))
 }
 
 fn read_event<'a>(

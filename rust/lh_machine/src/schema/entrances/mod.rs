@@ -86,6 +86,7 @@ fn admit(
         }
         sender.refuse_typos(rule, &value, is_declared)?;
         sender.refuse_special_floats(rule, &value, version)?;
+        sender.check_texts(rule, &value, version)?;
         sender.note_files(rule, &mut value, version);
     }
     Ok(wire::read(rule, &value, declared, Strictness::Strict, version)?.unwrap_or(value))

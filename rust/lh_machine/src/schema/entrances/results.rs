@@ -8,7 +8,7 @@ use crate::{
     schema::{
         Schemas,
         data::{Content, Data},
-        files, masked_fields,
+        files, foreign_texts, masked_fields,
         reader::{Mismatch, Strictness},
         rule::Schema,
         sender::Sender,
@@ -77,6 +77,7 @@ pub fn supplied_result(
         } else if schema.has_files {
             read_task_result(schemas, task_def, given.clone(), declared, ResultOrigin::Rescue, version)?;
         }
+        sender.check_texts(rule, &given, version).map_err(message)?;
         sender.note_files(rule, &mut given, version);
     }
     let mut stored = read_task_result(schemas, task_def, given, declared, ResultOrigin::Rescue, version)?;
@@ -85,7 +86,7 @@ pub fn supplied_result(
 }
 
 /// Returns the result of a task in its stored encoding. `schemas` are those of the run's version, and `present` those
-/// of the TaskDef, whose enums may have more members by now (03/E-2460).
+/// of the TaskDef, whose enums may have more members by now (03/E-2460). The run has begun with `first_version`.
 ///
 /// # Errors
 /// The message for the failed attempt.
@@ -94,8 +95,15 @@ pub fn task_result(
     task_def: &str,
     output: VariableValue,
     declared: (Option<&pb::ReturnType>, &dyn StructDefs),
+    first_version: MachineVersion,
     version: MachineVersion,
 ) -> Result<VariableValue, String> {
+    if let (Some(of_version), None) = schemas
+        && let Some(expected) = of_version.task_results.get(task_def).filter(|expected| expected.is_external)
+    {
+        foreign_texts::check((&expected.schema, &expected.schema.root), &output, first_version)
+            .map_err(|mismatch| refusal(mismatch.inside("result"), false).message)?;
+    }
     let mut stored = read_task_result(schemas, task_def, output, declared, ResultOrigin::Worker, version)?;
     masked_fields::apply_to_task(schemas, (task_def, masked_fields::RESULT), &mut stored, version);
     Ok(stored)

@@ -342,6 +342,7 @@ fn kind(words: &[&str]) -> pb::node::Node {
                 timeout_seconds: option("timeout").map_or(0, |text| text.parse().unwrap()),
                 retries: option("retries").map_or(0, |text| text.parse().unwrap()),
                 exponential_backoff: option("backoff").map(backoff),
+                attempt_options: Vec::new(),
                 variables: words.iter().filter_map(|word| word.strip_prefix("in=")).map(assignment).collect(),
             })
         }

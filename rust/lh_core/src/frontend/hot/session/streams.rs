@@ -20,8 +20,8 @@ use std::{
 
 use lh_machine::{
     admin::{
-        PollStreamRequest, PollStreamResponse, SessionStatus, WorkerSessionResponse, claim_settlement::Evidence,
-        poll_stream_request::End,
+        AttemptOptions, PollStreamRequest, PollStreamResponse, SessionStatus, WorkerSessionResponse,
+        claim_settlement::Evidence, poll_stream_request::End,
     },
     extensions::COMPUTING_TASK,
     pb,
@@ -283,8 +283,9 @@ impl SessionStream {
                     outstanding.on_delivered(outstanding.attempt_id(id, task.attempt_number));
                     // A worker may defer an attempt that is quarantined. So heartbeats count for such an attempt only
                     // once the worker begins it and watches it.
-                    if self.heartbeat_timeout_ms > 0 && task.apart_claim.is_empty() {
-                        attempts.hold(AttemptKey::new(id, task.attempt_number), number, self.heartbeat_timeout_ms);
+                    let timeout_ms = shortest_heartbeat_timeout_ms(self.heartbeat_timeout_ms, &task);
+                    if timeout_ms > 0 && task.apart_claim.is_empty() {
+                        attempts.hold(AttemptKey::new(id, task.attempt_number), number, timeout_ms);
                     }
                     *space = space.saturating_sub(task.encoded_len());
                     responses.push(pb::PollTaskResponse { result: Some(*task) });
@@ -306,6 +307,16 @@ impl SessionStream {
     }
 }
 
+/// Returns the shorter of the heartbeat timeouts of a stream and of a task's call; 0 = neither has one. The answer to
+/// the first heartbeat says which of them applies.
+fn shortest_heartbeat_timeout_ms(of_stream: u32, task: &pb::ScheduledTask) -> u32 {
+    if task.attempt_options.is_empty() {
+        return of_stream;
+    }
+    let of_call = AttemptOptions::decode(task.attempt_options.as_slice()).map_or(0, |it| it.heartbeat_timeout_ms());
+    [of_stream, of_call].into_iter().filter(|timeout_ms| *timeout_ms > 0).min().unwrap_or(0)
+}
+
 /// Refuses a stream that could never be served, or whose TaskDef the caller may not run.
 fn check(origin: &SessionOrigin, poll: &pb::PollTaskRequest, heartbeat_timeout_ms: u32) -> Result<(), Status> {
     let name = required_task_def(poll.task_def_id.as_ref(), "task_def_id")?;
@@ -313,7 +324,7 @@ fn check(origin: &SessionOrigin, poll: &pb::PollTaskRequest, heartbeat_timeout_m
         filter.check_task_def(name.to_owned())?;
     }
     origin.frontend.parts.identities.snapshot().admit_worker(&origin.caller, name)?;
-    let valid = limits::HEARTBEAT_TIMEOUT_MS;
+    let valid = lh_machine::HEARTBEAT_TIMEOUT_MS;
     if heartbeat_timeout_ms != 0 && !valid.contains(&heartbeat_timeout_ms) {
         let (least, most) = valid.into_inner();
         return Err(status::invalid(format!("A heartbeat timeout has {least} to {most} ms, or 0 for none")));
