@@ -14,6 +14,7 @@ mod decimal;
 pub mod entrances;
 pub mod event_types;
 mod files;
+mod foreign_texts;
 mod formats;
 mod ignored_fields;
 pub mod masked_fields;
@@ -66,6 +67,10 @@ pub struct Schemas {
     own_aliases: Vec<Vec<String>>,
     /// Whether the version could not ask for a broadcast yet, so that its waits use no event up (05/E-7050).
     pub(crate) predates_broadcasts: bool,
+    /// The classes in its parameters that have no validators.
+    plain_classes: Vec<String>,
+    /// The same for its child runs, as the version knows them, by the names of their workflows.
+    plain_classes_of_children: BTreeMap<String, Vec<String>>,
 }
 
 /// The number of the first compiler that knows `receive(..., broadcast=True)`.
@@ -98,6 +103,7 @@ impl Schemas {
         // Code that 0.4.0 has deployed may rely on the refusal of NaN, and so may any task, which has no versions.
         let of_event = |schema: Schema| Schema { checks_special_floats: has_present_rules, ..schema };
         let of_inputs = |schema: Schema| Schema { reads_special_floats: has_present_rules, ..of_event(schema) };
+        let plain_classes = |of: &Json| serde_json::from_value(of["plain_classes"].clone()).unwrap_or_default();
         let mut task_results = BTreeMap::new();
         for (name, task) in members("tasks") {
             let (schema, is_external) = (compile(&task["result"])?, task["external"] == true);
@@ -125,6 +131,10 @@ impl Schemas {
                 .filter_map(|names| serde_json::from_value(names.clone()).ok())
                 .collect(),
             predates_broadcasts: json["compiler"].as_u64().is_none_or(|compiler| compiler < BROADCAST_COMPILER),
+            plain_classes: plain_classes(&json),
+            plain_classes_of_children: members("children")
+                .map(|(name, child)| (name.clone(), plain_classes(child)))
+                .collect(),
             masked_fields: MaskedFields::parse(&json),
             revealing_tasks: serde_json::from_value(json["revealing"].clone()).ok(),
             owner_options: OwnerOptions::parse(&json),
@@ -149,6 +159,12 @@ impl Schemas {
         let expected = schema.has_rules_for_result(true).then_some(TaskResult { schema, is_external: true });
         let task_results = expected.map(|expected| (task_def.to_owned(), expected)).into_iter().collect();
         Ok(Self { task_results, ..Self::default() })
+    }
+
+    /// Returns the classes that this version passes to a child, and that have got their first validator since.
+    pub(crate) fn newly_validated(&self, workflow: &str, child: &Self) -> Vec<&String> {
+        let plain = self.plain_classes_of_children.get(workflow).into_iter().flatten();
+        plain.filter(|class| !child.plain_classes.contains(class)).collect()
     }
 
     /// Adds to the classes of a task's exception their new names, which an old worker does not know (04/E-5450).
