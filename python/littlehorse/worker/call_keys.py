@@ -8,10 +8,12 @@ calls before it in that scope. So a retry gives the same call the same key.
 from __future__ import annotations
 
 import contextlib
+import functools
 import hashlib
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from contextvars import ContextVar
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextvars import Context, ContextVar, copy_context
 from itertools import count
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -83,6 +85,31 @@ _inner_scope = ContextVar[tuple[HasTask | None, KeyScope] | None]("littlehorse_k
 _attempt_scopes = WeakKeyDictionary[HasTask, KeyScope]()
 """The scopes of whole attempts. They are created on demand, because most tasks start nothing."""
 
+_submitter = ContextVar[Context | None]("littlehorse_submitter", default=None)
+"""In the thread of a pool, the context of the task that has submitted the running function."""
+
+
+@functools.cache
+def follow_thread_pools() -> None:
+    """Gives the scope of a task to the functions that it submits to a pool, which passes on no context."""
+    submit: Callable[..., Future[Any]] = ThreadPoolExecutor.submit
+
+    @functools.wraps(submit)
+    def submit_in_scope(pool: ThreadPoolExecutor, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        if current_task.get() is None and _submitter.get() is None:
+            return submit(pool, function, *args, **kwargs)
+        return submit(pool, _call_for, copy_context(), function, *args, **kwargs)
+
+    ThreadPoolExecutor.submit = submit_in_scope  # type: ignore[method-assign, assignment]
+
+
+def _call_for(submitter: Context, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    token = _submitter.set(submitter)
+    try:
+        return function(*args, **kwargs)
+    finally:
+        _submitter.reset(token)
+
 
 def current_scope() -> KeyScope | None:
     """Returns the scope of the running code; None outside of tasks."""
@@ -90,7 +117,7 @@ def current_scope() -> KeyScope | None:
     if (inner := _inner_scope.get()) is not None and inner[0] is attempt:
         return inner[1]
     if attempt is None:
-        return None
+        return None if (submitter := _submitter.get()) is None else submitter.copy().run(current_scope)
     task = attempt.task
     return _attempt_scopes.setdefault(attempt, KeyScope(lambda: f"{key_prefix_of(task)}/{key_of(task)}"))
 
