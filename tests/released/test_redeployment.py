@@ -75,3 +75,21 @@ def test_unchanged_code_gets_what_it_gets_on_a_new_server(release: str, lh_serve
     lh_server.forget_everything()
     deploy_with(sys.executable, tmp_path)
     assert upgraded == rules_of_new_runs() != released
+
+
+def test_a_worker_of_the_last_release_cannot_undo_the_upgrade(
+    lh_server: Server, tmp_path: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """02/E-5404"""
+    (tmp_path / "app.py").write_text(PROGRAM)
+    (sdk := tmp_path / "sdk").mkdir()
+    released = python_of_release("0.5.0", sdk)
+    deploy_with(sys.executable, tmp_path)
+    upgraded = rules_of_new_runs()
+    with pytest.raises(subprocess.CalledProcessError):
+        deploy_with(released, tmp_path)
+    assert "was deployed with a later release" in capfd.readouterr().err
+    assert rules_of_new_runs() == upgraded
+    monkeypatch.setenv("LHC_WORKFLOW_RELEASE", "2")
+    deploy_with(released, tmp_path)
+    assert rules_of_new_runs()["code of archive"] != upgraded["code of archive"]

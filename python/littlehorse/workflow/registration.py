@@ -19,7 +19,7 @@ from littlehorse import lh_struct
 from littlehorse._connection.rpc import Rpc
 from littlehorse._definitions.retention import require_failed_retention
 from littlehorse._definitions.retry_policy import UNSUPPORTED_POLICY, has_extended_policy
-from littlehorse._definitions.spec_extensions import PYTHON_RULES
+from littlehorse._definitions.spec_extensions import PYTHON_RULES, is_resumable
 from littlehorse._definitions.workflow_release import RELEASE_SETTING, is_outdated, release_of, set_release
 from littlehorse._definitions.workflow_source import put_source
 from littlehorse.config import LHConfig
@@ -201,6 +201,8 @@ def _report_registration(stub: LittleHorseStub, release: int | None, stored: WfS
                 "To go back, register the old workflow with a higher release",
                 *(stored.id.name, _number(stored.id), release_of(stored), release),
             )
+        return
+    if is_resumable(stored):  # the server lets such code return only on purpose (02/E-5404)
         return
     try:
         earlier = _equal_earlier_version(stub, stored, timeout)

@@ -20,6 +20,7 @@ from littlehorse._connection.admin.definition_owners_pb2 import (
     Release,
 )
 from littlehorse._connection.admin.task_schema_pb2 import TaskDefSchema
+from littlehorse._definitions.spec_schemas import REVEALING
 from littlehorse._definitions.workflow_release import is_transferred, release_of, release_of_task
 from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind, MetadataChange, check_name
@@ -82,6 +83,11 @@ class TaskRelease:
     def __init__(self, services: Services, call: Call, name: str, application: str) -> None:
         self.stored = services.definitions.get(Kind.TASK_DEF_SCHEMA, call.tenant, name)
         self.highest = release_in(self.stored.value, application) if self.stored else None
+
+    def has_later_sdk(self, given: bytes) -> bool:
+        """Returns whether these schemas come from a release up to 0.5.0, and the stored ones from a later one."""
+        stored = _schemas_in(self.stored.value) if self.stored else {}
+        return REVEALING in stored and REVEALING not in _schemas_in(given)
 
     def record(self, number: int, change: MetadataChange[Response]) -> None:
         """Adds the new highest release to a change, if the task has any."""

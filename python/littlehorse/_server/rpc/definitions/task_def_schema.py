@@ -28,7 +28,9 @@ def put(services: Services, call: Call, request: PutTaskDefWithSchemaRequest) ->
         in_force = TaskRelease(services, call, request.name, request.application)
         history = DeploymentHistory(services, call, Release(kind="task", name=request.name, digest=request.digest))
         history.expect(change)
-        if history.is_replaced or (release is not None and (in_force.highest or 0) > release):
+        is_outdated = release is not None and (in_force.highest or 0) > release
+        is_later = (release or 0) > (in_force.highest or 0)
+        if history.is_replaced or is_outdated or (in_force.has_later_sdk(given) and not is_later):
             change.writes.clear()
             change.response = task_def.get(services, call, TaskDefId(name=request.name))
             return

@@ -15,11 +15,11 @@ from littlehorse._connection.admin.definition_owners_pb2 import (
     Release,
 )
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK, is_resumable
-from littlehorse._definitions.spec_schemas import schemas_of
+from littlehorse._definitions.spec_schemas import REVEALING, schemas_of
 from littlehorse._definitions.workflow_release import is_outdated, release_of, set_release
 from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind, MetadataChange, StoredDefinition, required
-from littlehorse._server.errors import missing, not_found
+from littlehorse._server.errors import Code, RpcError, missing, not_found
 from littlehorse._server.internal.check_pb2 import CheckedWfSpec
 from littlehorse._server.rpc.definitions.deployment import deploy
 from littlehorse._server.rpc.definitions.deployment_history import DeploymentHistory
@@ -95,6 +95,8 @@ def put(
         if latest is not None and release is not None and (entry.highest or 0) > release:
             set_release(latest, entry.highest)  # tells the client which release is in force
             return MetadataChange(latest)
+        if latest is not None and (release or 0) <= (entry.highest or 0):
+            _refuse_earlier_sdk(request, latest)
         history = DeploymentHistory(services, call, Release(kind="workflow", name=request.name, digest=digest))
         if latest is not None and history.is_replaced:
             return MetadataChange(latest)
@@ -110,6 +112,17 @@ def put(
     stored = deploy(services, extended)
     services.child_workflows.expire(call.tenant, request.name)
     return stored
+
+
+def _refuse_earlier_sdk(request: PutWfSpecRequest, latest: WfSpec) -> None:
+    """Keeps a restarting worker of 0.5.0 from undoing an upgrade. It cannot be told that its code is superseded."""
+    if is_resumable(request) and REVEALING in schemas_of(latest) and REVEALING not in schemas_of(request):
+        raise RpcError(
+            Code.FAILED_PRECONDITION,
+            f"The workflow {request.name} was deployed with a later release of LittleHorse, and this deployment would "
+            "undo that. Upgrade this program, or start its worker without --deploy. To go back on purpose, set a "
+            "higher LHC_WORKFLOW_RELEASE.",
+        )
 
 
 def _breaks_callers(services: Services, call: Call, new: WfSpec, keeps_callers: bool) -> bool:
