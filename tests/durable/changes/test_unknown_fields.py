@@ -146,6 +146,23 @@ async def test_a_deployment_is_refused_if_a_run_could_lose_them(company: Company
         assert (await result_of(run))["lines"]["cents"] >= 5
 
 
+async def test_a_deployment_is_refused_if_a_task_gets_their_dump(company: Company) -> None:
+    """The task takes a plain dict, so no parameter shows that it would miss the fields."""
+    edits = {
+        "book_N(bill: Bill)": "book_N(bill: dict)",
+        "book_N(bill)": "book_N(dataclasses.asdict(bill))",
+        "await audit_N(bill)": "pass",
+        "main_N() -> Bill": "main_N() -> None",
+        "return await settle()": "await settle()",
+    }
+    company.program = program()
+    for old, new in edits.items():
+        company.program = company.program.replace(old, new)
+    await company.deploy()
+    await company.start()
+    assert "whatever reads a dump of that record" in await company.deploy(with_fields(), exit_code=1)
+
+
 async def test_a_new_masked_field_stays_masked(company: Company) -> None:
     company.program = program(meanwhile="await asyncio.sleep(0.01)")
     await company.deploy()

@@ -27,6 +27,11 @@ def reads_attributes(bundle: Bundle) -> bool:
     return any(_name_of(node) in _INSPECTING for _, node in _nodes_of(bundle))
 
 
+def dumps_records(bundle: Bundle) -> bool:
+    """Returns whether the code may turn a record into other data, which then lacks the unknown fields."""
+    return reads_attributes(bundle) or any(_is_dump(node) for _, node in _nodes_of(bundle))
+
+
 def keeps_fields(bundle: Bundle, classes: Mapping[str, Collection[str]]) -> bool:
     """Returns whether the records of some classes, given with their fields, keep their unknown fields in this code.
 
@@ -53,13 +58,18 @@ def _declares_slots(node: _Node) -> bool:
     return node.get("arg") == "slots" or node.get("id") == "__slots__"
 
 
+def _is_dump(node: _Node) -> bool:
+    parts = [*_nodes_in(node["func"]), *node.get("args", ())] if node.get("") == "Call" else ()
+    return not _DISMANTLING.isdisjoint(map(_name_of, parts))
+
+
 def _may_rebuild(node: _Node, creators: set[str], fields: set[str]) -> bool:
     """Returns whether a node is a call that takes a record apart, or gives the fields of a record to a class."""
     if node.get("") != "Call":
         return False
     callee = set(map(_name_of, _nodes_in(node["func"])))
     arguments = list(_nodes_in([node.get("args"), node.get("keywords")]))
-    if not _DISMANTLING.isdisjoint({*callee, *map(_name_of, node.get("args", ()))}):
+    if _is_dump(node):
         return True
     unpacks = any(part.get("") == "Starred" or (part.get("") == "keyword" and "arg" not in part) for part in arguments)
     reads_field = any(part.get("attr") in fields for part in arguments)

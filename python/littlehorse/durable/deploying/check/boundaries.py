@@ -179,6 +179,11 @@ def passed_on_problems(name: str, expected: Schemas, stored: Schemas, defaulted:
         yield Problem(f"task {name}", text, OF_LOST_FIELD)
 
 
+def new_result_fields(expected: Schemas, new: Schemas) -> list[str]:
+    """Returns the names of the fields in a task's result that a version does not know."""
+    return [dropped.path[-1] for dropped in _of_kind(Kind.DROPPED, result_differences(new, expected))]
+
+
 def extended_classes(old: Schema, new: Schema) -> dict[str, list[str]]:
     """Returns the classes in an old schema that have got other fields or another name, each with its old fields."""
     present = {it["title"]: it.get("properties", {}).keys() for it in new.get("$defs", {}).values()}

@@ -59,7 +59,7 @@ from littlehorse.durable.deploying.check.task_defs import TaskDefCheck
 from littlehorse.durable.deploying.plan import Plan
 from littlehorse.durable.deploying.stored_definitions import StoredDefinitions
 from littlehorse.durable.deploying.task_schemas import function_id
-from littlehorse.durable.format.record_uses import keeps_fields
+from littlehorse.durable.format.record_uses import dumps_records, keeps_fields
 from littlehorse.model import (
     ExternalEventDefId,
     GetLatestWfSpecRequest,
@@ -572,6 +572,7 @@ class DeploymentCheck:
         if "external" not in expected:
             if defaulted and self._passes_on(version, expected, new):
                 defaulted = self._defaulted_by_outside_readers(version)
+            defaulted = self._lost_in_dumps(version, expected, new) | defaulted
             yield from boundaries.task_problems(name, expected, new, defaulted, is_kept, is_harmless=is_harmless)
             return
         # A declaration may always have differed from the function, so only the new differences are breaking changes.
@@ -593,6 +594,13 @@ class DeploymentCheck:
         classes = boundaries.extended_classes(expected["result"], new["result"])
         bundle = self._code.readable_bundle(version) if classes and is_resumable(version.spec) else None
         return bundle is not None and keeps_fields(bundle, classes)
+
+    def _lost_in_dumps(self, version: Version, expected: Schemas, new: Schemas) -> Defaulted:
+        """Returns the new fields of a result if a version may make dicts of records, which have no schema."""
+        fields = boundaries.new_result_fields(expected, new)
+        bundle = self._code.readable_bundle(version) if fields and is_resumable(version.spec) else None
+        is_dumped = bundle is not None and dumps_records(bundle)
+        return dict.fromkeys(fields if is_dumped else (), "whatever reads a dump of that record")
 
     def _defaulted_by_outside_readers(self, version: Version) -> Defaulted:
         """Returns the new fields that a version does not send to the readers that never get kept fields."""
