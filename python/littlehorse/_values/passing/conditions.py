@@ -20,6 +20,7 @@ from typing import Any, get_args, get_origin
 from littlehorse._values.classes import NO_DEFAULT, is_named_tuple, is_typeddict, record_fields
 from littlehorse._values.converter import UnsupportedAnnotation, ValueMismatch
 from littlehorse._values.converter.reflection import container_of, hints_of, is_alias, is_union, unqualified, unwrapped
+from littlehorse.exceptions import SerdeException
 
 Check = Callable[[Any], None]
 
@@ -42,18 +43,25 @@ def flattened(metadata: Iterable[Any]) -> Iterator[Any]:
         if getattr(each, "__is_annotated_types_grouped_metadata__", False):
             yield from flattened(each)
         elif type(each) is tuple and each[:1] == (_STORED,):
-            from pydantic import Field
-
-            yield from (it for name, bound in each[1:] for it in Field(**{name: bound}).metadata)
+            yield from (it for name, bound in each[1:] for it in _restored(name, bound))
         else:
             yield each
             yield from flattened(each.metadata if is_field_info(each) else ())
 
 
+def _restored(name: str, stored: Any) -> list[Any]:
+    from annotated_types import Predicate
+    from pydantic import AfterValidator, Field
+
+    of_code = {"AfterValidator": AfterValidator, "Predicate": Predicate}.get(name)
+    return [of_code(stored)] if of_code else Field(**{name: stored}).metadata
+
+
 def storable_bounds(metadata: Iterable[object]) -> tuple[Any, ...]:
-    """Returns the bounds and patterns among metadata as one item that a run can store; empty if there are none."""
+    """Returns the conditions among metadata as one item that a run can store; empty if there are none."""
     own = [it for it in flattened(metadata) if type(it).__module__.startswith(("annotated_types", "pydantic"))]
     found = [(name, bound) for it in own for name in _BOUNDS if (bound := getattr(it, name, None)) is not None]
+    found += [(type(it).__name__, it.func) for it in own if type(it).__name__ in ("AfterValidator", "Predicate")]
     is_checked = (
         found and importlib.util.find_spec("pydantic") and not any(type(it).__name__ in _CONVERTING for it in own)
     )
@@ -224,7 +232,12 @@ def has_conditions(parameter: Parameter) -> bool:
 
 def has_own_code(parameter: Parameter) -> bool:
     """Returns whether a parameter has a condition that only a worker can check."""
-    return not _conditions_of(parameter.annotation).names.isdisjoint(_CODE)
+    return has_validators(parameter.annotation)
+
+
+def has_validators(annotation: object) -> bool:
+    """Returns whether an annotation has a condition that runs the user's code."""
+    return not _conditions_of(annotation).names.isdisjoint(_CODE)
 
 
 def require_conditions(value: object, parameter: Parameter) -> None:
@@ -232,3 +245,12 @@ def require_conditions(value: object, parameter: Parameter) -> None:
     conditions = _conditions_of(parameter.annotation)
     if conditions.names and not _is_default(value, parameter.default):
         _check_part(conditions.check, value, parameter.name)
+
+
+def require_validators(content: object, annotation: object, what: str) -> None:
+    """Runs the user's conditions on an event, a request or an answer. Raises SerdeException, beginning with `what`."""
+    if has_validators(annotation):
+        try:
+            _conditions_of(annotation).check(content)
+        except ValueMismatch as mismatch:
+            raise SerdeException(f"{what} is not valid: {mismatch}") from mismatch

@@ -20,7 +20,7 @@ from littlehorse._values.converter.reflection import field_annotations
 from littlehorse._values.notes.classes import class_sources
 from littlehorse._values.notes.constants import VersionConstants, version_sources
 from littlehorse._values.passing.annotations import plain_annotation
-from littlehorse._values.passing.conditions import require_conditions
+from littlehorse._values.passing.conditions import has_validators, require_conditions, require_validators
 from littlehorse._values.passing.contents import NotedContent, read_data
 from littlehorse._values.readers.form_files import with_files
 from littlehorse._values.readers.schema_values import screened
@@ -133,6 +133,8 @@ class RunHost:
             value = read_data(data, annotation, what.capitalize())
             if what in self.plan.unchecked_events and annotation not in (Any, object):
                 _require_fit(content.data if is_noted else content, value, annotation, what)
+            elif self.forbids_losses:
+                require_validators(value, annotation, what.capitalize())
         except Exception as error:  # the code of a class may raise anything
             if what not in self.plan.unchecked_events and self.program.has_worker_supplied_classes():
                 leave_to_newer_worker(error, what[0].lower() + what[1:], annotation)
@@ -166,14 +168,15 @@ class RunHost:
         self.log.add_lines(f"[{datetime.now()}] {text}".encode(errors="backslashreplace"))
 
     def storable_annotation(self, annotation: Any) -> Any:
-        """See `Host`. It keeps the bounds if the server lacks the schemas of some events."""
-        return plain_annotation(annotation, {}, keeps_bounds=bool(self.plan.unchecked_events))
+        """See `Host`. It keeps the conditions if the server cannot check them."""
+        keeps_bounds = bool(self.plan.unchecked_events) or (self.forbids_losses and has_validators(annotation))
+        return plain_annotation(annotation, {}, keeps_bounds=keeps_bounds)
 
     def parameter_annotations(self, function: Any) -> tuple[Any, ...]:
         """See `Host`."""
         hints = typing.get_type_hints(function) if getattr(function, "__annotations__", None) else {}
-        if hints and self.plan.unchecked_events:
-            with_bounds = typing.get_type_hints(function, include_extras=True)
+        with_bounds = typing.get_type_hints(function, include_extras=True) if hints else {}
+        if self.plan.unchecked_events or any(map(has_validators, with_bounds.values())):
             hints = {name: self.storable_annotation(hint) for name, hint in with_bounds.items()}
         return tuple(hints.get(name, Any) for name in inspect.signature(function).parameters)
 

@@ -18,6 +18,7 @@ from typing import Any, Literal, NamedTuple, get_args, get_origin, get_type_hint
 from littlehorse._values.classes import is_pydantic_model, is_typeddict
 from littlehorse._values.converter.json_values import TEXT_WRITERS
 from littlehorse._values.converter.reflection import members_of
+from littlehorse._values.passing.conditions import has_validators
 from littlehorse._values.passing.passage import classes_with_validators, is_checked
 from littlehorse._values.schemas.builder import is_completed_by_reader
 from littlehorse.durable.compiler.shortcuts.terms import SCALARS, Term, Unsupported, constant
@@ -61,7 +62,7 @@ def executes_code(annotation: Annotation) -> bool:
 
     The server cannot execute that code, so a worker must read the value, and only once (03/E-1389).
     """
-    return bool(classes_with_validators(annotation)) or is_completed_by_reader(annotation)
+    return bool(classes_with_validators(annotation)) or has_validators(annotation) or is_completed_by_reader(annotation)
 
 
 def _is_passive(annotation: Annotation) -> bool:
