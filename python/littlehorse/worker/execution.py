@@ -205,6 +205,7 @@ async def _execute(
         output = task.write_result(result)
         for secret in task.secrets:
             if secret in output:
+                _log.about(attempt.task).warning("its result is masked, because it contains %s", task.secrets[secret])
                 output = with_masked_paths(output, [[]])
         attempt.output = output if rows is None else rows.add_receipt(output, task.task_def.return_type.return_type)
     except Exception:  # conversions execute code of the function's author

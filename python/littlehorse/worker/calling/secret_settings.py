@@ -19,7 +19,13 @@ _SECRET_WORD = re.compile(
     r"(?i)(KEY|TOKEN|SECRET|PASSW(OR)?D|PASSPHRASE|SIGNATURE|COOKIE|CREDENTIAL|AUTHORIZATION)S?(_|$)"
     r"|(^|_)(PASS|AUTH|KEYFILE_DICT|SERVICE_ACCOUNT)(_|$)"
 )
-_PUBLIC_ENDING = re.compile(r"(?i)_(FILE|PATH|DIR|SOCK|URL|URI|HOST|NAME|USER|TYPE|HEADER|PREFIX)$")
+_PUBLIC_ENDING = re.compile(
+    r"(?i)_(FILE|PATH|DIR|SOCK|URL|URI|HOST|NAME|USER|TYPE|HEADER|PREFIX|ENDPOINT|DOMAIN|ISSUER|AUDIENCE|ALGORITHM"
+    r"|METHOD|MODE|BACKEND|PROVIDER|FIELD|TIMEOUT|TTL|LIFETIME|EXPIRY|SECONDS|KEY_ID)$"
+    r"|(^|_)(SORT|PARTITION|FOREIGN|PUBLIC)_KEY$"
+)
+_STOCK_PASSWORDS = frozenset(("changeme", "password", "postgres", "postgresql", "rabbitmq", "minioadmin"))
+"""Everybody knows these, and they occur in ordinary texts, which would be masked for nothing."""
 _PASSWORD_IN_URL = re.compile(r"://[^/:@\s]*:([^/\s]+)@")
 
 
@@ -33,10 +39,13 @@ def environment_secrets() -> Iterator[tuple[str, str]]:
     for name, value in os.environ.items():
         passwords = {form for it in _PASSWORD_IN_URL.findall(value) for form in (it, unquote(it))}
         secrets = {value.strip(), *passwords} if is_secret_name(name) else passwords
-        yield from ((name, secret) for secret in sorted(secrets) if len(secret) >= LENGTH_MIN)
+        yield from ((name, secret) for secret in sorted(secrets - _STOCK_PASSWORDS) if len(secret) >= LENGTH_MIN)
 
 
-def encoded_secrets() -> tuple[bytes, ...]:
-    """Returns the secrets as they appear in a serialized value: as a text, and inside JSON."""
-    forms = (form for _, it in environment_secrets() for form in (it, json.dumps(it, ensure_ascii=False)[1:-1]))
-    return tuple(set(map(os.fsencode, forms)))
+def encoded_secrets() -> dict[bytes, str]:
+    """Maps the secrets, as a serialized value has them in a text and inside JSON, to the names of their variables."""
+    return {
+        os.fsencode(form): name
+        for name, secret in environment_secrets()
+        for form in (secret, json.dumps(secret, ensure_ascii=False)[1:-1])
+    }

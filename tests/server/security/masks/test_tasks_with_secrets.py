@@ -254,7 +254,13 @@ async def from_child() -> None:
     await repeat(token)
 
 
+@workflow(masked="card")
+async def keys_child(card: str) -> None:
+    await greeting.with_options(key=f"card-{card}")("ada")
+
+
 REFUSALS = [
+    (keys_child, "key of greeting becomes the id of its run, .* masked variable card"),
     (emits_field, "event .* gets the masked field card of order"),
     (quotes_error, "user task .* gets the masked error of charge"),
     (quotes_answer, "event .* gets the masked answer of"),
@@ -281,3 +287,19 @@ def test_names_of_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
     assert not any(map(is_secret_name, ("GIT_AUTHOR_NAME", "SSH_AUTH_SOCK", "TOKEN_URL", "KEYBOARD", "PWD", "API_URL")))
     monkeypatch.setenv("DATABASE_URL", "postgres://shop:correct%20horse@db/shop")
     assert [it for name, it in environment_secrets() if name == "DATABASE_URL"] == ["correct horse", "correct%20horse"]
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("POSTGRES_PASSWORD", "postgres"),
+        ("BROKER_URL", "amqp://guest:password@broker"),
+        ("SORT_KEY", "created_at"),
+        ("JWT_TOKEN_ISSUER", "shop.example.com"),
+        ("PASSWORD_RESET_TIMEOUT", "86400000"),
+        ("AWS_ACCESS_KEY_ID", "AKIAIOSFODNN7EXAMPLE"),
+    ],
+)
+def test_an_ordinary_setting_masks_nothing(name: str, value: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(name, value)
+    assert name not in dict(environment_secrets())

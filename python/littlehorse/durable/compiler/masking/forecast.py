@@ -95,12 +95,21 @@ class MaskForecast:
                 )
 
     def errors(self) -> Iterator[CompileError]:
-        """Yields an error for each masked value that goes into an event or a user task, or that has a public origin."""
+        """Yields an error for each masked value in an event, a user task or a run's key, or with a public origin."""
         for step in (step for step in self._steps if step.kind in _READABLE):
             if shown := self._given_secrets(step, _UNSHOWN_OPTIONS, counts_holders=False):
                 reason = (
                     f"this {_READABLE[step.kind]} is there to be read, but it gets the masked {shown[0]}. "
                     "Leave that out, or let a task with reveals=True return the part that may be shown"
+                )
+                yield CompileError(reason, self._location_of(step))
+        for step in (step for step in self._calls if step.kind == CHILD):
+            calls = self._flows["arguments"].get(source_of(step), {}).values()
+            arguments = tuple(name for call in calls for name in call if name != OPTIONS)
+            if shown := self._given_secrets(step, arguments, counts_holders=False):
+                reason = (
+                    f"the key of {step.definition.name} becomes the id of its run, which everyone can read, but it "
+                    f"gets the masked {shown[0]}. Use another key, or let a task with reveals=True return one"
                 )
                 yield CompileError(reason, self._location_of(step))
         for name in sorted(self._workflow.options.masked - self._workflow.signature.parameters.keys()):
