@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import os
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -303,3 +304,20 @@ def test_names_of_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_an_ordinary_setting_masks_nothing(name: str, value: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(name, value)
     assert name not in dict(environment_secrets())
+
+
+STEP = repeat, os.getenv("NO_SUCH_REGION", "north")
+
+
+@workflow
+async def calls_from_a_table() -> str:
+    return await STEP[0](STEP[1]) if os.getenv("BANK_API_KEY") else "no key"
+
+
+def test_a_secret_of_the_environment_masks_no_unrelated_call(
+    lh_server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The compiler cannot see where the argument of this call comes from."""
+    monkeypatch.setenv("BANK_API_KEY", "sk-4f9a1c7e2b")
+    with served(lh_server, calls_from_a_table) as client:
+        assert client.start(calls_from_a_table).result(timeout=DEADLINE_SECONDS) == "north"

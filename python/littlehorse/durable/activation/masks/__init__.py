@@ -252,6 +252,8 @@ class Masks:
         has_failed = outcome.kind != OperationOutcome.FINISHED
         if not has_failed and set(sources).isdisjoint(self._flows.get("partly_masked", ())):
             self._add_texts(outcome.value)
+        if not has_failed and outcome.value.WhichOneof("value") is None:  # nothing else can hold a part of None
+            sources = [source for source in sources if source in self._flows["arguments"]]
         prefix = "!" if has_failed else ""
         self._add(*(prefix + source if source in self._flows["arguments"] else _EVERYTHING for source in sources))
 
@@ -277,7 +279,9 @@ class Masks:
         return root in self._sources and (mask is None or source not in mask["public"])
 
     def _derives_from_masked(self, sources: Iterable[Source] | None) -> bool:
-        return sources is None or _EVERYTHING in self._sources or any(map(self._is_masked, sources))
+        if sources is None:  # it may derive from any source, but a secret without one is found only by its text
+            return bool(self._sources - {_UNTRACED})
+        return _EVERYTHING in self._sources or any(map(self._is_masked, sources))
 
     def _hides(self, sources_in: SourcesIn, value: object, shown: bytes | None = None) -> bool:
         """Returns whether a value derives from a masked source, or contains a masked text.
