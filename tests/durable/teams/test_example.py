@@ -162,7 +162,7 @@ def test_teams_need_only_the_rights_of_their_applications(
             assert json.loads(company.lh(f"runs result {id}")) == result
         assert "Deployed by shipping-ci" in company.lh("workflows get ship")
         newest = json.loads(company.lh("runs list --application orders --limit 1 -o json", **deployers["orders"]))
-        assert newest["runs"] == [{"id": "o-2"}]
+        assert [(run["id"], run["status"]) for run in newest["runs"]] == [("o-2", "COMPLETED")]
         older = f"runs list --application orders --ids --before={newest['before']}"
         assert company.lh(older, **deployers["orders"]) == "o-1"
 

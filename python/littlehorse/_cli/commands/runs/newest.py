@@ -7,8 +7,6 @@ import math
 import sys
 from typing import Any
 
-import grpc
-
 from littlehorse._cli.access.connection import Connection, credentials
 from littlehorse._cli.commands.runs.filters import add_filters, add_span, search_request
 from littlehorse._cli.display.output import CommandResult, Sentences, Table, struct_of
@@ -62,15 +60,9 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     search = _search(connection, arguments)
     if arguments.failed_handlers:
         return _failed_handlers(connection, search, arguments)
-    listing = with_title(search, arguments.title) if arguments.title else search
-    listing = with_query(listing, RunQuery(ignores_case=not arguments.exact, with_summaries=True))
-    try:
-        rows, place = _fetch(connection, listing, arguments.limit, arguments.before, not arguments.oldest_first)
-    except grpc.RpcError as refusal:
-        needs_list = not arguments.application or arguments.title or arguments.oldest_first
-        if refusal.code() is not grpc.StatusCode.PERMISSION_DENIED or needs_list:
-            raise
-        return _ids_of_application(connection, search, arguments)
+    search = with_title(search, arguments.title) if arguments.title else search
+    search = with_query(search, RunQuery(ignores_case=not arguments.exact, with_summaries=True))
+    rows, place = _fetch(connection, search, arguments.limit, arguments.before, not arguments.oldest_first)
     table = Table(["RUN", "STATUS", "STARTED", "WORKFLOW", "TITLE", "ERROR OR WAIT"], complete=["RUN"])
     content: list[dict[str, Any]] = []
     for row in rows:
@@ -132,24 +124,6 @@ def _warn_of_leniency(filters: set[str]) -> None:
 def _next_page(place: str, arguments: argparse.Namespace) -> str:
     age = "newer" if arguments.oldest_first else "older"
     return f"There may be {age} runs. To see them, add --before={place}" if place else ""
-
-
-def _ids_of_application(
-    connection: Connection, search: SearchWfRunRequest, arguments: argparse.Namespace
-) -> CommandResult:
-    """Lists the runs for a deployer, who may search those of its application, but may not read their values."""
-    search.limit = arguments.limit
-    if arguments.before:
-        try:
-            search.bookmark = bytes.fromhex(arguments.before)
-        except ValueError as error:
-            raise CliError("--before is not a position in the list.") from error
-    found = _search_page(connection, search)
-    ids = list(map(run_name, found.results))
-    place = found.bookmark.hex()
-    message = struct_of({"runs": [{"id": id} for id in ids], "before": place or None})
-    note = "" if arguments.ids else "Anything beyond the ids needs the right workflow:read."
-    return CommandResult(message, [Sentences(ids)], note, next_page=_next_page(place, arguments))
 
 
 def _failed_handlers(
