@@ -8,7 +8,7 @@ from pydantic import BaseModel
 
 from littlehorse._values.notes.senders import typed_by_person
 from littlehorse.agents import DurableLoop, Loop
-from littlehorse.client import Client
+from littlehorse.client import Client, InvalidRequest
 from littlehorse.durable import deploy, workflow
 from littlehorse.model import VariableValue
 from littlehorse.testing import Server
@@ -45,11 +45,15 @@ def test_files_arrive_as_they_were_sent(lh_server: Server) -> None:
             expected = Scans(pages=pages, seen=[page.hex() for page in pages])
             assert client.start(inspector, "Look", Scans(pages=pages)).result() == expected
             assert client.start(archive, Scans(pages=pages)).result() == expected
-        deps = {"pages": [base64.b64encode(BINARY).decode(), "dGVzdA==", "no file"]}
-        as_json = typed_by_person(VariableValue(json_obj=json.dumps(deps)))
-        for sent in (as_json, {"pages": [BINARY, "test", "no file"]}):
+
+        def as_json(*pages: str) -> VariableValue:
+            return typed_by_person(VariableValue(json_obj=json.dumps({"pages": pages})))
+
+        for sent in (as_json(base64.b64encode(BINARY).decode(), "dGVzdA=="), {"pages": [BINARY, "test"]}):
             pages = client.start("inspect", inputs={"prompt": "Look", "deps": sent}).result(Scans).pages
-            assert pages == [BINARY, b"test", b"no file"]
+            assert pages == [BINARY, b"test"]
+        with pytest.raises(InvalidRequest, match="must be base64"):
+            client.start("inspect", inputs={"prompt": "Look", "deps": as_json("no file")})
 
 
 def test_a_deployment_names_the_bytes_that_become_base64(lh_server: Server, caplog: pytest.LogCaptureFixture) -> None:

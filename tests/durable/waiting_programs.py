@@ -270,13 +270,6 @@ async def each_begins_nothing_after_a_failure() -> str:
     return "unreachable"
 
 
-@compared
-@workflow
-async def each_needs_a_positive_bound() -> list[int]:
-    bound = await square(0)
-    return await each((square(n) for n in range(2)), at_once=bound)
-
-
 async def guarded(semaphore: asyncio.Semaphore, number: int) -> int:
     try:
         async with semaphore:

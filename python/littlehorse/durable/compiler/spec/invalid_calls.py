@@ -52,8 +52,9 @@ def _check_method(definition: AnyDefinition, name: str, call: ast.Call) -> None:
     given, has_all_keywords = _keywords_of(call)
     options: dict[str, Any] = {name: None if it is HIDDEN else it for name, it in given.items()}
     if not isinstance(definition, TaskDefinition):
-        has_hidden_key = given.get("key") is HIDDEN or not has_all_keywords
-        workflow_overrides(**options | ({"key": "hidden"} if has_hidden_key else {}))
+        if given.get("key") is HIDDEN or not has_all_keywords:
+            options["key"] = "any key"  # `join` needs one
+        workflow_overrides(**options)
     elif (overrides := task_overrides(**options)) and definition.is_external:
         require_own_worker(definition.name, overrides)
 
