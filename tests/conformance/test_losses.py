@@ -331,7 +331,7 @@ async def test_every_end_cleans_up(lh_server: Server, end: str, fails: bool, in_
 
 FAULTS = {
     "argument": "await do(threading.Lock())",
-    "option": 'await do.with_options(retries=-1)("ship")',
+    "option": 'await do.with_options(retries=len(SEATS) - 2)("ship")',
     "variable": 'lock = threading.Lock(); await do("ship"); lock.locked()',
     "forgotten call": 'calls = {"first": do("ship")}; del calls; await receive("never", bool)',
     "branch": 'await asyncio.gather(do(threading.Lock()), receive("never", bool))',

@@ -204,7 +204,7 @@ class Pay(BaseModel):
     currency: str = "EUR"
     region: str = os.environ.get("REGION_OF_TEST", "north")
 
-@task
+@task(reveals=True)
 def charge_N(pay: Pay, bank: Bank) -> str:
     return f"{pay.currency} {sorted(pay.model_fields_set)} {bank.name} {bank.token.get_secret_value()} {bank.fee!r}"
 """

@@ -76,11 +76,17 @@ async def keyed_runs(key: str) -> str:
 MONTHLY = own_key.with_options(key="books/monthly")
 
 
-@workflow(masked="card")
-async def keys_beside_a_mask(number: str, card: str) -> None:
+@workflow
+async def key_of_a_card(number: str, card: str) -> None:
     await own_key.with_options(key=f"{number}/public")(0)
     await own_key.with_options(key=f"card/{card}")(0)
     await MONTHLY(0)
+
+
+@workflow(masked="card")
+async def keys_beside_a_mask(number: str, card: str) -> None:
+    """Its child inherits the mask, which the child's deployment cannot know."""
+    await key_of_a_card(number, card)
 
 
 @workflow
@@ -161,7 +167,8 @@ async def new_handle() -> NewClaim:
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    definitions = book, pay, collect, refund, own_key, keyed_runs, keys_beside_a_mask, notify, meet, ship, move
+    definitions = book, pay, collect, refund, own_key, keyed_runs, notify, meet, ship, move
+    definitions += key_of_a_card, keys_beside_a_mask
     with served(lh_server_of_session, *definitions, prepare=lambda: deploy(earlier_refund)) as client:
         yield client
 

@@ -73,14 +73,14 @@ def test_a_run_without_a_readable_result_is_an_error(client: Client, lh: Lh) -> 
         assert (found.exit_code, found.out, text in found.err) == (1, "", True), found.err
 
 
-def test_a_run_id_as_a_result_is_an_object(client: Client, lh: Lh) -> None:
+def test_a_run_id_as_a_result_is_the_text_that_commands_take(client: Client, lh: Lh) -> None:
     def pointer(thread: WorkflowThread) -> None:
         thread.complete(thread.add_variable("run", VariableType.WF_RUN_ID))
 
     with LHConfig() as config:
         create_workflow_spec(Workflow("pointer", pointer), config)
     run = client.start("pointer", inputs={"run": WfRunId(id="child", parent_wf_run_id=WfRunId(id="parent"))})
-    assert json.loads(lh(f"runs result {run.id}").out) == {"id": "child", "parentWfRunId": {"id": "parent"}}
+    assert json.loads(lh(f"runs result {run.id}").out) == "parent_child"
 
 
 def test_workers_are_listed_with_their_work(client: Client, lh: Lh) -> None:
