@@ -144,9 +144,11 @@ def test_suggestions_appear_while_typing(open_page: Callable[..., Any]) -> None:
     page.get_by_role("option", name="order-4711 · tea").wait_for()
     box.press("Backspace")
     box.press_sequentially("2")
-    page.get_by_role("option", name="order-4712 · cocoa").wait_for()
+    suggestions = page.get_by_role("listbox", name="Suggestions")
+    # On a slow machine, the suggestions for "order 471" appear before these, and begin with another order.
+    suggestions.get_by_role("option").first.filter(has_text="order-4712 · cocoa").wait_for()
     box.press("ArrowDown")
-    assert page.get_by_role("listbox", name="Suggestions").get_by_role("option", selected=True).count() == 1
+    assert suggestions.get_by_role("option", selected=True).count() == 1
     box.press("Enter")
     page.get_by_role("heading", name="Completed in").wait_for()
     box.press_sequentially("charge")
@@ -155,7 +157,7 @@ def test_suggestions_appear_while_typing(open_page: Callable[..., Any]) -> None:
     box.press_sequentially("Metr")
     box.press("ArrowDown")
     box.press("Escape")
-    page.get_by_role("listbox", name="Suggestions").wait_for(state="hidden")
+    suggestions.wait_for(state="hidden")
     box.fill("order-4713")
     box.press("Enter")
     page.get_by_role("heading", name="Failed at").wait_for()
