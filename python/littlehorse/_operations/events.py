@@ -9,10 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+import grpc
+
 from littlehorse._connection.event_ids import BY_KEY, OPEN_RUN, event_metadata, with_correlation_key
+from littlehorse._connection.reads import Call, find, ignoring
 from littlehorse._connection.rpc import AnyRpc
 from littlehorse._connection.rpc_table import RPC
-from littlehorse.model import PutCorrelatedEventRequest, PutExternalEventRequest
+from littlehorse._operations.refusal import OperationRefused
+from littlehorse.model import ExternalEvent, NodeRunId, PutCorrelatedEventRequest, PutExternalEventRequest
 
 
 class EventCall(NamedTuple):
@@ -46,3 +50,16 @@ def plan_for_run(
 def plan_for_key(request: PutCorrelatedEventRequest, event_id: str | None) -> EventCall:
     """Returns the call that sends an event to all runs that wait for its key. Without an id, the event is a new one."""
     return EventCall(RPC.PutCorrelatedEvent, request, event_metadata(event_id))
+
+
+def answer_wait(call: Call, request: PutExternalEventRequest, since_ms: int) -> ExternalEvent:
+    """Sends an event only while the wait that began at `since_ms` is open, so that it cannot answer the next one."""
+    thread, position = request.thread_run_number, request.node_run_position
+    wait = find(
+        call, RPC.GetNodeRun, NodeRunId(wf_run_id=request.wf_run_id, thread_run_number=thread, position=position)
+    )
+    if wait is not None and wait.arrival_time.ToMilliseconds() == since_ms and not wait.HasField("end_time"):
+        request.guid = f"wait-{thread}-{position}-{since_ms}"  # of two senders at the same time, one is refused
+        with ignoring(grpc.StatusCode.ALREADY_EXISTS):
+            return call(RPC.PutExternalEvent, request)
+    raise OperationRefused("This wait has ended meanwhile, so your event was not sent.")

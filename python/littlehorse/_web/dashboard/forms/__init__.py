@@ -29,7 +29,7 @@ from littlehorse._connection.admin.schedules import find_schedule_id, is_problem
 from littlehorse._connection.reads import ignoring
 from littlehorse._connection.rpc import AnyRpc
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._operations import correct, rerun, schedules
+from littlehorse._operations import correct, events, rerun, schedules
 from littlehorse._operations.refusal import OperationRefused
 from littlehorse._runs.declared.schemas import fetch_version
 from littlehorse._runs.declared.variables import declared_variables
@@ -58,8 +58,6 @@ from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse.model import (
     ExternalEvent,
     GetLatestWfSpecRequest,
-    NodeRunId,
-    PutExternalEventRequest,
     VariableDef,
     VariableValue,
     WfRun,
@@ -190,24 +188,14 @@ def _post_event(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInpu
         if rpc == "PutCorrelatedEvent":
             return client.call(rpc, request)
         if request.HasField("node_run_position"):
-            return _answer_wait(client, request, given.since)
+            try:
+                return events.answer_wait(client.call, request, given.since)
+            except OperationRefused as error:
+                raise RequestError(409, "FAILED_PRECONDITION", str(error)) from error
         request.guid = given.attempt
         with ignoring(grpc.StatusCode.ALREADY_EXISTS):
             return client.call(rpc, request)
         return ExternalEvent()
-
-
-def _answer_wait(client: ServerClient, request: PutExternalEventRequest, since_ms: int) -> ExternalEvent:
-    """Posts an event only while the wait that the page has shown is open, so that it cannot answer the next one."""
-    thread, position = request.thread_run_number, request.node_run_position
-    wait = client.find(
-        RPC.GetNodeRun, NodeRunId(wf_run_id=request.wf_run_id, thread_run_number=thread, position=position)
-    )
-    if wait is not None and wait.arrival_time.ToMilliseconds() == since_ms and not wait.HasField("end_time"):
-        request.guid = f"wait-{thread}-{position}-{since_ms}"  # of two senders at the same time, one is refused
-        with ignoring(grpc.StatusCode.ALREADY_EXISTS):
-            return client.call(RPC.PutExternalEvent, request)
-    raise RequestError(409, "FAILED_PRECONDITION", "This wait has ended meanwhile, so your event was not sent.")
 
 
 def _set_variable(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
