@@ -580,7 +580,7 @@ def health_handlers(config: ServerConfig, lifecycle: ServerLifecycle) -> Health:
     metrics = Exposition(
         lifecycle.status, lambda: lifecycle.work_samples(), config.data_dir, config.cluster_id, lifecycle.gauges
     )
-    # Strangers can reach the default address of a server that authenticates its callers (08/E-7903).
+    # The health port has no login, and by default it is as reachable as the API, which has one (08/E-7903).
     is_private = bool(config.health) or config.trusted_network or is_loopback(config.listen)
     return Health(
         lifecycle.status, metrics, config.data_dir, lambda: lifecycle.archive(), has_only_probes=not is_private

@@ -216,7 +216,9 @@ def test_the_default_address() -> None:
         ("--listen 127.0.0.1:2023", 200),
     ],
 )
-def test_strangers_get_only_the_probes(lifecycle: ServerLifecycle, tmp_path: Path, settings: str, status: int) -> None:
+def test_other_machines_get_only_the_probes(
+    lifecycle: ServerLifecycle, tmp_path: Path, settings: str, status: int
+) -> None:
     """08/E-7903"""
     flags = f"{settings} --data-dir {tmp_path} --tls-cert c --tls-key k --client-ca ca"
     config = resolve_settings(flags.split(), "lh server start", {}).config
