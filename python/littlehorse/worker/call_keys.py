@@ -20,7 +20,8 @@ from weakref import WeakKeyDictionary
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from littlehorse._values.passing.sending import send_for_display
+from littlehorse._values.notes.secrets import secret_contents
+from littlehorse._values.passing.sending import send_content, send_for_display
 from littlehorse.logs import HasTask, current_task
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import VariableValue
@@ -96,11 +97,16 @@ def follow_thread_pools() -> None:
 
     @functools.wraps(submit)
     def submit_in_scope(pool: ThreadPoolExecutor, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        if current_task.get() is None and _submitter.get() is None:
-            return submit(pool, function, *args, **kwargs)
-        return submit(pool, _call_for, copy_context(), function, *args, **kwargs)
+        return submit(pool, with_current_scope(function), *args, **kwargs)
 
     ThreadPoolExecutor.submit = submit_in_scope  # type: ignore[method-assign, assignment]
+
+
+def with_current_scope[**P, R](function: Callable[P, R]) -> Callable[P, R]:
+    """Returns a function that has the scope of the running code in any thread."""
+    if current_task.get() is None and _submitter.get() is None:
+        return function
+    return functools.partial(_call_for, copy_context(), function)
 
 
 def _call_for(submitter: Context, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
@@ -133,8 +139,9 @@ def key_of_plain_call(name: str, arguments: Iterable[object]) -> str | None:
 
 
 def content_of(argument: object) -> bytes:
-    """Returns bytes that are the same for equal arguments."""
-    return _content(_value_of(argument))
+    """Returns bytes that are the same for equal arguments. They include secrets, so they must not be stored."""
+    value = _value_of(argument, send_content)
+    return _content(value) + repr(secret_contents(value)).encode()
 
 
 @contextlib.contextmanager
@@ -154,11 +161,11 @@ def scope_of_call(name: str, arguments: Iterable[object]) -> contextlib.Abstract
     return contextlib.nullcontext() if key is None else in_scope(lambda: key)
 
 
-def _value_of(argument: object) -> VariableValue:
+def _value_of(argument: object, send: Callable[[object], VariableValue] = send_for_display) -> VariableValue:
     """Returns what stands for an argument. A plain call may also take objects that no worker could get."""
     with contextlib.suppress(Exception):  # the code of a class may raise anything
         if not isinstance(argument, Iterator):  # it would be used up
-            return send_for_display(argument)
+            return send(argument)
     return VariableValue(str=type(argument).__qualname__)
 
 

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 
 import littlehorse.worker.settings as settings
 from littlehorse.worker.attempt import Cancellation, RunningAttempt, current_attempt
+from littlehorse.worker.call_keys import with_current_scope
 from littlehorse.worker.calling.threads import start_in_thread
 
 T = TypeVar("T")
@@ -43,7 +44,7 @@ class TaskThreads(ThreadPoolExecutor):
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         """Calls a function as soon as fewer calls are running. Raises RuntimeError if no thread can be started."""
         future = Future[T]()
-        call = partial(fn, *args, **kwargs)
+        call = partial(with_current_scope(fn), *args, **kwargs)
         with self._lock:
             if self._running < self._max_workers:
                 start_in_thread(partial(self._serve, future, call))
