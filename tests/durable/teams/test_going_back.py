@@ -233,6 +233,34 @@ def test_every_entrance_refuses_the_same_edit(company: Company, client: Client, 
     assert run.result(timeout=DEADLINE_SECONDS) == 95
 
 
+DEBIT = """
+@dataclass
+class Plan:
+    who: str
+    FIELD
+
+@task
+async def debit(plan: Plan) -> None: ...
+
+@workflow
+async def renew(plan: Plan) -> None:
+    await receive("go", bool)
+    await debit(plan)
+"""
+
+
+def test_the_workers_of_a_forced_rollback_can_start(company: Company, client: Client) -> None:
+    old, new = (company.release(plans=DEBIT.replace("FIELD", it)) for it in ("", 'currency: str = "EUR"'))
+    old.deploy()
+    new.deploy()
+    client.start("renew", inputs={"plan": {"who": "a"}})
+    assert "currency" in company.lh("rollback plans.py", 1, old.folder)
+    company.lh("rollback plans.py --force", 0, old.folder)
+    worker = company.start("work plans.py --deploy", old.folder, {})
+    worker.await_work()
+    assert "currency" in worker.text
+
+
 NOTIFY = """
 @task
 async def notify(text: str) -> str:

@@ -573,7 +573,14 @@ class DeploymentCheck:
             if defaulted and self._passes_on(version, expected, new):
                 defaulted = self._defaulted_by_outside_readers(version)
             defaulted = self._lost_in_dumps(version, expected, new) | defaulted
-            yield from boundaries.task_problems(name, expected, new, defaulted, is_kept, is_harmless=is_harmless)
+            # What a forced deployment has already broken must not keep the workers of that code from starting.
+            is_deployed = new["id"] == function_id(self._stored.schemas.get(name, {}))
+            forced = is_deployed and set(boundaries.task_problems(name, expected, new, {}, is_harmless=lambda _: True))
+            for problem in boundaries.task_problems(name, expected, new, defaulted, is_kept, is_harmless=is_harmless):
+                if forced and problem in forced:
+                    self._findings.note_on(version, f"does not fit the deployed task {name}: {problem.text}")
+                else:
+                    yield problem
             return
         # A declaration may always have differed from the function, so only the new differences are breaking changes.
         deployed = self._stored.schemas.get(name) or new
