@@ -15,6 +15,7 @@ from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.compiled import Reader, converter_for
 from littlehorse._values.converter.type_hints import to_typed_value
 from littlehorse._values.notes.format import notes_of, with_notes
+from littlehorse._values.notes.secrets import STARS, secret_contents
 from littlehorse._values.passing.booleans import written_with_numbers
 from littlehorse._values.passing.sending import has_timestamps, send_content
 from littlehorse._values.passing.unions import has_validators
@@ -26,6 +27,8 @@ from littlehorse.utils import with_escaped_json
 
 _ANY_TYPE = TypeDefinition()
 _NATIVE_CONTAINERS = ("inline_array_def", "inline_map_def")
+_SHOWN_SECRETS = ("*****", STARS)
+"""What a client reads in place of a masked field, and of a secret type (03/E-7904)."""
 _ANNOTATIONS_MAX = 1024
 """Annotations that a cache holds. A program may create new ones for each call."""
 
@@ -56,6 +59,16 @@ def to_request_value(
     except (SerdeException, ValueError, TypeError) as error:
         raise InvalidRequest(f"{name} cannot be sent: {error}") from error
     require_valid_model(value, name)
+    return require_real_secrets(written, name)
+
+
+def require_real_secrets(written: VariableValue, name: str) -> VariableValue:
+    """Returns a value. Raises InvalidRequest if it has a secret that was read from a masked result."""
+    if any(secret in _SHOWN_SECRETS for secret in secret_contents(written)):
+        raise InvalidRequest(
+            f"{name} has the stars of a masked value instead of a secret. Only workers can read that secret, so pass "
+            "it from one step to the next in a workflow"
+        )
     return written
 
 

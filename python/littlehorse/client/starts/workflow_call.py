@@ -18,7 +18,7 @@ from littlehorse._values.passing.conditions import has_own_code, require_conditi
 from littlehorse._values.schemas import schema_of
 from littlehorse._values.schemas.own_classes import sent_by_python
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.client.values import by_annotation
+from littlehorse.client.values import by_annotation, require_real_secrets
 from littlehorse.durable.definitions import AnyDefinition, TaskDefinition, WorkflowDefinition
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
@@ -168,9 +168,10 @@ def checked_input(value: Any, annotation: Any, name: str) -> VariableValue:
     try:
         if type(value) is annotation and annotation in (str, int, bool):
             return to_variable_value(value)
-        return _writer_of(annotation)(value)
+        written = _writer_of(annotation)(value)
     except (SerdeException, ValueError, TypeError) as error:
         raise InvalidRequest(f"{name} cannot be sent: {error}") from error
+    return require_real_secrets(written, name)
 
 
 @by_annotation

@@ -28,6 +28,7 @@ from littlehorse._definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse._runs.fallback.tracebacks import class_and_text
 from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse._values.notes.messages import data_of_message
+from littlehorse._values.notes.secrets import secret_contents
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format import nodes as kinds
@@ -404,4 +405,4 @@ class Engine:
 def _data_of(version: Version, inputs: list[ActivationVariable]) -> dict[str, object]:
     """Returns inputs as plain data, with the defaults that a server knows."""
     values = version.omissions | {variable.name: variable.value for variable in inputs}
-    return {name: data_of_message(value) for name, value in values.items()}
+    return {name: (data_of_message(value), secret_contents(value)) for name, value in values.items()}

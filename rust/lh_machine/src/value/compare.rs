@@ -154,10 +154,12 @@ pub fn same_number(left: &serde_json::Number, right: &serde_json::Number) -> boo
     }
 }
 
-/// Returns whether two values are equal as JSON: the order of fields and the form of a number do not matter.
+/// Returns whether two values are equal as JSON, and have the same secrets. The order of fields and the form of a
+/// number do not matter.
 pub fn same_data(left: &VariableValue, right: &VariableValue) -> bool {
-    exactly_equal(left, right)
-        || matches!((json::from_value(left), json::from_value(right)), (Ok(left), Ok(right)) if same_json(&left, &right))
+    let has_same_json = exactly_equal(left, right)
+        || matches!((json::from_value(left), json::from_value(right)), (Ok(left), Ok(right)) if same_json(&left, &right));
+    has_same_json && super::type_notes::have_same_secrets(left, right)
 }
 
 /// Compares JSON by value.

@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use crate::{
     MachineVersion,
     pb::VariableValue,
-    version::{ARGUMENT_BINDINGS, FIELD_MASKS, TYPE_NOTES, VALIDATED_OBJECTS},
+    version::{ARGUMENT_BINDINGS, EXCLUSIVE_KEYS, FIELD_MASKS, TYPE_NOTES, VALIDATED_OBJECTS},
 };
 
 /// How much depends on the notes of a value, in ascending order.
@@ -52,6 +52,8 @@ thread_local! {
 
     /// Whether that batch keeps argument bindings, and the marks of omitted arguments.
     static KEEPS_CALLS: Cell<bool> = const { Cell::new(true) };
+    /// Whether values that differ only in their secrets are different data in that batch.
+    static COMPARES_SECRETS: Cell<bool> = const { Cell::new(true) };
 }
 
 /// Selects the behaviour of a machine version for the commands that this thread applies next, like
@@ -60,6 +62,7 @@ pub fn select_version(machine_version: MachineVersion) {
     ARE_KEPT.set(machine_version.is_at_least(TYPE_NOTES));
     MASK_FIELDS.set(machine_version.is_at_least(FIELD_MASKS));
     KEEPS_CALLS.set(machine_version.is_at_least(ARGUMENT_BINDINGS));
+    COMPARES_SECRETS.set(machine_version.is_at_least(EXCLUSIVE_KEYS));
 }
 
 /// Returns whether the batch that this thread applies knows masked fields.
@@ -209,6 +212,11 @@ pub fn secrets_of(value: &VariableValue) -> Vec<Json> {
         }
     }
     secrets
+}
+
+/// Returns whether two values have the same secrets. Their JSON cannot tell, because it has stars in their place.
+pub fn have_same_secrets(left: &VariableValue, right: &VariableValue) -> bool {
+    !COMPARES_SECRETS.get() || secrets_of(left) == secrets_of(right)
 }
 
 /// Adds a line to the notes of a value, which are secret from then on.

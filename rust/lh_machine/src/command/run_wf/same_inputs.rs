@@ -15,7 +15,8 @@ use crate::{
     pb,
     run::{Run, history::inputs::variables_at_start},
     schema::entrances::task_of_jobs,
-    value::json,
+    spec::CompiledWfSpec,
+    value::{json, type_notes},
     version::EXCLUSIVE_KEYS,
 };
 
@@ -48,6 +49,10 @@ pub(crate) fn require(
         own.digests.retain(|name, _| first.digests.contains_key(name) || request.variables.contains_key(name));
         let key = if request.given_key.is_empty() { request.id() } else { &request.given_key };
         let Some(text) = difference(key, &first, &own) else { return Ok(()) };
+        let is_same_now = |first| difference(key, &first, &own).is_none();
+        if as_read_by(spec, state, run, request, version).is_some_and(is_same_now) {
+            return Ok(());
+        }
         refusal.get_or_insert(text);
     }
     // If neither version takes the inputs, the caller learns why.
@@ -58,6 +63,24 @@ pub(crate) fn require(
     let id = run.id().id;
     let parameters = [("run", id.as_str()), ("difference", text.as_str())];
     Err(Rejection::invalid(format!("{text} {advice}")).because("OTHER_INPUTS", &parameters))
+}
+
+/// Returns the inputs of a run, with those that the request names as a later release reads them. The sender of that
+/// release writes its new and renamed fields, although it repeats the start.
+fn as_read_by(
+    spec: &CompiledWfSpec,
+    state: &State,
+    run: &Run,
+    request: &pb::RunWfRequest,
+    version: MachineVersion,
+) -> Option<InputDigests> {
+    let mut first = of_run(run).filter(|_| run.history.generation == 0 && run.history.first_inputs.is_none())?;
+    let mut given = values_at_start(run)?;
+    given.retain(|name, _| request.variables.contains_key(name));
+    let mut read = super::initial_values(state, &run.tenant, spec, given, false, version).ok()?;
+    read.retain(|name, _| request.variables.contains_key(name));
+    first.digests.extend(of_values(&read).digests);
+    Some(first)
 }
 
 /// Returns a sentence that names the inputs in `own` that the `first` run with a key did not have, if there are any.
@@ -74,8 +97,12 @@ pub(crate) fn of_run(run: &Run) -> Option<InputDigests> {
     if run.history.generation > 0 || run.history.first_inputs.is_some() {
         return run.history.first_inputs.clone();
     }
+    Some(of_values(&values_at_start(run)?))
+}
+
+fn values_at_start(run: &Run) -> Option<BTreeMap<String, pb::VariableValue>> {
     let variables = variables_at_start(run)?.into_iter();
-    Some(of_values(&variables.filter_map(|it| Some((it.id?.name, it.value.unwrap_or_default()))).collect()))
+    Some(variables.filter_map(|it| Some((it.id?.name, it.value.unwrap_or_default()))).collect())
 }
 
 /// Returns the digests of the initial values of a run. Options, such as retries or an expiry, are no inputs.
@@ -88,6 +115,11 @@ fn digest(value: &pb::VariableValue) -> u64 {
     match json::from_value(value) {
         Ok(mut data) => {
             normalize(&mut data);
+            // The JSON has only stars in place of a secret.
+            let secrets = type_notes::secrets_of(value);
+            if !secrets.is_empty() {
+                data = serde_json::json!([data, secrets]);
+            }
             xxh3_64(data.to_string().as_bytes())
         }
         Err(_) => {
