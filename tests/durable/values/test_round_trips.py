@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import re
 import subprocess
 import sys
 from collections import Counter
@@ -117,6 +118,10 @@ async def main_{n}(value: {annotation}) -> {annotation}:
 """
 
 
+UNSERIALIZED = re.compile(r"Hiddenlist  \[.*?'_count': \d+}\]|dict  {}")
+"""A model whose content only workers get (03/E-7165), and what a client reads in its place under `Any`."""
+
+
 @contextmanager
 def worker_process(folder: Path, server: Server) -> Iterator[None]:
     command = [str(Path(sys.executable).with_name("lh")), "work", "flows.py"]
@@ -163,7 +168,8 @@ async def test_generated_values_outlast_the_restart_of_a_worker(seed: int, lh_se
                 if has_secrets(run_types[run.id]) or "SecretStr" in names["shown"](value):
                     assert await run.wait(timeout=5 * SECONDS) == "COMPLETED"  # its result may be masked
                 else:
-                    assert names["shown"](await run.result(timeout=5 * SECONDS)) == names["shown"](value)
+                    result = await run.result(timeout=5 * SECONDS)
+                    assert UNSERIALIZED.sub("", names["shown"](result)) == UNSERIALIZED.sub("", names["shown"](value))
 
 
 @pytest.mark.parametrize(

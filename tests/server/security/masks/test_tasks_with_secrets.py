@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from decimal import Decimal
 from typing import Any
 
 import pytest
@@ -28,6 +29,7 @@ CARD = "4242424242424242"
 class User(BaseModel):
     name: str
     password_hash: str = Field(default="", exclude=True)
+    limit: Any = None
     _token: str = PrivateAttr(default="")
 
 
@@ -51,7 +53,7 @@ class CardError(Exception):
 
 @task
 async def load(name: str) -> User:
-    user = User(name=name, password_hash="a hash of the password")
+    user = User(name=name, password_hash="a hash of the password", limit=Decimal("9.50"))
     user._token = "a token of the user"
     return user
 
@@ -153,7 +155,7 @@ def client(lh_server_of_session: Server) -> Iterator[Client]:
 def test_the_other_fields_of_a_model_stay_readable(client: Client) -> None:
     assert client.start(greeting, "ada").result(timeout=DEADLINE_SECONDS) == "Hello ada"
     user = client.start(user_of, "ada").result(timeout=DEADLINE_SECONDS)
-    assert (user.name, user.password_hash, user._token) == ("ada", "", "")
+    assert (user.name, user.limit, user.password_hash, user._token) == ("ada", Decimal("9.50"), "", "")
 
 
 @pytest.mark.parametrize(("is_business", "expected"), [(False, "ask for another card"), (True, "ask for money")])

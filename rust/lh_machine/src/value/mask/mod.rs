@@ -1,6 +1,7 @@
 //! Masks values in responses to clients (section 13).
 
 pub mod fields;
+mod unserialized;
 
 use crate::pb::{VariableValue, variable_value::Value};
 
@@ -206,8 +207,9 @@ pub fn has_noted_secrets(value: &VariableValue) -> bool {
 /// MSK-3). It also replaces the masked fields of JSON, and removes the notes that only workers may read.
 pub fn mask_structs(value: &mut VariableValue) {
     if type_notes::have_secret(value) {
+        let public = unserialized::public_notes(value);
         let has_stars = !fields::take(value).is_empty();
-        value.type_notes = if has_stars { fields::REPLACED_NOTES.to_vec() } else { Vec::new() };
+        value.type_notes = if has_stars { fields::REPLACED_NOTES.to_vec() } else { public };
     }
     type_notes::empty_receipt(value);
     match &mut value.value {
