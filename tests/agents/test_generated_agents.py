@@ -145,8 +145,11 @@ CASES = [f"{library} {seed}" for library in LIBRARIES for seed in range(6)]
 
 @pytest.mark.parametrize("case", variants(CASES, quick=[f"{library} 0" for library in LIBRARIES]))
 @in_event_loop
-async def test_an_agent_equals_its_library_alone(case: str, provider: Provider) -> None:
+async def test_an_agent_equals_its_library_alone(
+    case: str, provider: Provider, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """11/E-6622: with an odd seed, the worker also crashes after each step."""
+    monkeypatch.setattr("littlehorse.agents.agent_workflow.CRASH_RETRIES", 100)  # a graph has up to nine steps per turn
     library, seed = case.split()
     provider.script = script_of(random.Random(int(seed)))
     plain, effects = list[str](), list[str]()

@@ -11,7 +11,7 @@ import pytest
 
 from littlehorse._cli.main import main
 from littlehorse.agents import ToolApproval
-from littlehorse.client import AsyncClient
+from littlehorse.client import AsyncClient, MaskedValue
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.testing import World, async_until
@@ -60,7 +60,9 @@ async def test_a_masked_prompt_stays_hidden(example: ModuleType, provider: Provi
         run = await client.start(example.complaint, "pay the clinic")
         task = await async_until(lambda: anext(aiter(client.user_tasks(group="office")), None), "an approval", 90)
         await task.complete("ada", {"approved": True, "arguments": EDIT})
-        assert "refunded 5.0" in await run.result()
+        with pytest.raises(MaskedValue):
+            await run.result()
+    assert "refunded 5.0" in provider.requests[-1].results[0]
     assert [each.prompts for each in provider.requests] == 2 * [["pay the clinic"]]
     assert main(["tenants", "put", "default", "--changes"]) == 0
     with LHConfig() as config:

@@ -106,9 +106,11 @@ async def execute(plan: list[Any], slots: asyncio.Semaphore) -> None:
                 group.create_task(it)
     elif kind in ("race", "background"):
         tasks = [asyncio.create_task(it) for it in calls]
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        for it in tasks if kind == "race" else ():
-            it.cancel()
+        try:
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for it in tasks if kind == "race" else ():
+                it.cancel()
     elif kind == "timeout":
         async with asyncio.timeout(detail):
             await execute(["sequence", 0, *parts], slots)
@@ -203,7 +205,9 @@ def test_any_plan_ends_and_repeats_nothing(monkeypatch: pytest.MonkeyPatch, seed
             simulate(planned, plan, seed=seed, mode=mode, cancelled_at=cancelled_at)
         except Failed as failed:
             is_cancelled = cancelled_at is not None and failed.failure["name"] == "cancelled"
-            is_unread = "'background'" in repr(plan) and re.search("no code has read it|outage|Timeout", str(failed))
+            # Nothing awaits a branch in the background, or the `finally` block of a race's loser.
+            is_unawaited = "'background'" in repr(plan) or re.search(r"'race'.*'finally'", repr(plan))
+            is_unread = is_unawaited and re.search("has read it|outage|Timeout|TaskGroup", str(failed))
             if not (is_cancelled or is_unread):
                 raise
         assert len(NAMES) == len(set(NAMES)), seed

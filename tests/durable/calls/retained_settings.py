@@ -22,11 +22,11 @@ from pydantic_settings import BaseSettings
 
 from littlehorse.durable import emit, receive, task, workflow
 
-@task(name="show-SEED")
+@task(name="show-SEED", reveals=True)
 async def show(text: str) -> str:
     return text
 
-@task(name="charge-SEED")
+@task(name="charge-SEED", reveals=True)
 async def charge(text: str) -> str:
     return "charged " + text
 

@@ -27,7 +27,7 @@ def oracle(seeds: list[str]) -> dict[str, str]:
 
         return call
 
-    plain: Any = SimpleNamespace(task=lambda name: awaitable, workflow=lambda name: awaitable)
+    plain: Any = SimpleNamespace(task=lambda name, reveals=False: awaitable, workflow=lambda name: awaitable)
     plain.emit = plain.receive = awaitable(lambda *_: None)
     sys.modules["littlehorse"] = sys.modules["littlehorse.durable"] = plain
     results = {}

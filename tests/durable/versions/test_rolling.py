@@ -181,7 +181,7 @@ async def test_failed_runs_count_as_open(
     deploy(old["sale"])
     async with Workers([old["sale"]]):
         await (run := await client.start(old["sale"], 1)).wait(timeout=DEADLINE_SECONDS)
-    with pytest.raises(DeploymentError, match=r"(?s)1 failed run that can be rescued: .* result\.currency.*Cancel"):
+    with pytest.raises(DeploymentError, match=r"(?s)1 failed run that can be rescued: event \S+ currency.*Cancel"):
         deploy(bank.release(IN_YEN)["sale"])
     assert await asyncio.to_thread(main, ["workflows", "versions"]) == 0
     assert re.search(rf"{bank.workflow} +0\.0 +0 +1 ", capsys.readouterr().out)
