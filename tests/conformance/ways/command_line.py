@@ -74,7 +74,14 @@ class CommandLine(Interface):
         self._lh("events send", _name(run), EVENT, text_of(claim.json()))
 
     def send_early_event(self, run: Address, claim: Sample) -> None:
-        self._lh("events send", _name(run), EVENT, text_of(claim.json()), "--if-missing=keep")
+        words = _name(run), EVENT, text_of(claim.json()), "--if-missing=keep"
+        try:
+            self._lh("events send", *words)
+        except Refused as refusal:
+            # If a neighbour reads the event as text, no run says yet what the JSON is meant to be.
+            if "give the type of VALUE" not in str(refusal):
+                raise
+            self._lh("events send", *words, "--type=JSON_OBJ")
 
     def send_keyed_event(self, key: str, claim: Sample) -> None:
         self._lh("correlated-events send", key, EVENT, text_of(claim.json()))
