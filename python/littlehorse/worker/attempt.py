@@ -98,6 +98,15 @@ class RunningAttempt:
         claimed_after, received: The server has assigned the attempt between these times.
     """
 
+    # Beyond 30 attributes, CPython would build a dict for each instance.
+    __slots__ = (
+        "__weakref__", "_has_failed", "_progress_sender", "_task", "_watch", "activation", "arguments", "cancellation",
+        "checkpoint_writes", "claimed_after", "delivered", "ended", "has_begun", "has_lease", "heartbeat_end",
+        "heartbeat_timeout", "is_activation", "is_extra", "is_halted", "is_in_thread", "is_interrupted", "is_over",
+        "is_quarantined", "lease_end", "number", "outlasts_silence", "output", "received", "report", "sent_progress",
+        "turn_began", "work",
+    )  # fmt: skip
+
     def __init__(
         self,
         delivered: DeliveredTask | ScheduledTask,
