@@ -10,6 +10,7 @@ from littlehorse._server.errors import invalid
 from littlehorse._server.rpc.definitions import task_def
 from littlehorse._server.rpc.definitions.applications import require_admission
 from littlehorse._server.rpc.definitions.deployment_history import DeploymentHistory
+from littlehorse._server.rpc.definitions.ownership import owner_of
 from littlehorse._server.rpc.definitions.releases import TaskRelease, release_in, with_release
 from littlehorse._server.rpc.definitions.store_definition import check
 from littlehorse._server.services import Services
@@ -30,7 +31,8 @@ def put(services: Services, call: Call, request: PutTaskDefWithSchemaRequest) ->
         history.expect(change)
         is_outdated = release is not None and (in_force.highest or 0) > release
         is_later = (release or 0) > (in_force.highest or 0)
-        if history.is_replaced or is_outdated or (in_force.has_later_sdk(given) and not is_later):
+        is_own = owner_of(services, call, "task", request.name) in ("", request.application)  # others get a refusal
+        if history.is_replaced or is_outdated or (is_own and in_force.has_later_sdk(given) and not is_later):
             change.writes.clear()
             change.response = task_def.get(services, call, TaskDefId(name=request.name))
             return
