@@ -138,6 +138,7 @@ def client(lh_server_of_session: Server) -> Iterator[Client]:
         # Polls from before the worker has opened its stream for activations bring no preview, so these use them up.
         for _ in range(TOTAL_CONCURRENCY_DEFAULT):
             client.start(ingest, 10).result(timeout=DEADLINE_SECONDS)
+            client.start(tabulate, 1).result(timeout=DEADLINE_SECONDS)
         yield client
 
 

@@ -308,5 +308,5 @@ def test_a_version_has_its_schemas(sender: Sender) -> None:
     assert stored["tasks"]["screen"]["result"] == {"enum": ["clean", "fraud"]}
     assert stored["events"] == {"decision": {"enum": ["approve", "reject"]}}
     request = type(programs.decide.compile().request).FromString(programs.decide.compile().request.SerializeToString())
-    set_schemas(request, {"inputs": {"$ref": "other.json"}})
+    set_schemas(request, stored | {"inputs": {"$ref": "other.json"}})
     assert "$ref other.json is none of its $defs" in refusal(sender.stub.PutWfSpec, request)
