@@ -92,11 +92,11 @@ def debit_N(plan: Plan) -> None: ...
 @workflow
 async def renew_N(plan: Plan) -> None: ...
 """
-WHO = "    who: str\n"
+FIELD = "    who: str\n"
 RENAMED = '    owner: str = Field(validation_alias=AliasChoices("who", "owner"))\n'
 
 
-@pytest.mark.parametrize("fields", [WHO, RENAMED], ids=["added", "added and renamed"])
+@pytest.mark.parametrize("fields", [FIELD, RENAMED], ids=["added", "added and renamed"])
 @pytest.mark.parametrize("kind", ["renew", "debit"])
 def test_the_next_release_can_repeat_a_start(
     kind: str, fields: str, lh_server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -113,7 +113,7 @@ def test_the_next_release_can_repeat_a_start(
     with Client() as client:
         old = release({})
         assert old(who="a")
-        new = release({WHO: fields + '    currency: str = "EUR"\n'})
+        new = release({FIELD: fields + '    currency: str = "EUR"\n'})
         assert not new(who="a")
         assert not old(who="a")
         for values in ({"who": "b"}, {"who": "a", "currency": "USD"}):
