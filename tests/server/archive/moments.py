@@ -58,7 +58,9 @@ async def restore_moments(folder: Path, restores: int, kills: int, seconds: floa
         await load.stop()
         server.kill()
     numbers = random.Random(1)
-    moments = [numbers.randint(first, min(last, ended_ms)) for _ in range(restores)]
+    # On a busy machine, the archive begins long before the load does.
+    began_ms = min(step.arrival_time.ToMilliseconds() for steps in recorded.values() for step in steps)
+    moments = [numbers.randint(max(first, began_ms), min(last, ended_ms)) for _ in range(restores)]
     return sum([await asyncio.to_thread(check_moment, folder, recorded, moment) for moment in moments])
 
 
