@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -145,10 +146,14 @@ def test_suggestions_appear_while_typing(open_page: Callable[..., Any]) -> None:
     box.press("Backspace")
     box.press_sequentially("2")
     suggestions = page.get_by_role("listbox", name="Suggestions")
-    # On a slow machine, the suggestions for "order 471" appear before these, and begin with another order.
-    suggestions.get_by_role("option").first.filter(has_text="order-4712 · cocoa").wait_for()
-    box.press("ArrowDown")
-    assert suggestions.get_by_role("option", selected=True).count() == 1
+    order = suggestions.get_by_role("option", name="order-4712 · cocoa").last
+    order.wait_for()
+    # On a slow machine, the suggestions for "order 471" appear before these.
+    suggestions.get_by_role("option", name=re.compile(r"order-471[^2]")).first.wait_for(state="hidden")
+    # Other tests start further runs for this order, which may come first.
+    for _ in range(1 + int(order.get_attribute("id").removeprefix("suggestion-"))):
+        box.press("ArrowDown")
+    assert "order-4712 · cocoa" in suggestions.get_by_role("option", selected=True).inner_text()
     box.press("Enter")
     page.get_by_role("heading", name="Completed in").wait_for()
     box.press_sequentially("charge")
