@@ -26,7 +26,7 @@ class Segment(NamedTuple):
 
 
 def count_to_copy(segments: Sequence[Segment]) -> int:
-    """Returns how many of the latest segments belong into one copy now."""
+    """Returns how many of the latest segments should now be merged into one copy."""
     chosen, goal = 0, TASKS_PER_COPY
     task_count = size = 0
     for count, segment in enumerate(reversed(segments), 1):
