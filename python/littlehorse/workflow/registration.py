@@ -17,6 +17,7 @@ from google.protobuf.message import Message
 
 from littlehorse import lh_struct
 from littlehorse._connection.rpc import Rpc
+from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.retention import require_failed_retention
 from littlehorse._definitions.retry_policy import UNSUPPORTED_POLICY, has_extended_policy
 from littlehorse._definitions.spec_extensions import PYTHON_RULES, is_resumable
@@ -27,6 +28,7 @@ from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.external_event_pb2 import CorrelatedEventConfig
 from littlehorse.model.object_id_pb2 import WfSpecId
 from littlehorse.model.service_pb2 import (
+    GetLatestWfSpecRequest,
     PutExternalEventDefRequest,
     PutWfSpecRequest,
     PutWorkflowEventDefRequest,
@@ -57,9 +59,9 @@ _NEW_FOR = timedelta(days=1)
 def create_workflow_spec(workflow: Workflow, config: LHConfig, timeout: int | None = None) -> None:
     """Registers the events that the workflow defines, then the workflow itself (PY-50).
 
-    Logs a warning if an earlier version is in force again, a newer release stays in force, a step shows a masked
-    value, or the contract changes a value (PY-54). Raises ValueError if the workflow function does not build the same
-    steps each time.
+    Logs a warning if an earlier version is in force again, a newer release stays in force, or the contract changes a
+    value (PY-54). Raises ValueError if the workflow function does not build the same steps each time, or if a new step
+    shows a masked value or drops the digits of a number.
     """
     register_workflow(workflow, config, timeout, lambda request: config.stub().PutWfSpec(request, timeout=timeout))
 
@@ -78,6 +80,8 @@ def register_workflow(
         workflow_event_request = workflow_event.to_put_workflow_event_def_request()
         stub.PutWorkflowEventDef(workflow_event_request, timeout=timeout)
         _log.info("Registered WorkflowEventDef %s", workflow_event_request.name)
+    if PYTHON_RULES not in request.thread_specs:
+        _refuse_losses(stub, request, timeout)
     if _log.isEnabledFor(logging.DEBUG):
         _log.debug("Registering WfSpec %s:\n%s", workflow.name, to_json(request))
     try:
@@ -139,6 +143,30 @@ def _raise_unless_hidden(error: Any) -> None:
         _raise_unless_missing(error)
 
 
+def _refuse_losses(stub: LittleHorseStub, request: PutWfSpecRequest, timeout: int | None) -> None:
+    """Raises ValueError for a step that shows a masked value or drops the digits of a number (01/MSK-3, PY-54).
+
+    A mistake that the latest version has too is only logged later, so that the workers of that code can still start.
+    """
+    get = _definitions(stub, timeout, lambda error: _log.debug("A definition is unknown: %s", error.details()))
+
+    def losses(wf_spec: WfSpec) -> list[str]:
+        advice = "Leave it out, or pass it through a task whose result is not masked"
+        shown = [f"{_shown_text(*copy)}. {advice}" for copy in unmasked_copies(wf_spec, get)]
+        return shown + [trap.text for trap in traps(wf_spec, get) if trap.loses_digits]
+
+    id, entrypoint = WfSpecId(name=request.name), request.entrypoint_thread_name
+    found = losses(WfSpec(id=id, thread_specs=request.thread_specs, entrypoint_thread_name=entrypoint))
+    latest = get(RPC.GetLatestWfSpec, GetLatestWfSpecRequest(name=request.name)) if found else None
+    known = [] if latest is None else losses(latest)
+    if added := [text for text in found if text not in known]:
+        raise ValueError("\n".join(f"Workflow {request.name}: {text}" for text in added))
+
+
+def _shown_text(origin: str, place: str) -> str:
+    return f"the value of the masked {origin} is shown in {place}"
+
+
 def _report_surprises(stub: LittleHorseStub, workflow: Workflow, stored: WfSpec, timeout: int | None) -> None:
     """Logs a warning for each place at which readers see a masked value, or a run gets an unexpected one."""
 
@@ -147,11 +175,11 @@ def _report_surprises(stub: LittleHorseStub, workflow: Workflow, stored: WfSpec,
 
     get = _definitions(stub, timeout, lambda error: warn(f"not all masked values could be checked: {error.details()}"))
     for origin, place in unmasked_copies(stored, get):
-        warn(f"the value of the masked {origin} is shown in {place}")
+        warn(_shown_text(origin, place))
     if PYTHON_RULES not in stored.thread_specs:
         get = _definitions(stub, timeout, lambda error: _report_log.info("A type is unknown: %s", error.details()))
         for trap in traps(stored, get):
-            warn(trap)
+            warn(trap.text)
 
 
 def create_task_def(task: Callable[..., Any], name: str, config: LHConfig, timeout: int | None = None) -> None:

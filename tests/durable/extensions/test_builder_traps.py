@@ -40,12 +40,15 @@ def declares_input(handle: str, *reads: Build) -> Build:
     )
 
 
+REFUSALS: list[tuple[Build, str]] = [
+    (formats("it's {1}"), r"\{1\} in the format"),
+    (adds(lambda value: value), "the INT variable total drops the fraction"),
+    (lambda t: (all := t.declare_array("all", int))[0].assign(all[0] * 0.5), "the INT variable all"),
+]
 WARNINGS: list[tuple[Build, list[str]]] = [
-    (formats("{0} it's {1} {2} {3}"), ["{0} in the format", "{1} in the format", "{2} in the format"]),
+    (formats("{0} it's {2} {3}"), ["{0} in the format", "{2} in the format"]),
     (formats("{0,exact} {1,number} '{2}' {3} {4}"), []),
-    (adds(lambda value: value), ["the INT variable total drops the fraction"]),
     (adds(lambda value: value.cast_to_int()), []),
-    (lambda t: (all := t.declare_array("all", int))[0].assign(all[0] * 0.5), ["the INT variable all"]),
     (declares_input("handle_any_failure"), ["INPUT in the handler of step 1-index-TASK is None"]),
     (declares_input("handle_error"), ["INPUT in the handler"]),
     (declares_input("handle_error", lambda it: it.failure), []),
@@ -54,9 +57,13 @@ WARNINGS: list[tuple[Build, list[str]]] = [
 
 
 @pytest.mark.usefixtures("lh_server")
-async def test_the_deployment_warns_where_the_contract_changes_a_value(caplog: pytest.LogCaptureFixture) -> None:
+async def test_the_deployment_reports_where_the_contract_changes_a_value(caplog: pytest.LogCaptureFixture) -> None:
     """09/PY-54."""
     async with deployed([price, index]):
+        for build, refusal in REFUSALS:
+            with pytest.raises(ValueError, match=refusal):
+                async with deployed([], Workflow("refused", build)):
+                    pass
         for number, (build, expected) in enumerate(WARNINGS):
             caplog.clear()
             async with deployed([], Workflow(f"flow-{number}", build)):

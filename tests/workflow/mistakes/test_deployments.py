@@ -58,16 +58,26 @@ def deploy_with_card(copy: Copy) -> None:
         (lambda t, card: t.assign_user_task("check", "ada").with_notes(card), "the notes of step 1-check-USER_TASK"),
     ],
 )
-def test_visible_copies_of_a_masked_variable_are_named(
-    copy: Copy, place: str, caplog: pytest.LogCaptureFixture
-) -> None:
-    """01/MSK-1, MSK-3: the server shows them."""
-    deploy_with_card(copy)
-    (warning,) = caplog.messages
-    assert warning.startswith(f"Workflow pays: the value of the masked variable card is shown in {place}")
+def test_visible_copies_of_a_masked_variable_are_refused(copy: Copy, place: str) -> None:
+    """01/MSK-1, MSK-3: the server would show them."""
+    with pytest.raises(ValueError, match=f"^Workflow pays: the value of the masked variable card is shown in {place}"):
+        deploy_with_card(copy)
+    with LHConfig() as config:
+        assert not config.stub().SearchWfSpec(SearchWfSpecRequest(name="pays")).results
 
 
-def test_visible_copies_of_a_masked_result_are_named(caplog: pytest.LogCaptureFixture) -> None:
+def test_the_workers_of_a_deployed_copy_still_start(caplog: pytest.LogCaptureFixture) -> None:
+    """01/MSK-3: the RPC accepts it."""
+    workflow = Workflow("shows", lambda thread: thread.throw_event("paid", thread.declare_str("card").masked()))
+    with LHConfig() as config:
+        create_workflow_event_def("paid", VariableType.STR, config)
+        config.stub().PutWfSpec(workflow.compile())
+        create_workflow_spec(workflow, config)
+    place = "the event of step 1-throw-paid-THROW_EVENT"
+    assert caplog.messages == [f"Workflow shows: the value of the masked variable card is shown in {place}"]
+
+
+def test_visible_copies_of_a_masked_result_are_refused(caplog: pytest.LogCaptureFixture) -> None:
     """01/MSK-3: also in a child workflow, and behind the result of one."""
 
     async def issue() -> Annotated[str, LHType("code", masked=True)]:
@@ -84,9 +94,10 @@ def test_visible_copies_of_a_masked_result_are_named(caplog: pytest.LogCaptureFi
         create_workflow_spec(Workflow("throws", throw_note), config)
         create_workflow_spec(Workflow("issues", lambda thread: thread.complete(thread.execute("issue"))), config)
         assert caplog.messages == []
-        create_workflow_spec(Workflow("passes", body), config)
+        with pytest.raises(ValueError, match="Leave it out") as refused:
+            create_workflow_spec(Workflow("passes", body), config)
     start = "Workflow passes: the value of the masked result of task issue is shown in the"
-    assert caplog.messages == [
+    assert [line.partition(". ")[0] for line in str(refused.value).splitlines()] == [
         f"{start} event of step 1-throw-paid-THROW_EVENT of the child workflow throws",
         f"{start} notes of step 5-check-USER_TASK",
     ]

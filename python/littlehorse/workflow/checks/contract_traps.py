@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from littlehorse._definitions.spec_extensions import FAILURE_VARIABLE
 from littlehorse._values.converter.type_hints import to_typed_value
@@ -64,35 +65,44 @@ def _target(types: StaticTypes, mutation: VariableMutation) -> TypeDefinition | 
     return None if mutation.HasField("lhs_json_path") else types.of_variable(mutation.lhs_name, mutation.lhs_lh_path)
 
 
-def traps(wf_spec: WfSpec, get: GetDefinition) -> Iterator[str]:
-    """Yields a warning for each place at which a run gets another value than the program suggests (PY-54)."""
+class Trap(NamedTuple):
+    """A place at which a run gets an unexpected value."""
+
+    text: str
+    loses_digits: bool = False
+
+
+def traps(wf_spec: WfSpec, get: GetDefinition) -> Iterator[Trap]:
+    """Yields each place at which a run gets another value than the program suggests (PY-54)."""
     for types, name, node in StaticTypes.of_nodes(wf_spec, get):
         for value in assignments_in(node):
             if value.HasField("format_string"):
                 yield from _changed_numbers(types, value.format_string)
         for mutation in (it for edge in node.outgoing_edges for it in edge.variable_mutations):
             if kind_of(_target(types, mutation)) == "INT" and kind_of(types.of(mutation.rhs_assignment)) == "DOUBLE":
-                yield (
+                yield Trap(
                     f"the INT variable {mutation.lhs_name} drops the fraction of the DOUBLE that it gets after step "
-                    f"{name}, so that 9.99 becomes 9. Use declare_double, or write value.cast_to_int() if you mean that"
+                    f"{name}, so that 9.99 becomes 9. Use declare_double, or value.cast_to_int() if you mean that",
+                    loses_digits=True,
                 )
         for handler in [*node.failure_handlers, *node.wait_for_threads.per_thread_failure_handlers]:
             if _misses_error(wf_spec, handler):
-                yield (
+                yield Trap(
                     f"INPUT in the handler of step {name} is None after a technical error: it has only the content of "
                     'a business exception. handler.failure["text"] has the text of any failure'
                 )
 
 
-def _changed_numbers(types: StaticTypes, text: VariableAssignment.FormatString) -> Iterator[str]:
+def _changed_numbers(types: StaticTypes, text: VariableAssignment.FormatString) -> Iterator[Trap]:
     pattern = text.format.literal_value.str
     for index in map(int, _PLAIN_PLACEHOLDER.findall(_QUOTED.sub("", pattern))):
         kind = kind_of(types.of(text.args[index])) if index < len(text.args) else None
         if kind in ("INT", "DOUBLE"):
             effect = "1234567 as 1,234,567" if kind == "INT" else "1234.5 as 1,234.5 and 0.00049 as 0"
-            yield (
+            yield Trap(
                 f"{{{index}}} in the format {pattern!r} writes {effect}. Use {{{index},exact}} for the number as it "
-                f"is, or {{{index},number}} if you mean that"
+                f"is, or {{{index},number}} if you mean that",
+                loses_digits=kind == "DOUBLE",
             )
 
 
