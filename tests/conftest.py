@@ -96,7 +96,6 @@ _WARNINGS_LOGGED_ONCE = {
     "littlehorse._connection.client_settings": "_warn",
     "littlehorse.durable.activation.host": "_log_once",
     "littlehorse.durable.activation.rendering": "_log_description",
-    "littlehorse.durable.direct": "_warn_once",
 }
 
 

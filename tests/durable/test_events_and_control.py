@@ -213,7 +213,9 @@ def test_handlers_run_in_the_order_of_their_events(site: Site, is_stopped: bool)
         await asyncio.sleep(0)
         for name, content in EVENTS:
             direct.send_event(name, content)
-        return await direct.result()
+        with pytest.raises(ZeroDivisionError):  # nobody can dismiss the handler of a direct call
+            await direct.result()
+        return " ".join(dict(direct.events)["closed"])
 
     run = site.client.start(account)
     if is_stopped:

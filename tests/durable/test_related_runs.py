@@ -172,16 +172,22 @@ def test_a_direct_run_replies() -> None:
 
 
 def test_handlers_await_and_end_with_their_run(site: Site, caplog: pytest.LogCaptureFixture) -> None:
-    async def direct() -> list[int]:
-        run = DirectRun(programs.ledger())
-        for number in (0, 5):
-            run.send_event("book", number)
-        result = await run.result()
-        assert asyncio.all_tasks() == {asyncio.current_task()}
-        return result
+    """03/E-8021"""
 
-    assert asyncio.run(direct()) == [2]
+    async def direct(*numbers: int) -> None:
+        run = DirectRun(programs.ledger())
+        for number in numbers:
+            run.send_event("book", number)
+        try:
+            await run.result()
+        finally:
+            assert asyncio.all_tasks() == {asyncio.current_task()}
+
+    with pytest.raises(ZeroDivisionError):
+        asyncio.run(direct(0, 5))
     assert "The handler of the event book failed" in caplog.text
+    with pytest.raises(RuntimeError, match="handler of the event book was cancelled before its end"):
+        asyncio.run(direct(5))
     run = site.client.start(programs.ledger)
     run.send_event("book", 0)
     failed(site, run, 1)

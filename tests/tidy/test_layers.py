@@ -88,6 +88,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "calling+context+task_definition",
         "checkpoints",
         "reports",
+        "plain_calls",
         "attempt call_keys",
         "progress",
         "failover transport step_workers",

@@ -11,8 +11,10 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from littlehorse.durable import task
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import VariableValue
 from littlehorse.worker import TaskInfo
@@ -102,3 +104,12 @@ def inner(task: TaskInfo) -> Iterator[None]:
     """A hook that only prepares."""
     note("inner")
     yield
+
+
+@task
+def mail(user: str) -> None: ...
+
+
+def forget_mails() -> None:
+    with ThreadPoolExecutor() as pool:
+        pool.map(mail, ["ada"])

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import inspect
 import itertools
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
-from functools import cached_property
+from functools import cached_property, wraps
 from inspect import Signature
 from types import FrameType, FunctionType
 from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from littlehorse._values.classes import claim_package
+from littlehorse.worker.plain_calls import is_recording, recorded
 
 _declared: WeakValueDictionary[int, Any] = WeakValueDictionary()
 _numbers = itertools.count()
@@ -119,7 +121,8 @@ class CallOfTask:
 
     While the task is `called_as_function`, it returns the plain function, whose result need not be a coroutine.
     Otherwise it checks for a forgotten `await`, and returns the `async` method. A wrapper function could do the same,
-    but frameworks would no longer recognise a coroutine function.
+    but frameworks would no longer recognise a coroutine function. Only inside an attempt is the method wrapped, so that
+    the attempt learns of its calls.
     """
 
     def __init__(self, method: Callable[..., Any], check: Callable[[Any, FrameType], None]) -> None:
@@ -129,6 +132,12 @@ class CallOfTask:
     def __get__(self, task: Any, owner: type | None = None) -> Any:
         if task is not None and task is called_as_function.get():
             return task.function
-        if task is not None:
-            self._check(task, sys._getframe(1))
-        return self._method.__get__(task, owner)
+        if task is None:
+            return self._method
+        self._check(task, sys._getframe(1))
+        method = self._method.__get__(task, owner)
+        if not is_recording():
+            return method
+        return inspect.markcoroutinefunction(
+            wraps(method)(lambda *args, **kwargs: recorded(method(*args, **kwargs), task.__name__))
+        )

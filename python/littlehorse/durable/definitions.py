@@ -91,6 +91,7 @@ from littlehorse.durable.written_values import setting_defaults, unwritten_defau
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.worker.calling.traits import TaskTraits, is_coroutine_function, set_traits
+from littlehorse.worker.plain_calls import recorded
 from littlehorse.worker.task_definition import (
     DeclaredTask,
     function_name,
@@ -255,7 +256,10 @@ class TaskDefinition[**P, R](_Definition, DeclaredTask):
         await asyncio.sleep(0)  # as in a run, other branches continue during every task
         call = with_direct_context(self._with_sent_defaults(call), self.__signature__, self.name)
         is_wrapped = self.call_rules.is_wrapped
-        with inside_task(self.name), as_task(call, self._passed_signature, self.__name__, is_wrapped) as call:
+        with (
+            inside_task(self.name, self.options.limits),
+            as_task(call, self._passed_signature, self.__name__, is_wrapped) as call,
+        ):
             result: Any = call() if is_coroutine_function(self.function) else await asyncio.to_thread(call)
             result = await result if inspect.isawaitable(result) else result
         return cast(R, passed_task_result(result, self.signature.return_annotation, self.__name__))
@@ -443,7 +447,7 @@ class WorkflowDefinition[**P, R](_Definition):
                 return cast(R, passed_workflow_result(result, self.signature.return_annotation, self.__name__))
 
         run.__qualname__ = self.__qualname__  # for the warning about a missing `await`
-        return run()
+        return recorded(run(), self.__name__)
 
     @property
     def in_python(self) -> AnyWorkflow:

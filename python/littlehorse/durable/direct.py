@@ -21,7 +21,7 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from functools import cache, partial
+from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast, overload
 from weakref import WeakValueDictionary
@@ -36,6 +36,7 @@ from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import TaskDefId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.worker.call_keys import content_of, current_scope, scope_of_call
+from littlehorse.worker.calling.retry_advice import current_function
 from littlehorse.worker.context import CheckpointContext, WorkerContext
 
 if TYPE_CHECKING:
@@ -62,6 +63,9 @@ INLINE_ADVICE = "Call it from the workflow, or start it with a client"
 
 _direct_task: contextvars.ContextVar[str | None] = contextvars.ContextVar("direct_task", default=None)
 """The name of the task that is being called without a worker, as in a unit test."""
+
+_direct_limits: contextvars.ContextVar[Sequence[Limit]] = contextvars.ContextVar("direct_limits", default=())
+"""The limits of the outermost such task."""
 
 
 class _DirectContext(WorkerContext):
@@ -102,18 +106,20 @@ def direct_context(task: str) -> WorkerContext:
 
 
 @contextlib.contextmanager
-def inside_task(name: str) -> Iterator[None]:
+def inside_task(name: str, limits: Sequence[Limit] = ()) -> Iterator[None]:
     """Surrounds the direct call of a task, so that the calls inside it are checked as on a worker."""
+    limits_token = _direct_limits.set(limits if _direct_task.get() is None else _direct_limits.get())
     token = _direct_task.set(name)
     try:
         yield
     finally:
         with contextlib.suppress(ValueError):  # the garbage collector closes a coroutine in another context
             _direct_task.reset(token)
+            _direct_limits.reset(limits_token)
 
 
 def check_inline_call(callee: str, overrides: Collection[str], limits: Sequence[Limit]) -> None:
-    """Inside a task, raises RuntimeError for options from `with_options`, and warns once about declared limits.
+    """Inside a task, raises RuntimeError for options from `with_options`, and for limits that the caller lacks.
 
     Only the calls of a workflow reach the server. Inside a task, the same call is a plain function call, which has no
     attempts and no permit (09/E-5140).
@@ -127,8 +133,13 @@ def check_inline_call(callee: str, overrides: Collection[str], limits: Sequence[
             f"The task {caller} calls {callee} as a plain function, which cannot have options ({options}). "
             f"{INLINE_ADVICE}"
         )
-    if caller != callee:  # a decorator above `@task` calls the task under the permit of its own attempt
-        _warn_once(caller, callee, ", ".join(limit.name for limit in limits))
+    held = {limit.name for limit in _limits_of_caller()}
+    missing = [limit.name for limit in limits if limit.name not in held]
+    if missing and caller != callee:  # a decorator above `@task` calls the task under the permit of its own attempt
+        raise RuntimeError(
+            f"The task {caller} calls {callee} as a plain function, which would bypass its limits "
+            f"({', '.join(missing)}). {INLINE_ADVICE}, or give {caller} the same limits"
+        )
 
 
 def calling_task() -> str | None:
@@ -137,10 +148,12 @@ def calling_task() -> str | None:
     return _direct_task.get() if attempt is None else attempt.task.task_def_id.name
 
 
-@cache
-def _warn_once(caller: str, callee: str, limits: str) -> None:
-    text = "The task %s calls %s as a plain function, so its limits (%s) do not apply. %s"
-    logging.getLogger("littlehorse.workflow").warning(text, caller, callee, limits, INLINE_ADVICE)
+def _limits_of_caller() -> Sequence[Limit]:
+    """Returns the limits whose permits the calling task has."""
+    if current_task.get() is None:
+        return _direct_limits.get()
+    definition = getattr(current_function.get(None), "definition", None)
+    return () if definition is None else definition.options.limits
 
 
 @dataclass(frozen=True)
@@ -226,6 +239,8 @@ class Mailbox:
         """Number of the running handlers of each run, by its id."""
         self.signed_forms: defaultdict[str, list[SignedForm]] = defaultdict(list)
         """By the ids of their runs."""
+        self.lost_work: list[Exception] = []
+        """The errors of the handlers that have failed or were cancelled."""
         self.has_ended = False
         self._running: set[asyncio.Task[Any]] = set()
         self._items: defaultdict[object, deque[Any]] = defaultdict(deque)
@@ -267,10 +282,12 @@ class Mailbox:
         try:
             if inspect.isawaitable(result := handler(self._items[name, None].popleft())):
                 await result
-        except Exception:
+        except Exception as error:
             logging.getLogger("littlehorse.workflow").exception("The handler of the event %s failed", name)
+            self.lost_work.append(error)
         except asyncio.CancelledError:
-            logging.getLogger("littlehorse.workflow").warning(CANCELLED_HANDLER, name, id)
+            if not name.startswith(REQUEST_PREFIX):  # its sender gets an error
+                self.lost_work.append(RuntimeError(CANCELLED_HANDLER % (name, id)))
             raise
         finally:
             self.busy_handlers[id] -= 1
@@ -379,7 +396,8 @@ async def _run_generations[R](name: str, key: str | None, call: Callable[[], Awa
     try:
         while True:
             try:
-                return await call()
+                result = await call()
+                break
             except Continued as continued:
                 call = continued.args[0]
             finally:
@@ -388,6 +406,9 @@ async def _run_generations[R](name: str, key: str | None, call: Callable[[], Awa
                 if mailbox is not None and "_" not in id:  # only the id of a child has an underscore
                     await mailbox.end_handlers()
             require_uncancelled()
+        if mailbox is not None and "_" not in id and mailbox.lost_work:  # no real run would complete (03/E-8021)
+            raise mailbox.lost_work.pop(0)
+        return result
     finally:
         with contextlib.suppress(ValueError):  # the garbage collector closes a coroutine in another context
             current_call.reset(token)
@@ -481,5 +502,5 @@ class DirectRun[R]:
         self._task.cancel()
 
     async def result(self) -> R:
-        """Waits for the end of the workflow; returns its result or raises its exception."""
+        """Waits for the end of the workflow; returns its result, or raises its exception or that of a handler."""
         return await self._task

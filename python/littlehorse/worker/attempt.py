@@ -103,8 +103,8 @@ class RunningAttempt:
         "__weakref__", "_has_failed", "_progress_sender", "_task", "_watch", "activation", "arguments", "cancellation",
         "checkpoint_writes", "claimed_after", "delivered", "ended", "has_begun", "has_lease", "heartbeat_end",
         "heartbeat_timeout", "is_activation", "is_extra", "is_halted", "is_in_thread", "is_interrupted", "is_over",
-        "is_quarantined", "lease_end", "number", "outlasts_silence", "output", "received", "report", "sent_progress",
-        "turn_began", "work",
+        "is_quarantined", "lease_end", "number", "outlasts_silence", "output", "plain_calls", "received", "report",
+        "sent_progress", "turn_began", "work",
     )  # fmt: skip
 
     def __init__(
@@ -152,6 +152,8 @@ class RunningAttempt:
         """Whether a cancellation has reached the function. Only then is its exception no failure."""
         self.arguments: Mapping[str, Any] = _NO_ARGUMENTS
         """The arguments of the function as hooks see them, if a hook or a handler of failures needs them."""
+        self.plain_calls: list[Coroutine[Any, Any, Any]] = []
+        """The calls of tasks and workflows that its function has made, and may not have awaited."""
         self.sent_progress: TaskProgressStream | None = None
         self.checkpoint_writes: frozenset[asyncio.Task[None]] = frozenset()
         """The writes of its checkpoints that no server has answered. They outlast its function (04/E-2802)."""

@@ -128,6 +128,13 @@ def current_scope() -> KeyScope | None:
     return _attempt_scopes.setdefault(attempt, KeyScope(lambda: f"{key_prefix_of(task)}/{key_of(task)}"))
 
 
+def calling_attempt() -> HasTask | None:
+    """Returns the attempt of the running code, or the one that has submitted it to a pool."""
+    if (attempt := current_task.get()) is not None or (submitter := _submitter.get()) is None:
+        return attempt
+    return submitter.copy().run(calling_attempt)
+
+
 def key_of_call(name: str, values: Iterable[VariableValue]) -> str | None:
     """Counts a call that a task makes, such as a start or an event, and returns its key. None outside of tasks."""
     return None if (scope := current_scope()) is None else scope.next_key(name, values)

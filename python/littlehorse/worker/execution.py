@@ -46,6 +46,7 @@ from littlehorse.worker.calling.task_log import TaskLog, current_log
 from littlehorse.worker.compatibility.expected_schemas import add_caught_names
 from littlehorse.worker.compatibility.unknown_members import lacks_member, require_deployed_function
 from littlehorse.worker.context import WorkerContext
+from littlehorse.worker.plain_calls import require_awaited
 from littlehorse.worker.reports import ReportTooLarge, new_report, set_error, text_limit
 from littlehorse.worker.task import LHTask
 
@@ -179,10 +180,15 @@ async def _execute(
     if context is not None:
         arguments.append(context)
     if task.inputs.with_factories and call_admin:
-        await _store_defaults(task, attempt.task, arguments, call_admin)
+        try:
+            await _store_defaults(task, attempt.task, arguments, call_admin)
+        except _OtherDefaults:
+            return _failure(attempt, TaskStatus.TASK_INPUT_VAR_SUB_ERROR, LHErrorType.VAR_SUB_ERROR)
 
     try:
         result = await task.call_for(attempt, arguments)
+        if attempt.plain_calls:
+            await require_awaited(attempt.plain_calls)
     except BusinessException as exception:
         _log.about(attempt.task).info("it raised the business exception %s", exception.exception_name)
         return _with_details(attempt.task, _report_exception(attempt, exception, task.follows_masks), exception)
@@ -213,13 +219,27 @@ async def _execute(
     return None
 
 
+class _OtherDefaults(ValueError):
+    """A retry would compute other defaults than an earlier attempt, such as a new id for a payment."""
+
+
+def _refuse_retries(scheduled: ScheduledTask, reason: object) -> None:
+    """Raises _OtherDefaults in a retry. The first attempt may use defaults that cannot be stored."""
+    text = f"it would get other defaults for the omitted fields of its inputs: {reason}. Pass these fields"
+    if scheduled.attempt_number > 0:
+        raise _OtherDefaults(f"The task cannot be retried, because {text}") from None
+    _log.about(scheduled).warning("A retry would fail, because %s", text)
+
+
 async def _store_defaults(task: LHTask, scheduled: ScheduledTask, arguments: list[Any], call_admin: CallAdmin) -> None:
-    """Stores the computed defaults in the arguments for later attempts (03/E-1762). Raises CallFailed."""
-    warning = "another attempt would get other defaults for the omitted fields of its inputs: %s"
+    """Stores the computed defaults in the arguments for later attempts (03/E-1762).
+
+    Raises CallFailed, and _OtherDefaults if they cannot be stored, and an earlier attempt has had its own.
+    """
     try:
         values = task.inputs.completed(scheduled.variables, arguments)
     except Exception as error:  # the code of a class may raise anything, and its message may quote a masked value
-        _log.about(scheduled).warning(warning, f"they cannot be stored unchanged ({type(error).__name__})")
+        _refuse_retries(scheduled, f"they cannot be stored unchanged ({type(error).__name__})")
         return
     if not values:
         return
@@ -233,7 +253,7 @@ async def _store_defaults(task: LHTask, scheduled: ScheduledTask, arguments: lis
     except CallFailed as error:
         if not (isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() in _LASTING_CODES):
             raise
-        _log.about(scheduled).warning(warning, error)
+        _refuse_retries(scheduled, error)
 
 
 def _with_details(task: ScheduledTask, report: ReportTaskRun, error: BaseException) -> ReportTaskRun:

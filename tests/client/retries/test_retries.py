@@ -5,12 +5,15 @@ import itertools
 from pathlib import Path
 from typing import Any
 
+import grpc
 import pytest
 
 from littlehorse.client import AsyncClient, AsyncRun, Client, Limit, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import Backoff, RetryAfter, deploy, external_task, task, workflow
+from littlehorse.durable.deploying import job_options
 from littlehorse.durable.options import task_overrides
+from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import (
     ExponentialBackoffRetryPolicy,
     ListTaskRunsRequest,
@@ -139,6 +142,37 @@ def test_schedules_and_calls_by_name_get_the_options_of_the_task(lh_server: Serv
     assert asyncio.run(options(first)) == {(0, 5)}
     deploy(backup_with())
     assert asyncio.run(options(first)) == {(0, 60)}
+
+
+class Refusal(grpc.RpcError):
+    def __init__(self, code: grpc.StatusCode) -> None:
+        self._code = code
+
+    def code(self) -> grpc.StatusCode:
+        return self._code
+
+    def details(self) -> str:
+        return "not now"
+
+
+def test_no_worker_runs_without_the_options_of_its_task(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    """09/E-8022"""
+    codes, store = [grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.PERMISSION_DENIED], job_options.set_task_options
+
+    def store_after_refusals(*arguments: Any, **options: Any) -> None:
+        if codes:
+            raise Refusal(codes.pop())
+        store(*arguments, **options)
+
+    async def total_attempts() -> int:
+        async with AsyncClient() as client, Workers([backup_with(retries=3)]) as workers:
+            await workers.ready()
+            return int(task_run(await client.run_task("backup")).total_attempts)
+
+    monkeypatch.setattr(job_options, "set_task_options", store_after_refusals)
+    with pytest.raises(TaskSchemaMismatchException, match="its options cannot be stored, so they would not apply"):
+        asyncio.run(total_attempts())
+    assert asyncio.run(total_attempts()) == 4
 
 
 def test_a_job_expires_in_its_queue(lh_server: Server) -> None:

@@ -1,7 +1,6 @@
 """The options of a call inside a task are never ignored silently (09/E-5140)."""
 
 import asyncio
-import logging
 from pathlib import Path
 from types import ModuleType
 
@@ -15,11 +14,12 @@ pytestmark = [pytest.mark.usefixtures("lh_server"), pytest.mark.parametrize("way
 PROGRAM = """
 from littlehorse.durable import Limit
 paid = []
-@task(limits=Limit("bank-WAY", running=1))
+BANK = Limit("bank-WAY", running=1)
+@task(limits=BANK)
 async def charge() -> None: paid.append(1)
 @workflow
 async def payout() -> None: await charge()
-@task
+@task(OPTIONS)
 async def agent() -> list[str]:
     errors = []
     for call in (CALLS):
@@ -33,8 +33,8 @@ async def main() -> list[str]:
 """
 
 
-def execute(calls: str, way: str, folder: Path) -> tuple[ModuleType, list[str]]:
-    flows = module_of(PROGRAM.replace("CALLS", calls).replace("WAY", way), folder)
+def execute(calls: str, way: str, folder: Path, options: str = "") -> tuple[ModuleType, list[str]]:
+    flows = module_of(PROGRAM.replace("CALLS", calls).replace("WAY", way).replace("OPTIONS", options), folder)
     if way != "world":
         return flows, asyncio.run(result_of(flows.main) if way == "server" else flows.main())
     with World() as world:
@@ -52,8 +52,14 @@ def test_options_raise_an_error_before_any_effect(way: str, tmp_path: Path) -> N
     assert len(flows.paid) == 1
 
 
-def test_a_limit_gives_one_warning(way: str, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    with caplog.at_level(logging.WARNING, "littlehorse.workflow"):
-        flows, errors = execute("charge, charge, payout", way, tmp_path)
-    assert (len(flows.paid), errors) == (4, [])
-    assert caplog.text.count(f"agent calls charge as a plain function, so its limits (bank-{way}) do not apply") == 1
+def test_a_limit_is_not_bypassed(way: str, tmp_path: Path) -> None:
+    flows, errors = execute("charge, payout", way, tmp_path)
+    assert [error.partition(". ")[0] for error in errors] == [
+        f"The task agent calls charge as a plain function, which would bypass its limits (bank-{way})"
+    ] * 2
+    assert len(flows.paid) == 1
+
+
+def test_a_caller_with_the_same_limit_has_its_permit(way: str, tmp_path: Path) -> None:
+    flows, errors = execute("charge, payout", way, tmp_path, "limits=BANK")
+    assert (len(flows.paid), errors) == (3, [])

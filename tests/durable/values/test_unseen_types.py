@@ -189,6 +189,20 @@ def test_all_attempts_get_the_same_computed_defaults(sender: Sender) -> None:
         rpc_on(sender.config.channel(), "CompleteTaskInputs")(late)
 
 
+def test_no_retry_gets_other_computed_defaults(sender: Sender, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1762: the defaults cannot be stored."""
+
+    def refuse(*_: object) -> None:
+        raise ValueError
+
+    monkeypatch.setattr("littlehorse.worker.task_arguments.with_varying_defaults", refuse)
+    given = [VariableValue(array={"items": []}), VariableValue(json_obj="{}")]
+    run = sender.client.run_task(transfer_all, *given, retries=3).id
+    with pytest.raises(RunFailed, match="cannot be retried, because it would get other defaults"):
+        sender.result(run)
+    assert len(attempts[run]) == 1
+
+
 def test_an_enum_looks_up_its_own_members(sender: Sender) -> None:
     """03/E-1389"""
     assert sender.result(sender.start("paid-out", mode='"DRY"')) == "simulated"

@@ -42,6 +42,19 @@ def test_a_crash_fails_only_its_task(tmp_path: Path, monkeypatch: pytest.MonkeyP
     asyncio.run(scenario())
 
 
+def test_a_forgotten_call_fails_its_task() -> None:
+    """03/E-8020"""
+
+    async def scenario() -> None:
+        async with Workers({"job": functions.forget_mails}, in_processes=["job"]) as workers, AsyncClient() as client:
+            await workers.ready()
+            run = await client.run_task("job")
+            assert await run.wait(SECONDS) == "ERROR"
+            assert "has called mail, but has never awaited that call" in attempts(run)[0].error.message
+
+    asyncio.run(scenario())
+
+
 def test_a_waiting_task_does_not_begin_after_a_stop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """04/TW-54b: even if the process is free before the worker watches the attempt. A running function ends."""
     monkeypatch.setattr("littlehorse.worker.calling.processes.available_processors", lambda: 1)

@@ -32,6 +32,8 @@ _log = logging.getLogger("littlehorse.workflow")
 _limits_lock = threading.Lock()
 """The workers of a process start together, and each adds its task to a shared limit."""
 
+_PASSING_CODES = grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.RESOURCE_EXHAUSTED
+
 
 def update_jobs(task: AnyTask, config: LHConfig, *, creates: bool = False) -> None:
     """Gives the workflow `task-NAME` the inputs and the options of a task. Raises grpc.RpcError and ValueError."""
@@ -39,13 +41,15 @@ def update_jobs(task: AnyTask, config: LHConfig, *, creates: bool = False) -> No
 
 
 def store_unless_deployed(task: AnyTask, config: LHConfig) -> None:
-    """Stores the options and the missing limits of a task whose worker starts. Logs a warning if that fails.
+    """Stores the options and the missing limits of a task whose worker starts.
 
     Once a task has been deployed, only deployments change its options and limits. Otherwise a worker of an old release
     would undo a deployment by restarting.
 
-    Raises TaskSchemaMismatchException if another program has deployed the task (09/E-4231, 02/E-7651).
+    Raises TaskSchemaMismatchException if another program has deployed the task (09/E-4231, 02/E-7651), or if the server
+    refuses what the task declares (09/E-8022). Raises grpc.RpcError if another try may succeed.
     """
+    is_undeployed = False
     try:
         if stored := stored_schemas(task.name, config, CALL_SECONDS):
             owner = stored.get("application", task.application)
@@ -58,11 +62,20 @@ def store_unless_deployed(task: AnyTask, config: LHConfig) -> None:
             call = calls_on(config.channel(), CALL_SECONDS)
             register_if_missing(call, f"task-{task.name}", creates=False)  # the TaskDef may have changed
             return
+        is_undeployed = True
         update_jobs(task, config, creates=not task.is_used_by_workflow)
         if task.options.limits:
             _add_limits(calls_on(config.channel(), CALL_SECONDS), task.options.limits)
     except (grpc.RpcError, ValueError) as error:
+        code = error.code() if isinstance(error, grpc.RpcError) else None
+        if code in _PASSING_CODES:
+            raise
         limits = "".join(f" and its limit {limit.name}" for limit in task.options.limits)
+        # The calls of workflows carry their options, and a server without these RPCs has no jobs.
+        has_job_options = task.given_options and not task.is_used_by_workflow
+        if is_undeployed and (limits or (has_job_options and code is not grpc.StatusCode.UNIMPLEMENTED)):
+            problem = f"its options{limits} cannot be stored, so they would not apply: {_reason(error).rstrip('.')}"
+            raise TaskSchemaMismatchException(f"Task {task.name}: {problem}. Deploy it with `lh deploy`") from None
         _log.warning("Task %s: its options%s may not be stored: %s", task.name, limits, _reason(error))
 
 

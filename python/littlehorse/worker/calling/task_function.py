@@ -21,6 +21,7 @@ from littlehorse.worker.calling.hooks import Hook, await_with_hooks, call_with_h
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.retry_advice import call_as, current_function, current_options
 from littlehorse.worker.calling.traits import is_coroutine_function
+from littlehorse.worker.plain_calls import call_in_process
 
 
 class TaskFunction:
@@ -93,7 +94,7 @@ class TaskFunction:
     def _call_in_thread(self, call: Callable[[], Any], attempt: RunningAttempt, loop: asyncio.AbstractEventLoop) -> Any:
         if self._processes is not None:
             execute = partial(self._processes.call, attempt=attempt, loop=loop)
-            call = partial(call_as, self._declared, current_options.get(), call)
+            call = partial(call_as, self._declared, current_options.get(), partial(call_in_process, call))
             return execute(call) if (rows := current_rows.get()) is None else rows.call_in_process(execute, call)
         attempt.begin()
         attempt.is_in_thread = True

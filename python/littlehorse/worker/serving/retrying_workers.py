@@ -97,9 +97,16 @@ class RetryingWorker(LHTaskWorker):
         if task_def is None or not self._registers:
             return task_def
         task_def = await self._with_defaults(task_def)
-        if store_options := traits_of(self._callable).store_options:
-            await asyncio.to_thread(store_options, self._config)
-        return task_def
+        store_options, delay = traits_of(self._callable).store_options, settings.RECONNECT_MIN_SECONDS
+        while store_options and self.is_running:
+            try:
+                await asyncio.to_thread(store_options, self._config)
+                break
+            except grpc.RpcError as error:
+                await self._on_waiting(error)
+            await self._sleep(delay)
+            delay = min(delay * 2, settings.RECONNECT_MAX_SECONDS)
+        return task_def if self.is_running else None
 
     async def _with_defaults(self, task_def: TaskDef) -> TaskDef:
         request = request_with_defaults(self._callable, self._task_def_name, task_def)
