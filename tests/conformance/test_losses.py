@@ -17,7 +17,7 @@ from littlehorse._connection.rpc_table import RPC
 from littlehorse.client import AsyncClient, AsyncRun, Conflict, NotFound, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.model import ERROR, ExternalEventDefId, PutExternalEventRequest, SearchWfRunRequest, WfRunId
-from littlehorse.testing import Server, async_until
+from littlehorse.testing import Server, World, async_until
 from littlehorse.workflow import Workflow
 from tests.durable.values.modules import module_of
 
@@ -427,8 +427,7 @@ async def main() -> None:
         run = await shop.start()
         await async_until(lambda: run.waits_for("never"), "the run waits")
         await run.cancel()
-        with pytest.raises(Exception, match="its cleanup failed"):
-            await run.result(timeout=SECONDS)
+        await fails_with(run, "lock")
 
 
 CORRECT_PROGRAMS = {
@@ -606,6 +605,144 @@ async def test_a_sender_learns_that_no_run_takes_its_event(lh_server: Server, tm
             request = PutExternalEventRequest(wf_run_id=WfRunId(id="unknown"), external_event_def_id=definition)
             request.content.double = 9.5
             assert not (await asyncio.to_thread(config.stub().PutExternalEvent, request)).claimed
+
+
+PAYMENTS = """
+@workflow
+async def main(way: str) -> int:
+    if way == "fails":
+        paid = asyncio.create_task(receive("paid", int, key="order-1"))
+        await do("bank")
+        return await paid
+    if way == "cleans up":
+        await held("seat", receive("paid", int, key="order-1"))
+    return await receive("paid", int, key="order-1")
+"""
+
+
+@pytest.mark.parametrize("way", ["waits", "cleans up", "fails"])
+@pytest.mark.parametrize("end", ["cancel", "forced cancel", "forced delete", "replace"])
+async def test_an_unread_event_returns_to_its_key(lh_server: Server, way: str, end: str, tmp_path: Path) -> None:
+    """05/E-8010"""
+    async with serving(lh_server, PAYMENTS, tmp_path) as shop:
+        first = await shop.start(way, key="ada")
+        if way == "fails":
+            await fails_with(first, "the bank is down")
+        else:
+            await async_until(lambda: first.waits_for("paid"), "the run waits")
+            await first.stop()
+        await shop.client.send_event("paid", "order-1", 7)
+        await lh_server.async_skip(seconds=1)
+        if end == "replace":
+            second = await shop.start("waits", key="ada", if_open="replace", if_ended="start")
+        else:
+            await (first.delete(force=True) if "delete" in end else first.cancel(force="forced" in end))
+            second = await shop.start("waits")
+        assert await second.result(timeout=SECONDS) == 7
+        third = await shop.start("waits")
+        await second.delete()
+        await shop.client.send_event("paid", "order-1", 8)
+        assert await third.result(timeout=SECONDS) == 8
+
+
+def test_an_unread_event_returns_to_its_key_in_a_world(tmp_path: Path) -> None:
+    """05/E-8010"""
+    module = module_of(PROGRAM + PAYMENTS, tmp_path)
+    with World() as world:
+        world.allow(module.do)
+        first = world.start(module.main, "fails")
+        assert first.wait() == "ERROR"
+        world.send_event("paid", 7, key="order-1")
+        world.skip(seconds=1)
+        second = world.start(module.main, "waits")
+        first.cancel()
+        assert second.result() == 7
+
+
+CART = """
+from littlehorse.durable import send_event
+
+@workflow
+async def sender(run_id: str) -> None:
+    await send_event("added", 1, run_id=run_id)
+
+@workflow
+async def main(again: bool) -> None:
+    @on("added")
+    def added(count: int) -> None:
+        pass
+
+    await finish_handlers()
+    await receive("packed", bool)
+    END
+"""
+
+
+@pytest.mark.parametrize("end", ["pass", "main.continue_as_new(False)", 'await receive("added", int)'])
+async def test_a_sender_learns_that_a_handler_is_closed(lh_server: Server, end: str, tmp_path: Path) -> None:
+    """05/E-8011"""
+    module = module_of(PROGRAM + CART.replace("END", end), tmp_path)
+    refusal = "has closed its handler of added"
+
+    def outcome() -> contextlib.AbstractContextManager[object]:
+        return pytest.raises((Conflict, RunFailed), match=refusal) if end == "pass" else contextlib.nullcontext()
+
+    async with lh_server.workers(module.main, module.sender), AsyncClient() as client:
+        run = await client.start(module.main, True)
+        await async_until(lambda: run.waits_for("packed"), "the handler is closed")
+        with outcome():
+            await run.send_event("added", 1)
+        with outcome():
+            await (await client.start(module.sender, run.id)).result(timeout=SECONDS)
+        await run.send_event("packed", True)
+    with World() as world:
+        in_world = world.start(module.main, True)
+        with outcome():
+            in_world.send_event("added", 1)
+        with outcome():
+            world.run(module.sender, in_world.id).result()
+
+
+FORGOTTEN = {
+    "pool": "with ThreadPoolExecutor() as pool: pool.map(CALLEE, ARGUMENTS)",
+    "submit": "with ThreadPoolExecutor() as pool: pool.submit(CALLEE, *ARGUMENTS).result()",
+    "map": "len(list(map(CALLEE, ARGUMENTS)))",
+}
+MADE = {
+    "run in a pool": "with ThreadPoolExecutor() as pool: pool.submit(asyncio.run, CALLEE(*ARGUMENTS)).result()",
+    "closed": "[call.close() for call in map(CALLEE, ARGUMENTS)]; book('mail')",
+}
+
+
+@pytest.mark.parametrize("callee", ["do", "mail"])
+@pytest.mark.parametrize("way", [*FORGOTTEN, *MADE])
+@pytest.mark.parametrize("keyword", ["def", "async def"])
+async def test_a_forgotten_call_fails_its_task(
+    lh_server: Server, callee: str, way: str, keyword: str, tmp_path: Path
+) -> None:
+    """03/E-8020"""
+    source = f"""
+from concurrent.futures import ThreadPoolExecutor
+
+@workflow
+async def mail(effect: str) -> None:
+    await do(effect)
+
+@task
+{keyword} notify() -> None:
+    {(FORGOTTEN | MADE)[way].replace("CALLEE", callee).replace("ARGUMENTS", '["mail"]')}
+
+@workflow
+async def main() -> None:
+    await notify()
+"""
+    async with serving(lh_server, source, tmp_path) as shop:
+        run = await shop.start()
+        if way in FORGOTTEN:
+            await fails_with(run, f"has called {callee}, but has never awaited that call")
+        else:
+            await run.result(timeout=SECONDS)
+        assert shop.ledger == ([] if way in FORGOTTEN else ["mail"])
 
 
 @pytest.mark.parametrize(("count", "size"), [(1, 1), (70, 5_000)], ids=["in the record", "in records of their own"])

@@ -15,6 +15,7 @@ from littlehorse._operations.refusal import OperationRefused
 from littlehorse._text.run_ids import run_name
 from littlehorse.model import (
     COMPLETED,
+    ERROR,
     EXCEPTION,
     CorrelatedEventId,
     DeleteCorrelatedEventRequest,
@@ -29,8 +30,8 @@ _POLL_SECONDS = 0.1
 def delete_run(call: Call, id: WfRunId, *, force: bool = False) -> None:
     """Cancels and deletes a run, or deletes the events that were posted before it (03/E-7512, 07/D-2).
 
-    Its signatures stay until its retention would have ended (06/E-6521). Raises OperationRefused if its cleanup takes
-    long; the server still deletes it afterwards.
+    Its signatures stay until its retention would have ended (06/E-6521). Raises OperationRefused if its cleanup fails
+    or takes long; the server still deletes it afterwards.
     """
     request = DeleteWfRunRequest(id=id)
     request.MergeFromString(DeletionOptions(cancels=True, force=force).SerializeToString())
@@ -41,6 +42,11 @@ def delete_run(call: Call, id: WfRunId, *, force: bool = False) -> None:
         run = find(call, RPC.GetWfRun, id)
         if run is None or run.start_time != before.start_time:
             return
+        if run.status == ERROR:
+            raise OperationRefused(
+                f"Run {run_name(id)} is cancelled, but its cleanup has failed. It will be deleted after a rescue. "
+                "Force the deletion to give the cleanup up."
+            )
         if time.monotonic() > until:
             raise OperationRefused(
                 f"Run {run_name(id)} is cancelled, and will be deleted when its `finally` blocks have ended. "

@@ -144,17 +144,20 @@ def test_cancelling_a_stopped_run_begins_no_cancelled_call(site: Site, name: str
     assert expected == BEGUN
 
 
-def test_a_failed_cleanup_lets_the_other_branches_finish_theirs(site: Site) -> None:
-    """03/E-2906: no rescue could continue them, because the run is cancelled."""
+def test_the_rescue_of_a_cleanup_lets_all_branches_finish_theirs(site: Site) -> None:
+    """03/E-2906, 03/E-8002"""
     DOWN.add(0)
     HELD.update(range(1, LANES))
     run = site.client.start(programs.compensated)
     until(lambda: DONE and len(run.waits_for()) == LANES)
     run.cancel()
     until(lambda: any(task.status == TASK_FAILED for task in task_runs(site, run)))
+    assert run.wait(SECONDS) == "ERROR"
     HELD.clear()
+    DOWN.clear()
+    run.rescue()
     assert run.wait(SECONDS) == "EXCEPTION"
-    assert sorted(DONE) == [-1, *range(1, LANES), *range(LANES + 1, 2 * LANES)]
+    assert sorted(DONE) == [-1, *range(2 * LANES)]
 
 
 def test_a_stopped_run_is_not_fed(site: Site) -> None:

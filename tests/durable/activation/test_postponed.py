@@ -3,18 +3,19 @@
 import asyncio
 import itertools
 import random
-import re
 from typing import Any
 
 import pytest
 
+from littlehorse.client.starts.workflow_call import inputs_of_call
 from littlehorse.durable import each, task, until, workflow
 from littlehorse.durable.activation import steps
 from littlehorse.exceptions import LHTaskException
 from tests.durable.simulated import runs
 from tests.durable.simulated.reference import in_cpython
-from tests.durable.simulated.runs import Failed, simulate
+from tests.durable.simulated.runs import Failed, SimulatedRun, simulate
 from tests.durable.simulated.schedule import Open, Schedule
+from tests.durable.simulated.unread_failures import UnreadFailures
 from tests.durable.simulated.workers import Mode
 
 CALLS: list[tuple[int, int]] = []
@@ -99,13 +100,14 @@ async def execute(plan: list[Any], slots: asyncio.Semaphore) -> None:
     elif kind == "each":
         await each(calls, at_once=detail)
     elif kind == "gather":
-        await asyncio.gather(*calls)
+        name = f"gather {random.random()}"
+        await asyncio.gather(*[asyncio.create_task(it, name=name) for it in calls])
     elif kind == "group":
         async with asyncio.TaskGroup() as group:
             for it in calls:
                 group.create_task(it)
     elif kind in ("race", "background"):
-        tasks = [asyncio.create_task(it) for it in calls]
+        tasks = [asyncio.create_task(it, name=kind) for it in calls]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -193,7 +195,7 @@ def random_plan(draw: random.Random, numbers: Any, depth: int = 0) -> list[Any]:
 
 @pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 200), marks=pytest.mark.slow)], ids=str)
 def test_any_plan_ends_and_repeats_nothing(monkeypatch: pytest.MonkeyPatch, seeds: range) -> None:
-    """03/E-1151: the simulated server also checks after each activation that no outcome is lost."""
+    """03/E-1151, 03/E-7501, 03/E-8005: the simulated server also checks that no activation loses an outcome."""
     monkeypatch.setattr(runs, "Schedule", Crowded)
     for seed in seeds:
         draw, mode = random.Random(seed), Mode.RELOADED if seed % 4 == 0 else Mode.CACHED
@@ -201,13 +203,21 @@ def test_any_plan_ends_and_repeats_nothing(monkeypatch: pytest.MonkeyPatch, seed
         monkeypatch.setattr(Open, "is_interruptible", draw.random() < 0.5)
         plan, cancelled_at = random_plan(draw, itertools.count()), draw.choice((None, None, draw.randint(1, 9)))
         NAMES.clear()
-        try:
-            simulate(planned, plan, seed=seed, mode=mode, cancelled_at=cancelled_at)
-        except Failed as failed:
-            is_cancelled = cancelled_at is not None and failed.failure["name"] == "cancelled"
-            # Nothing awaits a branch in the background, or the `finally` block of a race's loser.
-            is_unawaited = "'background'" in repr(plan) or re.search(r"'race'.*'finally'", repr(plan))
-            is_unread = is_unawaited and re.search("has read it|outage|Timeout|TaskGroup", str(failed))
-            if not (is_cancelled or is_unread):
-                raise
+        run, failure = SimulatedRun(planned, mode, seed, cancelled_at=cancelled_at), None
+        with monkeypatch.context() as patches:
+            unread = UnreadFailures(patches, planned.name)
+            try:
+                run.run(inputs_of_call(planned, (plan,), {}))
+            except Failed as failed:
+                failure = failed.failure
+        # The workflow catches all that it awaits, so only its cancellation or an unread error can end it otherwise.
+        is_in_error = run.failure is not None and (run.failure.is_of_cleanup or not unread.is_cancelled)
+        assert is_in_error == bool(unread.errors()), seed
+        if is_in_error:
+            assert failure is not None
+            assert any(str(it) == failure["text"] or type(it).__name__ in failure["text"] for it in unread.errors()), (
+                seed
+            )
+        else:
+            assert failure is None or unread.is_cancelled, seed
         assert len(NAMES) == len(set(NAMES)), seed

@@ -43,6 +43,28 @@ async def transfer(account: str) -> None:
         raise
 
 
+@workflow
+async def holding() -> None:
+    try:
+        await receive("never")
+    finally:
+        await refund()
+
+
+def test_a_failed_cleanup_is_rescued() -> None:
+    """03/E-8002"""
+    ends = set()
+
+    @explore(faults=2)
+    def scenario(world: World) -> None:
+        world.allow(refund)
+        run = world.run(holding)
+        ends.add((run.is_cancelled, bool(world.done(refund))))
+
+    scenario()
+    assert ends == {(False, False), (True, True)}
+
+
 def money_is_not_doubled(world: World) -> None:
     world.allow(deposit, refund)
     world.run(transfer, "secret")

@@ -255,6 +255,9 @@ def _failures(story: Story) -> Iterator[WaitReason]:
     words = f"it failed at {step.place}" + (f": {OF_CHILD if is_of_child else ''}{text}" if text else "")
     if story.cancellation is not None:
         words = f"it was {story.cancellation.name} at {step.place}{story.cancellation.details}{_remaining_work(story)}"
+    elif story.outcome.is_of_cleanup:
+        advice = "A rescue finishes the cleanup, and a forced cancellation gives it up"
+        words = f"it was cancelled, but its cleanup {words.removeprefix('it ').removesuffix('.')}. {advice}"
     elif story.outcome.rerun:
         words += f"; the run {story.outcome.rerun} has taken over"
     elif isinstance(step.detail, Task) and _has_late_result(step.detail):

@@ -309,6 +309,8 @@ def result_of(
     if row is not None and row[0].start_time.ToMilliseconds() > repair.created_ms:
         # The run was deleted, and a new one has its id.
         row = None
+    if repair.does in (CANCEL, DELETE) and row is not None and outcome_of(row[0], row[1]).is_of_cleanup:
+        return "same", "its cleanup has failed"
     if repair.does == DELETE:
         return ("good", "deleted") if row is None else None
     if row is None:

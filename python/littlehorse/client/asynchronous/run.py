@@ -442,7 +442,8 @@ class AsyncRun[R = Any]:
 
         The run ends with the exception `cancelled`, which none of its handlers catches. A Python workflow first runs
         its `finally` blocks, even after a failure. A running task is cancelled as by `stop`. Raises Conflict if the
-        run has completed, or has ended with a business exception.
+        run has completed, or has ended with a business exception. If one of these blocks fails, the run is in ERROR
+        until you rescue it or pass `force`; a further call without `force` raises Conflict.
 
         Args:
             reason: An explanation, which `explain` and the history show; at most 1,000 bytes.
@@ -454,8 +455,8 @@ class AsyncRun[R = Any]:
     async def delete(self, *, force: bool = False) -> None:
         """Deletes the run with its history. Has no effect if it does not exist.
 
-        An open or failed run is cancelled first, with its child runs. Raises Conflict if its `finally` blocks take more
-        than 40 seconds; the server then deletes it when they have ended.
+        An open or failed run is cancelled first, with its child runs. Raises Conflict if its `finally` blocks fail or
+        take more than 40 seconds; the server then deletes it when they have ended.
 
         Args:
             force: Deletes the run at once, skipping the `finally` blocks or whatever remains of them.

@@ -43,7 +43,7 @@ from littlehorse._connection.admin.workflow_activation_pb2 import (
 from littlehorse._definitions.calls import PLAIN_CALLS
 from littlehorse._definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse._values.passing.contents import message_of
-from littlehorse.durable.activation import failures
+from littlehorse.durable.activation import cleanup, failures
 from littlehorse.durable.activation.arguments.inputs import take_call_input
 from littlehorse.durable.activation.boundaries import raise_conversion_fault, validate_inputs
 from littlehorse.durable.activation.call_trace import call_trace, has_failed_call
@@ -256,8 +256,8 @@ class _Activation:
             self._program.is_changed = True
             if not self._request.cleans_up:
                 raise Fault(f"The workflow has changed an object of {name}, which all runs share: change a copy")
-        if self._delivery.halting_error is not None:
-            self._fail(self._delivery.halting_error)
+        if (error := self._delivery.halting_error) is not None:
+            self._fail(cleanup.as_rescuable(error) if self._delivery.is_cancelled() else error)
 
     def write_steps(self) -> None:
         """Adds the steps, which tell the server where each branch waits now."""
@@ -297,7 +297,7 @@ class _Activation:
         if self._loop.neglected and self.host.forbids_losses:
             loss = find_loss(state, self._is_over, self._delivery.is_cancelled())
             if loss is not None:
-                self._fail(loss, is_written=True)
+                self._fail(loss.error, is_written=True, is_of_cleanup=loss.is_of_cleanup)
                 return
         if self._is_over:
             if state.aliases is not None:
@@ -405,9 +405,11 @@ class _Activation:
         _log.warning("The run %s %s. Only a cancellation ends it", self._request.run_id, text)
 
     def _needs_cleanup(self) -> bool:
-        """Returns whether a cancellation of the run may execute code of the workflow, or must wait for a child."""
+        """Returns whether a cancellation of the run may execute code of the workflow, or needs an activation anyway."""
         tasks = self._loop.tasks
         if len(tasks) > _INSPECTED_MAX or self._loop.neglected:
+            return True
+        if self._loop.unread and any(key for _, key, *_ in self._loop.unread):  # its last step returns them to the keys
             return True
         for task in tasks.values():
             if task.callbacks:
@@ -425,6 +427,8 @@ class _Activation:
         if (error := self._delivery.error) is not None:
             step.node_name = RAISE
             step.arguments, _ = self._raising(error)
+            for name, key, *_ in self._loop.unread:
+                step.unread.add(name=name, key=key)
         elif main.error is not None and self._loop.renewal is not None:
             step.node_name, step.arguments = self._loop.renewal
             for name, key, content, *event in self._loop.unread:
@@ -465,15 +469,20 @@ class _Activation:
         content = argument(VariableValue(json_obj=json.dumps(failure)), self._masks.hides_error(error))
         return Node(exit={"failure_def": {"failure_name": RAISE, "content": content}}).SerializeToString(), operations
 
-    def _fail(self, error: BaseException, is_written: bool = False) -> None:
+    def _fail(self, error: BaseException, is_written: bool = False, is_of_cleanup: bool = False) -> None:
         """Replaces the result with a failure that can be rescued.
 
         The result has no change, so a rescue continues from the state before this activation. Its Variables still show
-        the values at the moment of the failure. `is_written` says that the heap has written its rows.
+        the values at the moment of the failure. `is_written` says that the heap has written its rows. In a
+        cancelled run, any failure before the end of all branches is one of the cleanup, even without `is_of_cleanup`.
         """
         self.next_stage = None
         result = self.result = ActivationResult()
         result.failure.arguments, operations = self._raising(error)
+        if self._delivery.is_cancelled() and self.host.forbids_losses and (is_of_cleanup or not self._is_over):
+            result.failure.is_of_cleanup = True
+            given_up = cleanup.given_up_operations(error)
+            operations = [number for number in operations if number not in given_up]
         result.failure.operations.extend(operations)
         result.failure.call_path.extend(call_path(scope.task, self._program))
         if has_failed_call():

@@ -13,7 +13,9 @@ at its end.
 
 from __future__ import annotations
 
-from littlehorse.durable.activation import failures
+from typing import NamedTuple
+
+from littlehorse.durable.activation import cleanup, failures
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.unstarted_calls import lost_call_fault
 from littlehorse.durable.activation.unstorable import readable
@@ -27,11 +29,24 @@ _EXAMINED_ROWS_MAX = 500
 """Number of rows up to which each activation of a run with open duties reads its whole state."""
 
 
-def find_loss(state: RunState, is_over: bool, is_cancelled: bool) -> BaseException | None:
-    """Returns the error with which the run must fail, if any. The heap must have written its rows."""
+class Loss(NamedTuple):
+    """The error for work that a run would lose."""
+
+    error: BaseException
+    is_of_cleanup: bool = False
+    """Whether that work is the cleanup of a branch, which counts however the workflow function has ended."""
+
+
+def find_loss(state: RunState, is_over: bool, is_cancelled: bool) -> Loss | None:
+    """Returns the loss with which the run must fail, if any. The heap must have written its rows."""
     loop = state.loop
     assert loop.main is not None
     has_raised = (loop.main.done() and not isinstance(loop.main.error, Renewing | None)) or loop.main.cancelled()
+    if is_over and (is_cancelled or has_raised):
+        for duty in loop.neglected:
+            if isinstance(duty, Future) and cleanup.has_failed(state, duty):
+                assert duty.error is not None
+                return Loss(cleanup.as_rescuable(duty.error), is_of_cleanup=True)
     if is_cancelled and (has_raised or not is_over):  # an error would cut its cleanup short
         return None
     # A run that ends with an exception does not pass for a success, and other branches often fail with it.
@@ -44,8 +59,8 @@ def find_loss(state: RunState, is_over: bool, is_cancelled: bool) -> BaseExcepti
         failed = [future for future in failed if id(future) not in reachable]
         calls = [duty for duty in calls if id(duty.inner) not in reachable]
     if failed:
-        return _unread_failure(failed[0])
-    return lost_call_fault(calls[0]) if calls else None
+        return Loss(_unread_failure(failed[0]))
+    return Loss(lost_call_fault(calls[0])) if calls else None
 
 
 def _unread_failure(future: Future) -> BaseException:

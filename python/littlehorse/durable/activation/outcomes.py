@@ -35,7 +35,7 @@ from littlehorse._values.compiled import converter_for
 from littlehorse._values.notes.messages import data_of_message
 from littlehorse._values.passing.contents import content_of, form_name
 from littlehorse._values.passing.saved_rows import after_failure, after_result
-from littlehorse.durable.activation import failures
+from littlehorse.durable.activation import cleanup, failures
 from littlehorse.durable.activation.arguments.inputs import workflow_arguments
 from littlehorse.durable.activation.boundaries import raise_reading_fault, read_value
 from littlehorse.durable.activation.failed_handlers import (
@@ -56,6 +56,7 @@ from littlehorse.durable.format.nodes import StoredNode
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.failures import UNREADABLE, is_rescuable
 from littlehorse.durable.machine.futures import CANCELLED, FINISHED, PENDING, Task
+from littlehorse.durable.machine.given_up import give_up
 from littlehorse.durable.machine.operations import Operation, Renewing
 from littlehorse.durable.machine.recorded_values import playing
 from littlehorse.durable.machine.scope import Fault, scope
@@ -82,6 +83,12 @@ class MustReorder(Exception):
         """Gives a request that order."""
         del request.outcomes[:]
         request.outcomes.extend(self._outcomes)
+
+
+def _is_late_cancellation(operation: Operation, outcome: OperationOutcome) -> bool:
+    """Returns whether a cancelled child has ended after the rescue of its cleanup, which the server calls a failure."""
+    is_stopping_child = operation.kind == kinds.CHILD and operation.is_stopping and scope.host.forbids_losses
+    return is_stopping_child and outcome.kind == _FAILED and data_of_message(outcome.value)["name"] == "cancelled"
 
 
 class Delivery:
@@ -276,7 +283,12 @@ class Delivery:
     def _wind_down(self, main: Task) -> None:
         """Cancels the branches that remain after the workflow function, unless a rescue may still continue them."""
         error = self.error
-        if error is not None and not self.is_cancelled() and self._has_technical_error():
+        if self.is_cancelled():
+            cleanup.begin(self._state)
+            is_halting = error is not None and scope.host.forbids_losses and cleanup.is_failure(error)
+        else:
+            is_halting = self._has_technical_error()
+        if is_halting:
             self.halting_error = error
         else:
             if scope.paused and not may_hold(main):
@@ -353,6 +365,7 @@ class Delivery:
         kind = outcome.kind
         if kind == _RUN_CANCELLED:
             self._note_cancellation()
+            cleanup.begin(self._state)
             was_cancelled = self._request.cleans_up or self._cancelled_in == self._request.run_id
             if loop.main is not None and loop.main.done() and (was_cancelled or self._has_technical_error()):
                 return  # its end has cancelled the other branches
@@ -432,7 +445,7 @@ class Delivery:
         return self._program.is_other_version and not getattr(present, "is_external", False)
 
     def _settle_unfinished(self, operation: Operation, outcome: OperationOutcome) -> None:
-        if outcome.kind == _CANCELLED:
+        if outcome.kind == _CANCELLED or _is_late_cancellation(operation, outcome):
             self._update_arguments(operation, outcome)
             operation.end_cancelled()
         elif outcome.kind != _FAILED:
@@ -444,7 +457,12 @@ class Delivery:
             if operation.kind == kinds.CHILD:
                 self._state.notes["has_failed_child"] = True
             form = form_name(operation.target) if operation.kind == kinds.ASK else None
-            operation.settle(FINISHED, None, failures.exception_of(outcome, form, self._program))
+            error = failures.exception_of(outcome, form, self._program)
+            is_stopped = operation.is_stopping and not (operation.is_late or outcome.is_of_cleanup)
+            is_earlier = self.is_cancelled() and not cleanup.has_begun(self._state)
+            if is_stopped or is_earlier or cleanup.is_declined_in_shield(self._state, operation, error):
+                give_up(error)
+            operation.settle(FINISHED, None, error)
 
     def _update_arguments(self, operation: Operation, outcome: OperationOutcome) -> None:
         """Updates the database rows among the arguments of a task that has failed or was cancelled.

@@ -479,7 +479,8 @@ class Repairs:
         if self._without_result:
             failure.operations.extend(self._without_result)
         elif failure.operations:
-            failure.further_operations.extend(self._further(failure.operations))
+            given_up_until = self._notes.get("cleanup_after", 0) if failure.is_of_cleanup else 0
+            failure.further_operations.extend(it for it in self._further(failure.operations) if it > given_up_until)
         elif unreadable := [vars(cause)[UNREADABLE] for cause in causes if UNREADABLE in vars(cause)]:
             failure.operations.extend(unreadable)
         elif "expired" in self._notes and any(map(_is_of_timeout, causes)):

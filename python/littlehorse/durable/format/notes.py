@@ -28,6 +28,8 @@ class Notes(TypedDict, total=False):
 
     cancelled_in: str
     """The id of the run, once it was cancelled (03/E-2906). A rerun has another id."""
+    cleanup_after: int
+    """The number of the latest task or operation that has begun before the cleanup of the run (03/E-8001)."""
 
     unstarted: bool
     """Only for workers of 0.5.0: a variable holds a call that has not started."""

@@ -198,6 +198,9 @@ async def each(calls: Any, /, *, at_once: int) -> list[Any]:
                 results[index] = await listed[index]
             except Exception as error:
                 failures.append(error)
+                # A cancelled `each` raises no failure, so that of a cleanup stays behind as unread (03/E-8005).
+                if scope.task and scope.task.cancelling():
+                    scope.loop.create_future().set_exception(error)
             finally:
                 del busy[scope.task]
 

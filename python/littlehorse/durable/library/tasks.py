@@ -88,7 +88,10 @@ class _Gathering(Future):  # the result of `gather`; `left` counts the children 
 
     def _on_done(self, child: Future) -> None:
         self.left -= 1
-        error = _error_of(child)  # this also marks the exception as retrieved
+        # If a cancelled branch fails, its cleanup is undone. That stays unread unless the caller gets it (03/E-8005).
+        is_dropped = self.done() or (self.is_cancelled and self.returns_exceptions)
+        is_unread = is_dropped and isinstance(child, Task) and child.cancelling()
+        error = None if is_unread else _error_of(child)  # this also marks the exception as retrieved
         if self.done():
             return
         if not self.returns_exceptions and error is not None:

@@ -63,6 +63,7 @@ class Timeout:
             return
         if isinstance(error, CancelledError):
             raise TimeoutError from error
+        vars(error).pop("_lh_given_up", None)  # the error of the cancelled step stands for the timeout (03/E-8001)
         if sys.version_info >= (3, 13):
             for each in (error, *(error.exceptions if isinstance(error, ExceptionGroup) else ())):
                 _name_timeout(each)
@@ -87,6 +88,8 @@ def timeout_at(when: float | None, *, _place_: int | None = None) -> Timeout:
 
 
 class TaskGroup:  # a task has a `deferral` while its cancellation is postponed: see `Task` in `machine/futures.py`
+    _is_cleanup = False  # whether a cancelled task has entered it; a group that has migrated may lack its own value
+
     def __init__(self) -> None:
         self._parent: Any = None
         self._tasks: dict[Task, None] = {}
@@ -99,6 +102,7 @@ class TaskGroup:  # a task has a `deferral` while its cancellation is postponed:
         if self._parent is not None:
             raise RuntimeError(f"TaskGroup {self!r} has already been entered")
         self._parent = scope.task
+        self._is_cleanup = bool(self._parent.cancelling())
         return self
 
     def create_task(self, coro: Any, *, name: Any = None, context: Any = None) -> Task:
@@ -147,6 +151,8 @@ class TaskGroup:  # a task has a `deferral` while its cancellation is postponed:
                 self._abort()
         if self._has_cancelled_parent and not self._parent.uncancel():
             cancellation = None
+        elif self._has_cancelled_parent and not self._is_cleanup:  # it had failed before its cancellation (03/E-8005)
+            vars(self._errors[0])["_lh_given_up"] = True
         errors = [*self._errors, *([] if error is None or isinstance(error, CancelledError) else [error])]
         for fatal in errors:
             if isinstance(fatal, (SystemExit, KeyboardInterrupt)):

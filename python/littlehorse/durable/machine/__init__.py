@@ -12,6 +12,7 @@ plain objects, which `state/` can write as rows at any `await`. It is unrelated 
 | `statements.py`, `cursors.py` | the functions that lowered `with`, `except*` and `for` statements call |
 | `futures.py`, `loop.py` | asyncio's futures, tasks and event loop |
 | `catchers.py`, `shields.py` | decide where a postponed cancellation is raised |
+| `given_up.py` | marks the errors that a cancellation has made irrelevant |
 | `operations.py` | calls that the server executes |
 | `unstarted.py` | records the calls that were made but never awaited |
 | `failures.py` | describes an exception as the failure that ends a run |

@@ -24,6 +24,7 @@ from types import CoroutineType, GenericAlias
 from typing import Any
 
 from littlehorse.durable.machine.frames import Awaiting, Coroutine, Resumable, throw
+from littlehorse.durable.machine.given_up import GIVEN_UP, give_up_pending, has_failed_work
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.shields import postpone_cancellation
 from littlehorse.durable.machine.starts import note_start
@@ -127,7 +128,9 @@ class Future(Tracked):
         """Ends it with an exception."""
         self.settle(FINISHED, None, exception() if isinstance(exception, type) else exception)
         # A `gather` that the code has cancelled passes on whatever its children end with.
-        if isinstance(self.error, Exception) and not getattr(self, "is_cancelled", False) and scope.host.forbids_losses:
+        if not isinstance(self.error, Exception) or getattr(self, "is_cancelled", False):
+            return
+        if scope.host.forbids_losses and not (scope.task and scope.task.excuses(self.error)):
             scope.loop.set_neglected(self, True)
 
     def cancel(self, msg: Any = None) -> bool:
@@ -256,6 +259,8 @@ class Task(Future):
             touch(self).value = msg
             return True
         touch(self).cancels += 1
+        if self.cancels == 1 and not scope.is_deadline:
+            give_up_pending(self.coroutine)
         if scope.is_run_cancelled and self.cancels == 1 and (handlers := (scope.new_handlers or {}).get(self.branch)):
             # The server has not got the steps of that cleanup yet, so cancelling now would drop them (03/E-1972).
             self.value, self.deferral = msg, handlers
@@ -374,9 +379,14 @@ class Task(Future):
         self.coroutine = self.context = None
         current.loop.remove_task(self)
         self.settle(state, value, error)
-        # With a postponed cancellation, the error is that of a step which the code had already given up.
-        if state == FINISHED and error is not None and self is not current.loop.main and self.deferral is None:
+        if state == FINISHED and error is not None and self is not current.loop.main and not self.excuses(error):
             current.loop.set_neglected(self, True)
+
+    def excuses(self, error: BaseException) -> bool:
+        """Returns whether an error has only come up because the cancellation of this task came too late."""
+        if self.deferral is None:
+            return self.cancels > 0 and GIVEN_UP in vars(error)
+        return not has_failed_work(error)
 
     def end_skipped(self, name: str, operation: int) -> None:
         """Ends a task without a result. It consists of one operation, which a rescue has skipped."""

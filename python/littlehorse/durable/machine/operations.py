@@ -22,6 +22,7 @@ from littlehorse._text.keys import key_text
 from littlehorse.durable.declarations import TASK_START
 from littlehorse.durable.machine.frames import Awaiting, Resumable, throw
 from littlehorse.durable.machine.futures import CANCELLED, FINISHED, PENDING, Future
+from littlehorse.durable.machine.given_up import give_up
 from littlehorse.durable.machine.scope import UNFINISHED_HANDLER, Fault, Request, scope
 from littlehorse.durable.machine.starts import note_start
 from littlehorse.durable.machine.tracking import T, Tracked, mark_changed, touch
@@ -343,6 +344,8 @@ class Operation(Future):
         if is_work and was_cancelled and self.state == FINISHED and (has_failed or not self.is_late):
             assert scope.task is not None
             scope.task.deferral = 0
+            if self.error is not None and not self.is_stopping:  # it has failed just before the cancellation
+                give_up(self.error)
         elif self.cancelled() or has_failed:
             if error is not None and not is_work:
                 throw(error)

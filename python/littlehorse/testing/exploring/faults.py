@@ -30,6 +30,7 @@ from datetime import timedelta
 from functools import partial
 from typing import NoReturn, Protocol, cast
 
+from littlehorse.durable.activation import cleanup
 from littlehorse.durable.format.nodes import ASK, DEADLINE
 from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.model import ReportTaskRun, VariableValue
@@ -39,7 +40,7 @@ from littlehorse.testing.in_memory.agenda import Arrival, Attempt, Rank, Timer
 from littlehorse.testing.in_memory.director import NEVER_MS, Director
 from littlehorse.testing.in_memory.engine import Engine
 from littlehorse.testing.in_memory.failures import Failure
-from littlehorse.testing.in_memory.rescues import can_rescue, rescue
+from littlehorse.testing.in_memory.rescues import can_rescue, is_rescued_with_parent, rescue
 from littlehorse.testing.in_memory.runs import ServedRun, summary_of
 from littlehorse.worker.calling.exception_details import fields_of
 from littlehorse.worker.calling.traits import is_coroutine_function
@@ -385,9 +386,12 @@ class ScenarioDirector(Director):
 
         Raises AssertionError if no injected fault explains the error, and the test has not allowed it.
         """
-        if not _is_among(vars(failure), self._injected | self.assumptions.tolerated):
+        expected = self._injected | self.assumptions.tolerated
+        if not (_is_among(vars(failure), expected) or failure.text in {cleanup.RAISED + name for name in expected}):
             advice = f"If that is intended, write world.may_fail_with({failure.class_name})" if failure.classes else ""
             raise AssertionError(f"The run {run.id} fails with {failure}\n{failure.traceback}\n{advice}".strip())
+        if run.has_failed_cleanup and is_rescued_with_parent(run):
+            return
         identity = run.id, *(run.failure.operations if run.failure else run.blocked_operations)
         if identity not in self._rescued and can_rescue(run):
             self._rescued.add(identity)

@@ -10,7 +10,7 @@ A run ends in one of three ways:
 * The workflow returns or raises: `_take_last_step` → `_finish` → `_end`.
 * An activation fails with a technical error: `_fail` → `_finish` → `_end`. The run can then be rescued (`rescues.py`).
 * The run is cancelled: `cancel` → `_cancel_alone`, which calls `_end` at once, or else gives the workflow an activation
-  to clean up, after which it ends in one of the first two ways.
+  to clean up, after which it ends in one of the first two ways. If the cleanup fails, the run is in ERROR.
 
 This is a second implementation of the server's rules, which the comments cite. `tests/testing/oracle` checks that the
 two agree.
@@ -156,8 +156,26 @@ class Engine:
 
         In that case, the end of the task makes the run due again, and `activate` repeats this call.
         """
-        if not any(call.kind == kinds.TASK and call.step.branch == MAIN_BRANCH for call in run.open.values()):
+        if any(call.kind == kinds.TASK and call.step.branch == MAIN_BRANCH for call in run.open.values()):
+            return
+        is_unaware = any(outcome.kind == outcome.RUN_CANCELLED for outcome in run.inbox) and not run.is_abandoned
+        if failure.is_of_cleanup:
+            self._fail_cleanup(run, Failure.from_arguments(failure.arguments))
+        elif is_unaware and failure.pending_cleanup:
+            run.repeat_failure()
+            self.wake(run)
+        else:
             self._finish(run, Failure.from_arguments(failure.arguments))
+
+    def _fail_cleanup(self, run: ServedRun, failure: Failure) -> None:
+        """Leaves a cancelled run in ERROR (03/E-8000). Its parent's rescue can no longer undo the cancellation."""
+        run.status, run.ending = "ERROR", failure
+        self.errors.append((run, failure))
+        if run.parent is not None and run.is_listed_by_parent:
+            run.parent.savepoint = None
+        run.keep_cancellation()
+        for call in run.parent_calls[:]:
+            self._report_to_parent(run, call)
 
     def _take_last_step(self, run: ServedRun, step: BranchStep) -> None:
         if step.node_name == RAISE:
@@ -177,7 +195,7 @@ class Engine:
                 unread.append(Event(run.calls[outcome.operation].target, outcome.value, outcome.key))
         unread += run.unclaimed.values()
         self._clean_up_caught(run)
-        for collection in (run.inbox, run.unclaimed, run.calls, run.items, run.children):
+        for collection in (run.inbox, run.unclaimed, run.calls, run.items, run.children, run.key_events):
             collection.clear()
         run.changes = ()
         run.last_step = run.savepoint = None
@@ -212,6 +230,8 @@ class Engine:
         if run.has_ended_for_good:
             for number in list(run.open):
                 run.on_left(run.open.pop(number))
+            if not (run.is_listed_by_parent and run.savepoint is not None):
+                self.mailboxes.return_unread(run, self.runs.values())
         if any(call.kind == kinds.CHILD and call.is_stopping for call in run.open.values()):
             run.savepoint = None  # A rescue could not undo what the cleanup of that child may still do (03/E-1821).
         for call in run.parent_calls[:]:
@@ -229,7 +249,7 @@ class Engine:
         elif child.ending is CANCELLATION and call.is_stopping:
             parent.finish(call, OperationOutcome.CANCELLED)
         elif child.ending is not None:
-            parent.fail(call, child.ending.for_parent())
+            parent.fail(call, child.ending.for_parent(), child.has_failed_cleanup)
 
     def begin(self, run: ServedRun, call: OpenCall) -> None:
         """Begins the operation of a call: executes it at once, or puts a timer or an attempt on the agenda."""
@@ -334,6 +354,9 @@ class Engine:
                 run.fail(call, Failure.of_server("CHILD_FAILURE", message, LookupError))
                 return
             event = Event(call.target, content)
+            if closed := receiver.closed_handler_refusal(event.name):
+                run.fail(call, Failure.of_server("CHILD_FAILURE", closed, ValueError))
+                return
             if refusal := receiver.version.schemas.refusal_of_event(event):
                 run.fail(call, Failure.of_server("CHILD_FAILURE", refusal, ValueError))
                 return
@@ -368,6 +391,8 @@ class Engine:
         A running workflow cancels the children that it awaits by itself, as part of its cleanup. With `is_forced`, no
         run cleans up. With `cleans_up`, a failed run lets its other branches clean up too.
         """
+        if run.has_failed_cleanup and not is_forced:
+            return
         if cleans_up and run.status == "ERROR" and run.failure and (run.failure.pending_cleanup or run.open):
             run.repeat_failure()
         if not run.has_ended_for_good and (is_forced or not run.is_cancelled):
@@ -394,8 +419,11 @@ class Engine:
         run.is_cancelled = True
         run.retried_first.clear()
         # The workflow gets an activation if it has cleanup code, outcomes to receive, or tasks and children for whose
-        # end a running parent waits. A run whose activation has failed gets none.
-        if is_forced or run.failure is not None or not (run.needs_cleanup or run.inbox or is_awaited):
+        # end a running parent waits. After a failed activation, only pending `finally` blocks count.
+        has_cleanup = bool(run.needs_cleanup or run.inbox or is_awaited)
+        if run.failure is not None:
+            has_cleanup = run.status == "RUNNING" and bool(run.failure.pending_cleanup)
+        if is_forced or not has_cleanup:
             self._end(run, None)
             return
         run.cancel()

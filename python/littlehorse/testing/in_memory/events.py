@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -81,8 +81,8 @@ class Mailboxes:
         """The sequence numbers of the events with correlation keys."""
         self._series = defaultdict[tuple[str, str], list[tuple[int, Event]]](list)
         """The events of each name and correlation key."""
-        self._taken = Counter[tuple[str, str, str]]()
-        """How many events of a series were taken, by run id, event name and key. The id is empty but for broadcasts."""
+        self._taken = defaultdict[str, set[int]](set)
+        """The sequence numbers of the taken events of all series, by run id. The id is empty but for broadcasts."""
 
     def post(self, run: ServedRun, event: Event) -> None:
         """Stores an event for a run."""
@@ -96,6 +96,21 @@ class Mailboxes:
         self._series[event.name, event.key].append((sequence, event))
         for run in runs:
             self._offer(run, event)
+
+    def return_unread(self, run: ServedRun, runs: Collection[ServedRun]) -> None:
+        """Offers the events that an ended run has got from keys, but has not read, to other runs (05/E-8010)."""
+        unread = Counter((run.calls[outcome.operation].target, outcome.key) for outcome in run.inbox if outcome.key)
+        unread.update((event.name, event.key) for event in (run.last_step.unread if run.last_step else ()))
+        returned = []
+        while run.key_events:
+            sequence, event = run.key_events.pop()
+            unread[event.name, event.key] -= 1
+            if unread[event.name, event.key] >= 0:
+                self._taken[""].remove(sequence)
+                returned.append(event)
+        for event in returned:
+            for other in runs:
+                self._offer(other, event)
 
     def _offer(self, run: ServedRun, event: Event) -> None:
         if (call := run.call_for(event)) is not None:
@@ -117,9 +132,10 @@ class Mailboxes:
                 return
         series = self._series.get((call.target, key), ())
         reader = run.id if run.version.is_broadcast(call.step.node_name) else ""
-        taken = self._taken[reader, call.target, key]
-        if taken < len(series):
-            self._taken[reader, call.target, key] += 1
-            sequence, event = series[taken]
+        if found := next((item for item in series if item[0] not in self._taken[reader]), None):
+            sequence, event = found
+            self._taken[reader].add(sequence)
+            if not reader:
+                run.key_events.append(found)
             run.finish(call, OperationOutcome.FINISHED, event.content, key=key)
             run.put_in_order(sequence)

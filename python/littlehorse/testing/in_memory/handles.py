@@ -6,7 +6,6 @@ import itertools
 from typing import Any, cast
 
 from littlehorse._definitions.spec_extensions import REPLY_PREFIX, REQUEST_PREFIX
-from littlehorse._runs.fallback.closed_handlers import is_closed
 from littlehorse._text.definition_names import event_name
 from littlehorse._text.keys import Key, optional_key_text
 from littlehorse._values.converter import json_text
@@ -21,7 +20,7 @@ from littlehorse.model import ExternalEvent, Node, VariableValue
 from littlehorse.testing.in_memory.director import Director
 from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.failures import CANCELLATION
-from littlehorse.testing.in_memory.rescues import can_rescue, rescue
+from littlehorse.testing.in_memory.rescues import can_rescue, is_rescued_with_parent, rescue
 from littlehorse.testing.in_memory.runs import ServedRun, Status
 from littlehorse.testing.in_memory.sizes import require_acceptable
 
@@ -151,13 +150,8 @@ class WorldRun[R]:
         raise self._timeout_error(f"does not reply to {name}")
 
     def _has_closed_handler(self, event: str) -> bool:
-        run = self._run
-        loop = run.state.loop
-        is_waiting = any(stored.name == event for stored in run.unclaimed.values())
-        if run.status != "RUNNING" or run.inbox or loop.main is None or not is_waiting:
-            return False
-        others = [task.node for task in loop.tasks.values()] + [call.step.node_name for call in run.open.values()]
-        return is_closed(run.version.nodes, event, loop.main.node, others)
+        is_waiting = any(stored.name == event for stored in self._run.unclaimed.values())
+        return is_waiting and self._run.has_closed_handler(event)
 
     def _require_use(self, name: str) -> None:
         if name not in self._run.version.targets:
@@ -167,6 +161,8 @@ class WorldRun[R]:
         self._require_use(event.name)
         if self._run.has_ended_for_good:
             raise Conflict(f"The event was not sent: run {self.id} has ended.")
+        if closed := self._run.closed_handler_refusal(event.name):
+            raise Conflict(closed)
         require_acceptable(event.name, event.content)
         if refusal := self._run.version.schemas.refusal_of_event(event.with_prefill(self._run.call_for(event))):
             raise InvalidRequest(refusal)
@@ -174,13 +170,16 @@ class WorldRun[R]:
         self._director.play_due()
 
     def cancel(self, *, force: bool = False) -> None:
-        """Cancels the run with its children. With `force`, they do not clean up."""
+        """Cancels the run with its children. With `force`, they do not clean up. Raises Conflict."""
+        if self._run.has_failed_cleanup and not force:
+            raise Conflict(f"Run {self.id} was cancelled, but its cleanup has failed: rescue it, or use force")
         self._director.engine.cancel(self._run, force, cleans_up=not force)
         self._director.play_due()
 
     def rescue(self) -> None:
         """Retries what has failed the run or its handlers. Raises Conflict if a server would refuse that."""
-        if self._run.parent is not None and self._run.status == "ERROR":
+        is_alone = self._run.has_failed_cleanup and not is_rescued_with_parent(self._run)
+        if self._run.parent is not None and self._run.status == "ERROR" and not is_alone:
             raise Conflict(f"Run {self.id} is a child: rescue its parent, which continues both")
         if not can_rescue(self._run):
             reason = "it has begun other steps since its failure" if self._run.failure else "nothing in it has failed"

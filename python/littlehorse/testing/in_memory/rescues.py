@@ -49,6 +49,15 @@ def can_rescue(run: ServedRun) -> bool:
     return child is None or child.status != "ERROR" or can_rescue(child)
 
 
+def is_rescued_with_parent(run: ServedRun) -> bool:
+    """Returns whether the ancestors of a failed run have failed with it, and can be rescued with it (03/E-8003)."""
+    parent = run.parent
+    if parent is None or parent.status != "ERROR" or parent.failure is None or not can_rescue(parent):
+        return False
+    is_cause = any(parent.children.get(number) is run for number in parent.failure.operations)
+    return is_cause and (parent.parent is None or parent.has_failed_cleanup or is_rescued_with_parent(parent))
+
+
 def _can_continue_children(run: ServedRun) -> bool:
     """Returns whether each child that was cancelled since the run's savepoint can return to a savepoint of its own."""
     children = run.savepoint.cancelled_children if run.savepoint else []
@@ -60,6 +69,8 @@ def rescue(engine: Engine, run: ServedRun) -> None:
     """Continues a run for which `can_rescue` holds, with its failed children and handlers."""
     if run.status != "RUNNING":
         _return_to_savepoint(engine, run)
+    if run.is_cancelled:  # its cleanup continues, but not its handlers
+        return
     blocked_operations = run.blocked_operations
     run.blocked_operations = []
     run.postponed = [outcome for outcome in run.postponed if outcome.operation not in blocked_operations]
@@ -77,6 +88,7 @@ def _return_to_savepoint(engine: Engine, run: ServedRun) -> None:
     # If the workflow's own code has failed, an error that it had caught may be the cause, so that operation is retried
     # (03/E-1413).
     retries_caught = not (failure.operations or run.is_cancelled)
+    stays_cancelled = run.has_failed_cleanup
     undone = [*savepoint.outcomes, *run.inbox]
     # These three fields are the saved state. The calls that were cancelled since then count as not cancelled.
     run.changes = savepoint.changes
@@ -86,7 +98,7 @@ def _return_to_savepoint(engine: Engine, run: ServedRun) -> None:
     run.inbox = []
     run.savepoint = run.failure = run.last_step = run.ending = None
     run.status = "RUNNING"
-    run.is_cancelled = False
+    run.is_cancelled = stays_cancelled
     run.is_rescued = True
     # With `needs_cleanup`, a later cancellation gets an activation. If the run allows shortcuts, a real server would
     # have failed it without a worker, and so the flag stays as it was (03/E-1106).
@@ -95,7 +107,8 @@ def _return_to_savepoint(engine: Engine, run: ServedRun) -> None:
     for number, child in run.children.items():
         # The child is still cancelled at this point, and this rescue undoes its cancellation.
         is_uncancelled = child.is_cancelled and child in savepoint.cancelled_children
-        if is_uncancelled or (number in awaited and child.status == "ERROR" and can_rescue(child)):
+        is_given_up = stays_cancelled and number not in failure.operations and not child.has_failed_cleanup
+        if is_uncancelled or (number in awaited and child.status == "ERROR" and not is_given_up and can_rescue(child)):
             rescue(engine, child)
     for outcome in undone:
         if _is_retried(run, outcome, failure, retries_caught):
@@ -107,7 +120,7 @@ def _return_to_savepoint(engine: Engine, run: ServedRun) -> None:
                 if not run.retried_first:
                     run.retried_place = len(run.inbox)
                 run.retried_first.add(outcome.operation)
-        elif outcome.kind != outcome.RUN_CANCELLED:
+        elif outcome.kind != outcome.RUN_CANCELLED or stays_cancelled:
             # A cause that has FINISHED is the timer of an expired timeout. OUTDATED makes the workflow start it again.
             if outcome.kind == outcome.FINISHED and outcome.operation in failure.operations:
                 outcome.kind = outcome.OUTDATED

@@ -25,8 +25,10 @@ from littlehorse._connection.admin.workflow_activation_pb2 import (
     OperationOutcome,
     StateChange,
 )
+from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse._runs.fallback.closed_handlers import is_closed, may_close_handlers
 from littlehorse.durable.activation.run_state import RELOADED_ROWS_MAX
-from littlehorse.durable.format.nodes import CHILD, DEADLINE, TASK
+from littlehorse.durable.format.nodes import CHILD, DEADLINE, HANDLE, TASK
 from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.durable.memory.run import MemoryRun
 from littlehorse.model import Checkpoint, VariableValue, VarNameAndVal
@@ -85,11 +87,11 @@ class ServedRun(MemoryRun):
         self.ending: Failure | None = None
         """The failure with which the run has ended; None if it is running or has completed."""
         self.is_cancelled = False
-        """Whether the run has been cancelled. It stays RUNNING while it cleans up. A rescue clears this flag."""
+        """Whether the run has been cancelled. It stays RUNNING while it cleans up. A parent's rescue may undo it."""
         self.has_begun_cleanup = False
         """Whether the run was already cancelled when it began its latest operation."""
         self.cleanup_error: Failure | None = None
-        """The error of this run's cleanup, which its parent gets instead of the cancellation (03/E-4463)."""
+        """An error that the cancellation has given up, which the parent gets instead of that (03/E-4463)."""
         self.is_abandoned = False
         """Whether the run was cancelled after it had failed, so that it only cleans up now (03/E-2420)."""
         self.needs_cleanup = False
@@ -107,6 +109,8 @@ class ServedRun(MemoryRun):
         self.variables: dict[str, VariableValue] = {}
         self.unclaimed: dict[int, Event] = {}
         """Events and answers, by their sequence numbers."""
+        self.key_events: list[tuple[int, Event]] = []
+        """The events that correlation keys have given to this run alone, with their sequence numbers."""
         self.signed_forms = SignedForms(lambda: engine.now_ms)
         self.emitted: list[Event] = []
         self.replies: dict[str, VariableValue] = {}
@@ -136,6 +140,11 @@ class ServedRun(MemoryRun):
         return self.status in ("COMPLETED", "EXCEPTION")
 
     @property
+    def has_failed_cleanup(self) -> bool:
+        """Whether the run was cancelled, and is in ERROR because its cleanup has failed (03/E-8000)."""
+        return self.is_cancelled and self.status == "ERROR"
+
+    @property
     def depth(self) -> int:
         """The number of its ancestors."""
         return self.id.count("_")
@@ -149,7 +158,7 @@ class ServedRun(MemoryRun):
     @property
     def has_pending_cleanup(self) -> bool:
         """Whether the run has failed while other branches, or those of a failed child, wait in a `try` or a `with`."""
-        if self.status != "ERROR" or self.failure is None:
+        if self.status != "ERROR" or self.failure is None or self.is_cancelled:
             return False
         return bool(self.failure.pending_cleanup) or any(child.has_pending_cleanup for child in self.children.values())
 
@@ -176,6 +185,19 @@ class ServedRun(MemoryRun):
         self.is_abandoned = self.is_rescued = self.needs_cleanup = True
         self.resume_retries()
 
+    def keep_cancellation(self) -> None:
+        """Keeps the rescue of a failed cleanup from beginning again what the cancellation of the run has stopped."""
+        savepoint = self.savepoint
+        if savepoint is None or self.failure is None or self.failure.operations:
+            return
+        is_undelivered = any(outcome.kind == outcome.RUN_CANCELLED for outcome in self.inbox)
+        if is_undelivered or any(outcome.kind == outcome.RUN_CANCELLED for outcome in savepoint.outcomes):
+            savepoint.cancelled.clear()
+            savepoint.cancelled_children.clear()
+        if is_undelivered:
+            self.inbox += [outcome for outcome in savepoint.outcomes if outcome.kind == _CANCELLED]
+            savepoint.outcomes = [outcome for outcome in savepoint.outcomes if outcome.kind != _CANCELLED]
+
     def resume_retries(self) -> None:
         """Schedules the retries that have waited while the run was in ERROR."""
         while self.paused:
@@ -201,6 +223,22 @@ class ServedRun(MemoryRun):
         """Returns the oldest open call that can take an event."""
         calls = (call for call in self.open.values() if event.is_for(self, call))
         return next((call for call in calls if not (event.is_answer and self.is_past_deadline(call))), None)
+
+    def has_closed_handler(self, event: str) -> bool:
+        """Returns whether the run has passed `finish_handlers()`, and no code can take an event any more."""
+        nodes = self.version.nodes
+        if self.status != "RUNNING" or self.inbox or not may_close_handlers(nodes):
+            return False
+        loop = self.state.loop
+        has_handler = any(it["kind"] == HANDLE and it["target"] == event for it in self.program.facts["nodes"].values())
+        others = [task.node for task in loop.tasks.values()] + [call.step.node_name for call in self.open.values()]
+        return has_handler and loop.main is not None and is_closed(nodes, event, loop.main.node, others)
+
+    def closed_handler_refusal(self, event: str) -> str:
+        """Returns why an event is refused if its handler is closed (05/E-8011); otherwise nothing."""
+        if event.startswith(REQUEST_PREFIX) or not self.has_closed_handler(event):
+            return ""
+        return f"The event was not sent: run {self.id} has closed its handler of {event} with finish_handlers()."
 
     def inputs_of(self, attempt: Attempt) -> list[VarNameAndVal]:
         """Returns the inputs of one of its tasks, with their masks."""
@@ -233,9 +271,9 @@ class ServedRun(MemoryRun):
             self.retried_place += 1
         self._engine.wake(self)
 
-    def fail(self, call: OpenCall, failure: Failure) -> None:
+    def fail(self, call: OpenCall, failure: Failure, is_of_cleanup: bool = False) -> None:
         """Ends a call with a failure."""
-        self.finish(call, _FAILED, failure.to_value(), is_masked=failure.is_masked)
+        self.finish(call, _FAILED, failure.to_value(), is_masked=failure.is_masked, is_of_cleanup=is_of_cleanup)
 
     def retry(self, number: int) -> None:
         """Begins an operation again."""

@@ -140,6 +140,9 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     trace::end_deleted(&mut run, stamp.now_ms, &mut state.ended_spans);
     state.ended_runs.push(run.key.clone());
     crate::run::activation::blocked_tasks::release_descendants(&mut run, &mut state.context(stamp, effects));
+    if run.history.renewal.is_none() && !run.events.is_empty() {
+        crate::run::activation::unread_key_events::return_all(&mut run, &mut state.context(stamp, effects));
+    }
     let id = run.id();
     let node_refs: Vec<NodeRunRef> = positions(&run, from, deleted_event_count(&run)).take(DELETES_MAX).collect();
     delete_records(state, stamp, &mut run, &node_refs, effects);

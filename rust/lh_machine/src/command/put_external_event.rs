@@ -11,7 +11,10 @@ use crate::{
     node::run_child_wf::require_depth,
     operations::cancel::cancellation::is_over,
     pb, request_size,
-    run::{Run, advance, edge, interrupt, timestamp, waits::early_events::EarlyEvents, waits::events},
+    run::{
+        Run, activation::closed_handlers, advance, edge, interrupt, timestamp, waits::early_events::EarlyEvents,
+        waits::events,
+    },
     schema::{entrances, event_types},
     spec::CompiledWfSpec,
     value,
@@ -70,6 +73,9 @@ pub(super) fn post(
         accept(request, state, tenant, receiver, MachineVersion::from_stamp(stamp))?;
     if requires_open_run {
         require_open(state.run(&run_key), wf_run_id)?;
+        if let Some(run) = state.run(&run_key) {
+            closed_handlers::require_open(run, &events::names(&id).0, MachineVersion::from_stamp(stamp))?;
+        }
     }
     let event = pb::ExternalEvent {
         id: Some(id.clone()),

@@ -118,7 +118,7 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
     }
     if succession::has_stopped(run) {
         scheduled_wf_run::report_end(run, context);
-        if run.history.predecessor.is_none() {
+        if succession::has_cleaned_up(run) {
             succession::release_successor(run, context);
         }
     }

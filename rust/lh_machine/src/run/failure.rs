@@ -4,7 +4,8 @@
 
 use super::{NodeRunRef, Run, activation, cause, finish, halt, handler, history, interrupt, is_terminal, timestamp};
 use crate::{
-    extensions, invariants::invariant_broken, operations::cancel::cancellation, pb, state::Context, value::VarSubError,
+    extensions, invariants::invariant_broken, operations::cancel::failed_cleanup, pb, state::Context,
+    value::VarSubError,
 };
 
 /// Creates a technical failure from an evaluation error.
@@ -58,10 +59,10 @@ pub fn record(run: &mut Run, node_ref: NodeRunRef, failure: pb::Failure, context
 /// Ends the ThreadRun with a failure that no handler of its node catches. Its children are halted. If it is
 /// itself a handler, the thread that it serves fails as well (03/E-511, E-532, E-533). A thread that has already
 /// ended does not change (03/E-220).
-pub fn fail_thread(run: &mut Run, number: i32, failure: pb::Failure, context: &mut Context<'_>) {
-    // A cancelled run was only cleaning up, so it ends as cancelled, and not with this failure.
+pub fn fail_thread(run: &mut Run, number: i32, mut failure: pb::Failure, context: &mut Context<'_>) {
     if number == 0 && run.history.cancellation.is_some() {
-        return cancellation::finish_cleanup(run, Some(&failure), context);
+        let Some(of_cleanup) = failed_cleanup::on_failure(run, failure, context) else { return };
+        failure = of_cleanup;
     }
     let status = status_of(&failure.failure_name);
     let Some(thread) = run.thread_mut(number) else { return invariant_broken("the ThreadRun exists") };

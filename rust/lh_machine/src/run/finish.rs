@@ -1,14 +1,23 @@
 //! Finishes NodeRuns, completes ThreadRuns and ends WfRuns (03/E-302, E-221).
 
 use super::{
-    NodeRunRef, Run, activation, edge, handler, is_terminal, maxima::thread_limit, scope::masking, timestamp,
+    NodeRunRef, Run,
+    activation::{self, unread_key_events},
+    edge, handler, is_terminal,
+    maxima::thread_limit,
+    scope::masking,
+    timestamp,
     waits::events,
 };
 use crate::{
     internal::deadline::{Kind, Retention},
     invariants::invariant_broken,
     mutants::{self, Mutant},
-    operations::{cancel::cancellation, migrate},
+    operations::{
+        cancel::cancellation,
+        migrate,
+        rescue::{cancelled_children, forced},
+    },
     pb,
     state::Context,
     version::{DERIVED_MASKS, POSTPONED_CANCELLATION, UNREAD_EVENT_RELEASE},
@@ -127,12 +136,22 @@ pub fn end_run(run: &mut Run, status: pb::LhStatus, context: &mut Context<'_>) {
     run.wf_run.end_time = Some(timestamp(context.now_ms));
     run.history.is_acknowledged = false;
     let period = super::control::retention::period_seconds(run, context.machine_version);
-    if let Some(seconds) = if run.history.is_deleted_at_end { Some(0) } else { period }
+    if !run.events.is_empty() && is_final(run) {
+        unread_key_events::return_all(run, context);
+    }
+    if let Some(seconds) = if run.history.is_deleted_at_end && !run.has_failed_cleanup() { Some(0) } else { period }
         && !mutants::is_on(Mutant::RetentionForgotten)
     {
         let due_ms = context.now_ms.saturating_add(seconds.saturating_mul(1000));
         super::waits::deadline::add(run, super::waits::deadline::RUN_LEVEL, due_ms, Kind::Retention(Retention {}));
     }
+}
+
+/// Returns whether no rescue can continue a run that has just ended, not even a forced one or that of its parent.
+fn is_final(run: &Run) -> bool {
+    cancellation::has_ended_for_good(run)
+        && !cancelled_children::is_prepared(run)
+        && forced::wrapped_error(run).is_none()
 }
 
 /// Stops the waits of a thread that has ended. The deadlines of its tasks remain, because they continue to their end

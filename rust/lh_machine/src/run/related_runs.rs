@@ -219,6 +219,7 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
     child.id.clone_from(&id.id);
     child.set_status(status);
     child.has_pending_cleanup = version.is_at_least(BLOCKED_TASKS) && abandoned_children::has_pending_cleanup(run);
+    child.has_failed_cleanup = run.has_failed_cleanup();
     child.output = output;
     child.has_masked_output = has_masked_output;
     child.failure = failure;

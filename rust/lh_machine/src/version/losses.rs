@@ -17,3 +17,9 @@ pub const LASTING_WORKFLOW_EVENTS: BehaviorChange = BehaviorChange::since(23);
 
 /// The retention spares a run that waits for a rescue. Before version 23, it deleted that run too (03/E-7530).
 pub const RETAINED_FAILURES: BehaviorChange = BehaviorChange::since(23);
+
+/// A run whose cleanup fails is in ERROR, if it began with version 23 or later. Other runs end as cancelled (03/E-8000).
+pub const FAILED_CLEANUPS: BehaviorChange = BehaviorChange::since(23);
+
+/// An event for a handler that is closed for good is refused, since version 23 (05/E-8011).
+pub const CLOSED_HANDLERS: BehaviorChange = BehaviorChange::since(23);

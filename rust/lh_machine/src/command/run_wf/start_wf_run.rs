@@ -411,16 +411,19 @@ fn retire(
         let cleanup = if cleans_up { Cleanup::OfFailedRuns } else { Cleanup::Skipped };
         cancellation::cancel_tree(state, stamp, (tenant, id), (failure, cleanup), effects);
     }
-    if state.run(&run_key).is_some_and(has_failed) {
+    if state.run(&run_key).is_some_and(|run| has_failed(run) && !run.has_failed_cleanup()) {
         let family = [vec![id.clone()], descendants(state, tenant, id)].concat();
         rescue::set_taken_over(state, tenant, &family, successor);
     }
 }
 
-/// Returns whether a failed Python workflow has pending `finally` blocks or running children.
+/// Returns whether a failed Python workflow has pending `finally` blocks, running children, or events to return.
 fn has_unfinished_work(run: &Run) -> bool {
     let has_running_child = || run.children.values().any(|it| it.status() == LhStatus::Running && !it.is_deleted);
-    run.spec.is_resumable && (abandoned_children::has_pending_cleanup(run) || has_running_child())
+    run.spec.is_resumable
+        && (abandoned_children::has_pending_cleanup(run)
+            || has_running_child()
+            || crate::run::activation::unread_key_events::has_any(run))
 }
 
 /// Returns the message of a run that is replaced before it has read the `dropped` events (03/E-2324).

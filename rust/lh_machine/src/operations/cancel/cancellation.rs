@@ -2,7 +2,8 @@
 //!
 //! A run without cleanup code ends at once (`cancel`). A Python workflow may have `finally` blocks to execute first.
 //! For such a run, `start_cleanup` stores the failure in `history.cancellation` and raises the cancellation in the
-//! workflow. The run goes on until thread 0 ends, and `finish_cleanup` then ends it with the stored failure.
+//! workflow. The run goes on until thread 0 ends, and `finish_cleanup` then ends it with the stored failure, unless
+//! the cleanup has failed (`failed_cleanup`).
 
 use std::collections::BTreeSet;
 
@@ -121,6 +122,10 @@ pub(crate) fn cancel_tree(
             state.put_run(run);
             continue;
         }
+        if !is_forced && state.run(&run_key).is_some_and(Run::has_failed_cleanup) {
+            spared.insert(run_key); // its children may be steps of that cleanup
+            continue;
+        }
         let is_affected = state.run(&run_key).is_some_and(can_continue);
         let Some(mut run) = is_affected.then(|| state.take_run(&run_key)).flatten() else { continue };
         let mut context = state.context_with_ancestors(tenant, &id, stamp, effects);
@@ -150,6 +155,7 @@ pub(crate) fn cancel_tree(
         }
         let run = advance::advance(run, &mut context);
         let children = activation::control::spared_children(&run, context.machine_version);
+        spared.extend(run.has_failed_cleanup().then_some(run_key));
         spared.extend(children.iter().map(|child| key::run(tenant, child)));
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
@@ -225,15 +231,17 @@ fn start_cleanup(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>)
 }
 
 /// Ends a cancelled run whose thread 0 has finished its cleanup. `ending` is the failure with which the thread has
-/// ended. If that is a new failure from the cleanup, it is added to the message of the cancellation.
+/// ended. Unless the run had already failed with it, it is added to the message of the cancellation.
 pub(crate) fn finish_cleanup(run: &mut Run, ending: Option<&pb::Failure>, context: &mut Context<'_>) {
     activation::abandoned_children::cancel_remaining(run, context);
+    let is_given_up = super::failed_cleanup::may_fail(run) && run.spec.is_resumable;
     let Some(mut failure) = run.history.cancellation.take() else { return };
     let abandoned = run.history.activations.as_ref().and_then(|activations| activations.abandoned_failure.as_ref());
     let mut error = None;
     if let Some(ending) = ending.filter(|ending| ending.failure_name != CANCELLED && Some(&ending.message) != abandoned)
     {
-        failure.message += &format!(" (its cleanup failed with {}: {})", ending.failure_name, ending.message);
+        let verb = if is_given_up { "it ended with" } else { "its cleanup failed with" };
+        failure.message += &format!(" ({verb} {}: {})", ending.failure_name, ending.message);
         if failure::status_of(&ending.failure_name) == LhStatus::Error {
             error = run.threads.get(&0).and_then(|state| state.cause.clone());
         }

@@ -1,9 +1,11 @@
 //! Executes CancelWfRun: ends a run for good, with all runs below it, and keeps its history (03/E-710).
 //!
-//! `cancellation` ends the runs, `repeated_cancellation` lets a parent interrupt the cleanup of a child, and
-//! `succession` lets a new run wait for the cleanup of the run that it replaces.
+//! `cancellation` ends the runs, and `failed_cleanup` keeps those whose cleanup has failed. `repeated_cancellation`
+//! lets a parent interrupt the cleanup of a child, and `succession` lets a new run wait for the cleanup of the run that
+//! it replaces.
 
 pub mod cancellation;
+pub(crate) mod failed_cleanup;
 pub(crate) mod repeated_cancellation;
 pub(crate) mod succession;
 
@@ -73,6 +75,10 @@ impl Operation for internal::CancelWfRun {
     }
 
     fn plan(&self, state: &State, run: &Run, stamp: &Stamp) -> Result<Cleanup, Rejection> {
+        // A deletion waits for the rescue instead, as if the cleanup had failed a moment later.
+        if !self.force && !self.deletes {
+            failed_cleanup::require_none(run)?;
+        }
         match (self.force, self.cleanup) {
             (true, true) => Err(Rejection::invalid("force and cleanup exclude each other.")),
             (true, false) => Ok(Cleanup::Skipped),
@@ -104,7 +110,9 @@ fn delete_after_cleanup(
     effects: &mut Effects,
 ) -> Result<Reply, Rejection> {
     let run_key = key::run(tenant, &id);
-    let is_cleaning_up = state.run(&run_key).is_some_and(|run| !run.is_terminal() && run.history.renewal.is_none());
+    let is_cleaning_up = state
+        .run(&run_key)
+        .is_some_and(|run| run.has_failed_cleanup() || !run.is_terminal() && run.history.renewal.is_none());
     let Some(mut run) = is_cleaning_up.then(|| state.take_run(&run_key)).flatten() else {
         return pb::DeleteWfRunRequest { id: Some(id) }.apply(state, stamp, tenant, effects);
     };

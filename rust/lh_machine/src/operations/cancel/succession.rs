@@ -27,9 +27,14 @@ pub(crate) fn has_stopped(run: &Run) -> bool {
         && !(run.is_cancelled() && run.history.has_single_effects && open_tasks(run).iter().any(is_running))
 }
 
+/// Returns whether the successor of a run may start. A failed cleanup could still free what the successor reserves.
+pub(crate) fn has_cleaned_up(run: &Run) -> bool {
+    has_stopped(run) && !run.has_failed_cleanup() && run.history.predecessor.is_none()
+}
+
 /// Makes a run that was just replaced tell its `successor` of its end. Returns false if there is nothing to wait for.
 pub(crate) fn link(state: &mut State, run_key: &[u8], successor: &WfRunId) -> bool {
-    let is_awaited = state.run(run_key).is_some_and(|run| !has_stopped(run) || run.history.predecessor.is_some());
+    let is_awaited = state.run(run_key).is_some_and(|run| !has_cleaned_up(run));
     let Some(mut run) = is_awaited.then(|| state.take_run(run_key)).flatten() else { return false };
     run.history.successor = Some(Box::new(successor.clone()));
     if let Some(activations) = run.history.activations.as_deref_mut() {

@@ -3,7 +3,10 @@
 use crate::{
     MachineVersion, Rejection, RejectionCode, State, key,
     operations::{
-        cancel::cancellation::{self, CANCELLED, REPLACED},
+        cancel::{
+            cancellation::{self, CANCELLED, REPLACED},
+            failed_cleanup,
+        },
         rescue::forced,
     },
     pb::{self, LhStatus},
@@ -24,7 +27,7 @@ pub(crate) enum Access<'a> {
     Cancel,
     /// Moves the run to another version. It must be open, or a failed Python workflow that a rescue can continue.
     Migrate,
-    /// Copies the history of the run. Any status is allowed.
+    /// Copies the history of the run. Any status is allowed, but a failed cleanup needs a decision first.
     Rerun,
     /// Selects the route of a rescue. Any status is allowed here, because each route asks for its own access.
     Rescue(&'a pb::RescueThreadRunRequest),
@@ -79,7 +82,8 @@ pub(crate) fn find<'a>(
         }
         Access::Cancel => require_cancellable(run)?,
         Access::Migrate => require_movable(run, version)?,
-        Access::Rerun | Access::Rescue(_) => {}
+        Access::Rerun => failed_cleanup::require_none(run)?,
+        Access::Rescue(_) => {}
     }
     Ok(run)
 }

@@ -42,6 +42,9 @@ pub fn refusal(run: &Run, request: &pb::ApplyWorkflowMigrationPlanRequest, migra
     if run.spec.is_resumable != destination.is_resumable {
         return Some(OTHER_KIND.to_owned());
     }
+    if run.has_failed_cleanup() {
+        return Some("The run was cancelled, so it finishes its cleanup on its own version.".to_owned());
+    }
     if migration.plan.old_wf_spec.as_ref() != Some(&run.spec.id) {
         return Some("The plan is for another version than that of the run.".to_owned());
     }

@@ -592,9 +592,10 @@ impl<'a> Builder<'a> {
         let pending = self.pending_interrupts();
         let interrupts = interrupts.chain(pending.iter().filter_map(|pending| pending.external_event_id.as_ref()));
         let claimed: BTreeSet<_> = by_nodes.chain(interrupts.map(events::names)).collect();
-        let events = self.run.events.external_events().filter_map(|posted| {
+        let events = self.run.events.external_events().filter(|posted| !posted.is_returned).filter_map(|posted| {
             let mut posted = posted.clone();
             let event = posted.event.as_mut()?;
+            posted.is_exclusive &= !event.claimed; // the old run has used it
             let name = events::names(event.id.as_ref()?);
             if claimed.contains(&name) {
                 return Some(posted);

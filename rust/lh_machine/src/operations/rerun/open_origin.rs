@@ -40,6 +40,7 @@ pub(super) fn replace(
     effects: &mut Effects,
 ) {
     let failure = failure::technical(REPLACED, format!("A newer run has taken the place of this one: {}.", rerun.id));
-    cancellation::cancel_tree(state, stamp, (tenant, id), (failure, cancellation::Cleanup::Skipped), effects);
+    // This comes first, so that the run does not return the events to their keys that the rerun has got.
     rescue::set_taken_over(state, tenant, std::slice::from_ref(id), rerun);
+    cancellation::cancel_tree(state, stamp, (tenant, id), (failure, cancellation::Cleanup::Skipped), effects);
 }

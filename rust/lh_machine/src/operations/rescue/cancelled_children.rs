@@ -171,7 +171,7 @@ pub(crate) fn before_failure(run: &mut Run) {
 /// of the run's cleanup, so that a refused rescue can name them.
 pub fn report(run: &Run, related_runs: &mut RelatedRuns) {
     let is_cancelled = run.is_cancelled() && cancellation::failure_name(run) == cancellation::CANCELLED;
-    if !is_cancelled || may_continue(run) || !is_listed_by_parent(run, related_runs) {
+    if !(is_cancelled || run.has_failed_cleanup()) || may_continue(run) || !is_listed_by_parent(run, related_runs) {
         return;
     }
     let id = run.id();

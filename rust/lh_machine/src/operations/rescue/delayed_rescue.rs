@@ -76,7 +76,8 @@ pub fn delay_without_ancestors(run: &mut Run, rescued: &RescuedThread, context: 
 }
 
 fn must_wait(run: &Run, context: &Context<'_>) -> bool {
-    let has_failed = run.wf_run.status() == LhStatus::Error;
+    // A cleanup needs no permit. It could otherwise replace the run that has replaced its own, or wait for that.
+    let has_failed = run.wf_run.status() == LhStatus::Error && !run.has_failed_cleanup();
     run_start::is_waiting(run) || has_failed && !Requester::Run.needed_permits(run, context, |_| true).is_empty()
 }
 

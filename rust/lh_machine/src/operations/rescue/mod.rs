@@ -331,6 +331,7 @@ pub(crate) fn continue_child(
 /// Returns the rerun that has taken over the work of a failed run, or of a failed ancestor of the run (03/E-1201).
 pub(crate) fn rerun_instead<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> Option<&'a pb::WfRunId> {
     std::iter::successors(Some(run), |below| related_runs.parent(&below.tenant, &below.id()))
+        .take_while(|run| !run.has_failed_cleanup()) // no other run does that cleanup
         .filter(|run| matches!(run.wf_run.status(), LhStatus::Error | LhStatus::Exception))
         .find_map(|run| history::taken_over_by(&run.history))
 }

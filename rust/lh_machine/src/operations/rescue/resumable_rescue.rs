@@ -212,9 +212,17 @@ pub fn causing_child(run: &Run) -> Option<pb::WfRunId> {
     Some(child).filter(|id| id.parent_wf_run_id.as_deref() == run.wf_run.id.as_ref())
 }
 
-/// Returns the child runs for which a failed run waits again after its rescue.
+/// Returns the child runs for which a failed run waits again after its rescue. A cancelled run has given up the other
+/// errors of its children, so only those of its cleanup count.
 pub fn awaited_children(run: &Run) -> Vec<pb::WfRunId> {
-    if applies(run) { children_of_waits(run) } else { Vec::new() }
+    let mut children = if applies(run) { children_of_waits(run) } else { Vec::new() };
+    if run.has_failed_cleanup() {
+        let causing: Vec<_> = causes(run).flatten().filter_map(retries::awaited_child).collect();
+        let has_failed_cleanup =
+            |id: &pb::WfRunId| history::child_result(run, id).is_some_and(|it| it.has_failed_cleanup);
+        children.retain(|id| causing.contains(id) || has_failed_cleanup(id));
+    }
+    children
 }
 
 /// Returns the run's own children for which it still waits, or whose failure or cancellation a rescue could still undo.
@@ -362,8 +370,9 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     }
     let is_complete = !skips && context.machine_version.is_at_least(EARLIER_FAILURE_RETRIES);
     // Without a correction or another version, only an error that the code has caught can turn out differently.
+    let is_cancelled = was_cancelled || run.history.cancellation.is_some() && failure.is_of_cleanup;
     let retries_caught =
-        is_complete && is_from_worker && !was_cancelled && failure.operations.is_empty() && is_unchanged(run);
+        is_complete && is_from_worker && !is_cancelled && failure.operations.is_empty() && is_unchanged(run);
     let mut undone = savepoint.map(|savepoint| return_to(run, savepoint, &skipped, context)).unwrap_or_default();
     let activations = activations_mut(run);
     undone.append(&mut activations.inbox);

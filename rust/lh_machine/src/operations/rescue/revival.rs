@@ -15,6 +15,7 @@ use crate::{
     invariants::invariant_broken,
     key,
     node::user_task,
+    operations::cancel::failed_cleanup,
     pb::{self, LhStatus, node_run::NodeType, wait_for_threads_run::WaitingThreadStatus},
     run::{
         NodeRunRef, Run, advance, edge, halt, handler, history, is_terminal, milliseconds, related_runs::RelatedRuns,
@@ -173,7 +174,7 @@ fn continue_workflow(run: &mut Run, skips: bool, is_automatic: bool, context: &m
         return reopening::rescue_overruled(run, context);
     }
     resumable_rescue::rescue(run, skips, context);
-    if context.machine_version.is_at_least(REPLAYED_FIXES) {
+    if context.machine_version.is_at_least(REPLAYED_FIXES) && !failed_cleanup::may_fail(run) {
         failed_handlers::retry(run);
     }
 }
@@ -198,8 +199,24 @@ fn rescue_waiting_parent(
 }
 
 /// Returns the parent WfRun and its thread that waits for this run, if there is one. Its rescue must be possible
-/// (03/E-736).
+/// (03/E-736), except that a failed cleanup continues whatever has become of the parent (03/E-8003).
 fn waiting_parent<'a>(
+    run: &Run,
+    is_automatic: bool,
+    related_runs: &'a RelatedRuns,
+) -> Result<Option<(&'a Run, i32)>, Rejection> {
+    let parent = rescuable_parent(run, is_automatic, related_runs);
+    if !run.has_failed_cleanup() {
+        return parent;
+    }
+    let can_return = |(parent, thread_run_number): &(&Run, i32)| {
+        let rescued = RescuedThread { thread_run_number: *thread_run_number, is_automatic, ..Default::default() };
+        ancestors_of_rescue(parent, &rescued, related_runs).is_ok()
+    };
+    Ok(parent.unwrap_or(None).filter(can_return))
+}
+
+fn rescuable_parent<'a>(
     run: &Run,
     is_automatic: bool,
     related_runs: &'a RelatedRuns,

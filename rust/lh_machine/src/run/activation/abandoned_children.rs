@@ -28,6 +28,7 @@ fn id_of(run: &Run, child: &ChildRun) -> pb::WfRunId {
 pub(crate) fn has_pending_cleanup(run: &Run) -> bool {
     let failure = run.history.activations.as_deref().and_then(|activations| activations.failure.as_ref());
     run.wf_run.status() == LhStatus::Error
+        && !run.has_failed_cleanup()
         && (failure.is_some_and(|failure| !failure.pending_cleanup.is_empty())
             || super::control::has_failed_at_guarded_node(run)
             || run.children.values().any(|child| child.has_pending_cleanup))

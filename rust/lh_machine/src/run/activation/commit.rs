@@ -24,6 +24,7 @@ use crate::{
     nesting,
     node::{self, NodeProgress},
     operations::{
+        cancel::failed_cleanup,
         migrate::resumable_migration,
         rerun::resumable_rerun,
         rescue::{cancelled_children, failed_handlers, forced::passed_savepoints, replay, resumable_rescue},
@@ -108,6 +109,7 @@ pub fn accept(
         if version.is_before(RIVAL_TIMEOUTS) {
             failure.timeout_ms = 0;
         }
+        failure.is_of_cleanup &= failed_cleanup::may_fail(run);
         failure.pending_cleanup.truncate(PENDING_CLEANUP_MAX);
     }
     if version.is_before(UNREAD_EVENT_RELEASE) {
@@ -218,7 +220,8 @@ pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failu
     };
     let content = serde_json::json!({"name": failure.failure_name, "message": message}).to_string();
     let arguments = arguments::raising(value::of(Value::JsonObj(content)), false);
-    activations_mut(run).failure = Some(ActivationFailure { arguments, ..Default::default() });
+    let is_of_cleanup = failed_cleanup::may_fail(run);
+    activations_mut(run).failure = Some(ActivationFailure { arguments, is_of_cleanup, ..Default::default() });
 }
 
 /// Ends the NodeRun of a reported activation, and commits its result. The result is discarded, and another activation

@@ -18,7 +18,7 @@ use crate::{
     pb::{self, LhStatus, node_run::NodeType},
     run::{NodeRunRef, Run, cause, is_terminal},
     state::Context,
-    version::BLOCKED_TASKS,
+    version::{BLOCKED_TASKS, FAILED_CLEANUPS},
 };
 
 /// Returns whether a cancellation of the run would execute code of the workflow; `None` if it has no activations.
@@ -29,7 +29,10 @@ pub fn needs_cleanup(run: &Run) -> Option<bool> {
         // While shortcuts may continue thread 0, the stored state is behind, so the node decides: `GUARDED` marks a
         // node whose cancellation executes code.
         true => has_mark(run, main, GUARDED),
-        false if activations.failure.is_some() => false,
+        false if activations.failure.is_some() => {
+            run.first_version().is_at_least(FAILED_CLEANUPS)
+                && activations.failure.iter().any(|failure| !failure.pending_cleanup.is_empty())
+        }
         false => activations.needs_cleanup || activations.current.is_some() || !activations.inbox.is_empty(),
     })
 }
@@ -128,7 +131,7 @@ pub fn spared_children(run: &Run, version: MachineVersion) -> Vec<pb::WfRunId> {
 }
 
 /// Returns whether the cancellation of the run is still in the inbox.
-pub(super) fn has_undelivered_cancellation(run: &Run) -> bool {
+pub(crate) fn has_undelivered_cancellation(run: &Run) -> bool {
     let Some(activations) = run.history.activations.as_deref() else { return false };
     let mut newest_first = activations.inbox.iter().rev().filter_map(|pending| pending.outcome.as_ref());
     newest_first.any(|outcome| outcome.kind() == Kind::RunCancelled)

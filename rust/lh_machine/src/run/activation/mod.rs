@@ -37,12 +37,14 @@
 //! Rescues, reruns and migrations are in `operations/`. They start operations again with `retries`.
 //!
 //! Besides, `renewal` continues a run as new, `node_request` executes what a run requests of another run, and
-//! `unfinished_events` tracks the events that the workflow has not finished with.
+//! `unfinished_events` tracks the events that the workflow has not finished with. `closed_handlers` refuses events that
+//! no code can take any more, and `unread_key_events` returns those to their keys that no code has read.
 
 pub(crate) mod abandoned_children;
 pub mod affinity;
 pub mod arguments;
 pub(crate) mod blocked_tasks;
+pub(crate) mod closed_handlers;
 pub mod commit;
 pub mod control;
 pub mod early;
@@ -61,6 +63,7 @@ pub(super) mod shortcuts;
 pub mod staging;
 pub(crate) mod steps;
 pub(crate) mod unfinished_events;
+pub(crate) mod unread_key_events;
 
 use super::{NodeRunRef, Run, TaskRunRef, advance, is_terminal, waits::correlation};
 use crate::{

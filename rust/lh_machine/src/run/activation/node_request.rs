@@ -85,6 +85,9 @@ fn execute(
             let receiver = if request.is_by_id { key_runs::rerun_id } else { key_runs::latest_id };
             let id = &receiver(state, tenant, id);
             require_open(state.run(&key::run(tenant, id)), id, request.is_by_id)?;
+            if let Some((run, event)) = state.run(&key::run(tenant, id)).zip(external_event_def_id.as_ref()) {
+                super::closed_handlers::require_open(run, &event.name, MachineVersion::from_stamp(stamp))?;
+            }
             let (wf_run_id, guid) = (Some(id.clone()), Some(request.guid.clone()));
             let put =
                 pb::PutExternalEventRequest { wf_run_id, external_event_def_id, content, guid, ..Default::default() };

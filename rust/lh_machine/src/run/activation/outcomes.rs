@@ -22,7 +22,10 @@ use crate::{
         sleep,
         user_task::{owners, signers},
     },
-    operations::{cancel::cancellation::CANCELLED, migrate},
+    operations::{
+        cancel::{cancellation::CANCELLED, failed_cleanup},
+        migrate,
+    },
     pb::{self, TaskStatus, node::Node, node_run::NodeType, variable_value::Value},
     run::{NodeRunRef, Run, advance, cause, control::abandonment, edge, finish, scope::masking},
     state::{Context, Definitions},
@@ -105,8 +108,13 @@ pub(crate) fn finished(
 /// Returns the outcome of a NodeRun that has failed, with the step that retries it.
 pub(crate) fn failed(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure, kind: Kind) -> PendingOutcome {
     let value = cause::node_failure_value(run, node_ref, failure);
-    let outcome =
-        OperationOutcome { value: Some(value.value), is_masked: value.is_masked, ..outcome(run, node_ref, kind) };
+    let is_of_cleanup = failed_cleanup::is_of_child(run, node_ref);
+    let outcome = OperationOutcome {
+        value: Some(value.value),
+        is_masked: value.is_masked,
+        is_of_cleanup,
+        ..outcome(run, node_ref, kind)
+    };
     PendingOutcome { outcome: Some(outcome), retry: Some(retry_step(run, node_ref)) }
 }
 
@@ -179,6 +187,7 @@ pub(in crate::run) fn on_failed(
         }
         _ => Kind::Failed,
     };
+    let is_of_cleanup = failed_cleanup::on_failed_step(run, node_ref, failure);
     let shortcut = match kind != Kind::Outdated && may_continue(run, node_ref) {
         true => catch(run, node_ref, failure, context),
         false => Shortcut::Missing,
@@ -190,7 +199,7 @@ pub(in crate::run) fn on_failed(
     let operations = pending.outcome.iter().map(|outcome| outcome.operation).collect();
     add(run, node_ref, pending, context);
     if shortcut == Shortcut::Uncaught {
-        activations_mut(run).failure = Some(ActivationFailure { operations, ..Default::default() });
+        activations_mut(run).failure = Some(ActivationFailure { operations, is_of_cleanup, ..Default::default() });
         return false;
     }
     set_handled(run, node_ref);

@@ -174,6 +174,7 @@ fn pass_events(old: &Run, unread: Vec<UnreadEvent>, run: &mut Run, context: &Con
         }
         let definition = context.definitions.external_event_def(&run.tenant, &name).filter(|_| !event.claimed);
         (event.thread_run_number, event.node_run_position) = (None, None);
+        posted.is_exclusive &= !event.claimed;
         events::store(run, posted, &definition.unwrap_or_default());
     }
 }

@@ -14,7 +14,7 @@ use super::{MAIN_BRANCH, activations_mut, arguments, branch, branch_mut, node_ty
 use crate::{
     admin::{ActivationFailure, BranchStep, operation_outcome::Kind},
     extensions::{CANCELLING, EXCEPTION, RAISE, TIMEOUT},
-    operations::rescue::forced,
+    operations::{cancel::failed_cleanup, rescue::forced},
     pb::{self, LhStatus, node_run::NodeType, variable_value::Value},
     run::{
         NodeRunRef, Run, VariableRef, advance,
@@ -154,7 +154,10 @@ fn raise(run: &mut Run, node_ref: NodeRunRef, raised: ComputedValue) -> LhStatus
         true => outcomes::outcome(run, node_ref, Kind::Failed).operation,
         false => EARLIER_OPERATION,
     };
+    let has_begun_cleanup = !has_postponed_cancellation(run);
+    let is_of_cleanup = failed_cleanup::is_raised(run, &exception.name, exception.origin_position, has_begun_cleanup);
     let failure = ActivationFailure {
+        is_of_cleanup,
         arguments: arguments::raising(raised.value, raised.is_masked),
         operations: exception.origin_position.map(operation).into_iter().collect(),
         call_path: exception.place.into_iter().collect(),
@@ -162,7 +165,7 @@ fn raise(run: &mut Run, node_ref: NodeRunRef, raised: ComputedValue) -> LhStatus
         ..Default::default()
     };
     activations_mut(run).failure = Some(failure);
-    failure::status_of(&exception.name)
+    if is_of_cleanup { LhStatus::Error } else { failure::status_of(&exception.name) }
 }
 
 /// Tries the shortcuts again by which a rescued run had raised an exception. Returns whether anything has changed.

@@ -74,7 +74,8 @@ pub(crate) fn end_ms(state: &State, run: &Run, now_ms: i64, version: MachineVers
 
 /// Returns the time of the next review of a run whose retention timer has fired; `None` if the run is deleted now.
 pub(crate) fn next_review_ms(state: &State, run: &Run, now_ms: i64, version: MachineVersion) -> Option<i64> {
-    if run.is_being_deleted() || run.history.renewal.is_some() || run.history.is_deleted_at_end {
+    let is_deleted = run.history.is_deleted_at_end && !run.has_failed_cleanup();
+    if run.is_being_deleted() || run.history.renewal.is_some() || is_deleted {
         return None;
     }
     let end_ms = run.wf_run.end_time.as_ref().map_or(0, milliseconds);
@@ -92,12 +93,13 @@ pub(crate) fn next_review_ms(state: &State, run: &Run, now_ms: i64, version: Mac
 }
 
 /// Returns whether a Python workflow or a job has failed, and only an operator can decide about it. The parent of a
-/// child run decides about that. The retention of other workflows is the contract's.
+/// child run decides about that, but not about a failed cleanup. The retention of other workflows is the contract's.
 pub(crate) fn awaits_rescue(run: &Run) -> bool {
-    run.wf_run.status() == LhStatus::Error
-        && (run.spec.has_python_rules || entrances::task_of_jobs(&run.spec).is_some())
-        && run.wf_run.parent_trigger.is_none()
-        && history::taken_over_by(&run.history).is_none()
+    run.has_failed_cleanup()
+        || run.wf_run.status() == LhStatus::Error
+            && (run.spec.has_python_rules || entrances::task_of_jobs(&run.spec).is_some())
+            && run.wf_run.parent_trigger.is_none()
+            && history::taken_over_by(&run.history).is_none()
 }
 
 /// Returns the minimum period after a failure, which the run's own policy or its parent's sets.

@@ -62,7 +62,8 @@ fn of_failure(run: &Run, version: MachineVersion) -> RunOutcome {
         original
     });
     let (kind, child) = (Kind::Failed as i32, child.unwrap_or_default());
-    RunOutcome { kind, path, failed_thread, child, original, ..Default::default() }
+    let is_of_cleanup = run.history.cancellation.is_some();
+    RunOutcome { kind, path, failed_thread, child, original, is_of_cleanup, ..Default::default() }
 }
 
 /// Returns the failure or interrupt handler whose failure has ended a thread (03/E-532, E-533).

@@ -130,6 +130,7 @@ pub fn receive_next(
             event: Some(event),
             key: message.key.clone(),
             stored_at_key_ms: message.stored_at_key_ms,
+            is_exclusive: message.is_exclusive,
             ..Default::default()
         };
         events::store(run, posted, definition);
@@ -180,7 +181,8 @@ pub fn is_key(key: &str, machine_version: MachineVersion) -> bool {
     !key.is_empty() && (machine_version.is_at_least(ANY_CORRELATION_KEY) || !key.contains(['/', '~']))
 }
 
-fn send(run: &Run, id: &pb::CorrelatedEventId, message: Message, context: &mut Context<'_>) {
+/// Sends a message to the shard of a correlation key.
+pub(in crate::run) fn send(run: &Run, id: &pb::CorrelatedEventId, message: Message, context: &mut Context<'_>) {
     let definition = id.external_event_def_id.as_ref().map_or("", |id| &id.name);
     let root = placement::correlation_root(definition, &id.key);
     let target_shard = context.slots.route(&run.tenant, &root);

@@ -348,6 +348,12 @@ pub(in crate::run) fn release_latest<'a>(run: &mut Run, definitions: impl Iterat
     released.iter().for_each(|posted| run.events.release(posted));
 }
 
+/// Records that the run has given an event back to its correlation key.
+pub(in crate::run) fn set_returned(run: &mut Run, posted: internal::PostedEvent) {
+    archived_parts::restore_events(run, std::slice::from_ref(&posted));
+    run.events.insert(internal::PostedEvent { is_returned: true, ..posted });
+}
+
 fn clear_retention(run: &mut Run, id: &pb::ExternalEventId) {
     let (definition, guid) = names(id);
     let is_of_event = |kind: &Option<Kind>| matches!(kind, Some(Kind::EventRetention(retention)) if retention.external_event_def == definition && retention.guid == guid);
