@@ -44,7 +44,11 @@ def lh_server_of_session(lh_server_of_session: Any) -> Any:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Keeps the key that deployments create out of the user's own configuration folder."""
+    """Keeps the key that deployments create out of the user's own configuration folder, and hides `CI`.
+
+    With that variable, whichever test creates the key would get a warning, and only in continuous integration.
+    """
+    os.environ.pop("CI", None)
     folder = tempfile.TemporaryDirectory(prefix="lh-configuration-")
     config.add_cleanup(folder.cleanup)
     os.environ["XDG_CONFIG_HOME"] = folder.name

@@ -16,7 +16,6 @@ async def company(
     lh_server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> AsyncIterator[Company]:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "home"))
-    monkeypatch.delenv("CI", raising=False)
     monkeypatch.setattr(sys, "path", list(sys.path))
     WORLD.reset()
     async with AsyncClient() as client:

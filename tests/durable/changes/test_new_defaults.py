@@ -56,3 +56,13 @@ def test_the_first_deployment_names_each_step(
         caplog.clear()
         deploy(module.main)
         assert not caplog.text
+
+
+def test_the_workers_of_a_test_share_its_key_also_in_continuous_integration(
+    lh_server: Server, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-2454"""
+    monkeypatch.setenv("CI", "true")
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "new home"))
+    with lh_server.workers(module_of(PROGRAM, tmp_path).main):
+        assert "only a key in the home folder" not in caplog.text

@@ -398,7 +398,7 @@ class Deployment:
                 workflow.register(config, stored, plan.releases.recorded.get(("workflow", workflow.name), b""))
         registered = StoredDefinitions(call)
         registered.read_ahead(RPC.ListWfSpecCode, self._workflows)
-        lacks_shared_key = not had_key and is_far_from_workers(config)
+        lacks_shared_key = not (had_key or self.is_local) and is_far_from_workers(config)
         for workflow in reversed(self._workflows.values()):
             if workflow.warn_if_untrusted(config, registered, lacks_shared_key):
                 break
