@@ -36,6 +36,7 @@ pub mod permits;
 pub mod requester;
 mod resident_pool;
 pub mod run_start;
+mod schedule_limit;
 mod work_order;
 
 pub use limit_index::{ApplicableLimits, DefinedLimit, LimitIndex};

@@ -300,7 +300,8 @@ fn hand_over_starts(
 /// Returns the limit of a pool; `None` if it was deleted, or if it has other pools now.
 pub(crate) fn limit_of(state: &State, tenant: &str, pool: &str) -> Option<std::sync::Arc<DefinedLimit>> {
     let (name, rest) = pool.split_once('/')?;
-    let limit = state.definitions.limits().get(&key::meta(MetaKind::Limit, tenant, name, &[]))?;
+    let defined = state.definitions.limits().get(&key::meta(MetaKind::Limit, tenant, name, &[]));
+    let limit = defined.or_else(|| super::schedule_limit::named(name))?;
     rest.strip_prefix(limit.by.as_str())?.starts_with('/').then(|| limit.clone())
 }
 

@@ -6,6 +6,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 use super::{
     ApplicableLimits, DefinedLimit,
     limit_key::{self, LimitKey},
+    schedule_limit,
 };
 use crate::{
     MachineVersion,
@@ -78,7 +79,9 @@ impl<'a> Requester<'a> {
     ) -> Vec<NeededPermit<'b>> {
         let limits = self.limits(run, context).into_iter().flat_map(ApplicableLimits::with_permits);
         let limits = limits.filter(|limit| applies(limit));
-        let mut needed: Vec<_> = limits.filter_map(|limit| self.permit(run, limit, context.machine_version)).collect();
+        let of_schedule = matches!(self, Self::Run).then(|| schedule_limit::permit_of(run)).flatten();
+        let mut needed = Vec::from_iter(of_schedule.filter(|permit| applies(permit.limit)));
+        needed.extend(limits.filter_map(|limit| self.permit(run, limit, context.machine_version)));
         if context.machine_version.is_at_least(EARLY_REFUSALS) {
             // A run is refused before it waits for another limit, or replaces another run.
             needed.sort_by_key(|permit| permit.limit.when_full() != WhenFull::Refuse);

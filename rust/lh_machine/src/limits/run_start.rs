@@ -16,7 +16,7 @@
 //! new run: `may_be_refused`, and `is_undecided` if the refusal would delete it. Both are cleared once the run no
 //! longer waits for a limit that refuses, or when `admit` makes it visible.
 
-use super::{Requester, permits, requester::MAIN_THREAD};
+use super::{Requester, permits, requester::MAIN_THREAD, schedule_limit};
 use crate::{
     Effects, MachineVersion, Stamp, State,
     admin::limit::WhenFull,
@@ -45,9 +45,9 @@ const REFUSED: &str = "refused";
 /// It is `None` if a refusal must not delete the run, as for a child that a node starts. Like a rescue, a rerun is
 /// never refused and replaces no other run.
 pub fn schedule(run: &mut Run, command: Option<&RunWf>, context: &mut Context<'_>) {
-    if context.definitions.limits().is_empty()
-        || Requester::Run.limits(run, context).is_none_or(|limits| limits.with_permits().next().is_none())
-    {
+    let is_limited = !context.definitions.limits().is_empty()
+        && Requester::Run.limits(run, context).is_some_and(|limits| limits.with_permits().next().is_some());
+    if !is_limited && schedule_limit::permit_of(run).is_none() {
         return;
     }
     let order = Requester::Run.order(run, context);

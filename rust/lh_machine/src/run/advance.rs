@@ -113,10 +113,8 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
     metric_events::record_status(run, context);
     migrate::finish_migration(run);
     correlation::update_registrations(run, context);
-    if run.is_terminal() {
-        run_start::return_permits(run, context);
-    }
     if succession::has_stopped(run) {
+        run_start::return_permits(run, context);
         scheduled_wf_run::report_end(run, context);
         if run.history.predecessor.is_none() {
             succession::release_successor(run, context);

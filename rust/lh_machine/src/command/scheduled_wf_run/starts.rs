@@ -2,6 +2,7 @@
 //!
 //! A start that must not overlap waits while the schedule asks the shard of its latest run whether that run is open.
 //! The schedule keeps no status of the run, so rescues, deletions and changes of the policy need no further messages.
+//! The earlier runs that a rescue or a rerun revives take turns through `limits/schedule_limit.rs`.
 //!
 //! A *start* is the entry of one due time, or of a client's request, in `Schedule::starts`. Its outcome is Waiting,
 //! Started, Skipped (because of an overlap), Missed (too late to catch up on) or Failed (refused by the run's shard).
@@ -30,7 +31,7 @@ use super::{auxiliary_record, id_of, record_key, request_of, schedule_start, tim
 use crate::{
     Effects, Rejection, Stamp, State,
     admin::{
-        ScheduleOptions, ScheduleStart,
+        ScheduleOptions, ScheduleStart, ScheduledTime,
         schedule_options::{CatchUp, Overlap},
         schedule_start::Outcome,
     },
@@ -44,7 +45,9 @@ use crate::{
     run::Run,
     state::Context,
     value::truncate::truncate_middle,
-    version::{LOW_MISSED_START_LIMIT, MISSED_START_LIMIT, SCHEDULE_OPTIONS, SCHEDULED_START_CHECK},
+    version::{
+        LOW_MISSED_START_LIMIT, MISSED_START_LIMIT, SCHEDULE_OPTIONS, SCHEDULED_START_CHECK, SEPARATE_SCHEDULED_RUNS,
+    },
 };
 
 /// Maximum number of consecutive missed starts that a schedule catches up on if a server was running
@@ -281,6 +284,9 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         id.parent_wf_run_id = request.parent_wf_run_id.clone().map(Box::new);
         let id = id.clone();
         let is_recorded = self.context.machine_version.is_at_least(SCHEDULE_OPTIONS);
+        let is_exclusive = self.options.overlap() != Overlap::Allow
+            && self.context.machine_version.is_at_least(SEPARATE_SCHEDULED_RUNS);
+        let scheduled = start.time.clone().filter(|_| is_recorded).map(|time| ScheduledTime { is_exclusive, ..time });
         let run_wf = RunWf {
             request: Some(pb::RunWfRequest {
                 wf_spec_name: request.wf_spec_name.clone(),
@@ -294,7 +300,7 @@ impl<'a, 'b> Scheduler<'a, 'b> {
             id_is_generated,
             schedule_id: request.id().to_owned(),
             scheduled_ms: time_ms(&start),
-            scheduled: start.time.clone().filter(|_| is_recorded).map(Box::new),
+            scheduled: scheduled.map(Box::new),
             ..Default::default()
         };
         self.send_to_run(&id, Message::RunWf(run_wf));

@@ -120,6 +120,7 @@ impl Timetable {
             time_zone: zone_name(schedule).to_owned(),
             utc_offset_seconds: self.offset_seconds(time_ms),
             is_manual: false,
+            is_exclusive: false,
         }
     }
 

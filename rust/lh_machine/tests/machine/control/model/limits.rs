@@ -150,7 +150,12 @@ impl Model<'_> {
             let has_failed = self.runs[at].has_failure();
             let is_full = |index: usize| {
                 let limit = &self.limits[index];
-                let open = self.rivals(at, limit).filter(|other| other.is_open() || other.wf_run.is_none()).count();
+                // 04/E-7043: a cancelled run keeps its permits until its running attempts have ended.
+                let is_stopping = |other: &RunModel<'_>| {
+                    other.is_cancelled && self.held.iter().any(|held| self.runs[held.run].id == other.id)
+                };
+                let counts = |other: &&RunModel<'_>| other.is_open() || other.wf_run.is_none() || is_stopping(other);
+                let open = self.rivals(at, limit).filter(counts).count();
                 limit.running.is_some_and(|max| open >= max)
                     || limit.starts.is_some() && (has_failed || self.rivals(at, limit).next().is_some())
             };
