@@ -110,6 +110,12 @@ REQUEST_PREFIX = "request-"
 REPLY_PREFIX = "reply_"
 """Precedes that id in the guid of the reply, which is an object with `result` or `failure`; empty if there is none."""
 
+TASK_REQUEST_PREFIX = "of-task-"
+"""Begins the id of a request that was derived from the key of a task."""
+
+ONLY_READ = "only_read"
+"""The member of the reply to such a request that says that its handler has changed nothing (09/E-7006)."""
+
 SIGNATURES_RIGHT = "signatures/override"
 """The name in the ACL that grants the right `override-signatures` (06/E-5711)."""
 

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self
 
+from littlehorse._connection.event_ids import OTHER_CONTENT
 from littlehorse._connection.reads import Call, find
 from littlehorse._connection.rpc_table import RPC
+from littlehorse._definitions.spec_extensions import ONLY_READ
 from littlehorse._runs.fallback.refusals import refusal_reason
 from littlehorse._text.run_ids import run_name
 from littlehorse._values.boundaries import CLIENT_RULES
 from littlehorse._values.passing.contents import content_of, read_data
-from littlehorse.client.errors import Conflict, MaskedValue, RequestFailed
+from littlehorse.client.errors import Conflict, InvalidRequest, MaskedValue, RequestFailed
 from littlehorse.model import CorrelatedEvent, ExternalEvent, ExternalEventId, PutExternalEventRequest, WfRunId
 
 if TYPE_CHECKING:
@@ -113,14 +117,31 @@ def require_not_lost(sent: SentEvent, id: WfRunId, name: str) -> SentEvent:
 def repeated_event(request: PutExternalEventRequest, conflict: Conflict) -> ExternalEventId:
     """Returns the id of the event that a refused one repeats. Another run of its key may have it (03/E-1810).
 
-    Raises `conflict` if the event was refused because its run has ended.
+    Raises `conflict` if the event was refused because its run has ended, and InvalidRequest if the server has found
+    that it is no repetition.
     """
     reason = refusal_reason(conflict.__cause__)
     if reason.code == "RUN_ENDED":
         raise conflict
+    if reason.code == "OTHER_CONTENT":
+        raise InvalidRequest(OTHER_CONTENT) from conflict.__cause__
     other = reason.parameters.get("run")
     run = WfRunId(id=other) if other else request.wf_run_id
     return ExternalEventId(wf_run_id=run, external_event_def_id=request.external_event_def_id, guid=request.guid)
+
+
+@contextmanager
+def explaining_retry(name: str, is_of_task: bool) -> Iterator[None]:
+    """Rewords the refusal of an event whose id was derived from a task's key, because its sender has given no id."""
+    try:
+        yield
+    except InvalidRequest as refused:
+        if not is_of_task or refusal_reason(refused.__cause__).code != "OTHER_CONTENT":
+            raise
+        raise InvalidRequest(
+            f"An earlier attempt of this task has sent the event {name} with another default or secret. Give it the "
+            "same content in each attempt, or give the event an id"
+        ) from refused.__cause__
 
 
 def read_reply(event: ExternalEvent, annotation: Any, run: str, name: str) -> Any:
@@ -135,6 +156,11 @@ def read_reply(event: ExternalEvent, annotation: Any, run: str, name: str) -> An
     if "result" not in reply:
         raise Conflict(f"{run} ended or continued as new without replying to the request {name}")
     return read_data(reply["result"], annotation, f"The reply to {name}", CLIENT_RULES)
+
+
+def has_only_read(reply: ExternalEvent) -> bool:
+    """Returns whether a reply says that its handler has changed nothing."""
+    return not reply.content.HasField("str") and ONLY_READ in content_of(reply.content, "result")
 
 
 def closed_handler_error(run: str, name: str) -> Conflict:

@@ -32,7 +32,7 @@ from littlehorse.durable import CONTEXT, Limit, TaskDefinition
 from littlehorse.durable.task_defaults import TaskDefaults
 from littlehorse.outbox.writer import KeyOptions
 from littlehorse.worker import WorkerContext
-from littlehorse.worker.call_keys import key_of_plain_call
+from littlehorse.worker.call_keys import key_of_call
 
 _DEFAULT_OPTIONS = {"retries": 0, "timeout": 86_400, "heartbeat_timeout": 60}
 """Django's tasks have no time limit and are not repeated. Heartbeats still reveal a dead worker soon."""
@@ -61,7 +61,7 @@ class TaskBackend(BaseTaskBackend):
         request = Request.of(task, args, kwargs)
         delay = 0.0 if task.run_after is None else max(task.run_after.timestamp() - timezone.now().timestamp(), 0)
         # The retry of a task enqueues the same job, although the request has another time.
-        key = key_of_plain_call(request.path, [args, kwargs])
+        key = key_of_call(request.path, [args, kwargs])
         of_key: KeyOptions = {} if key is None else {"if_open": "join", "if_ended": "join"}
         start = outbox.task(self.task_of_queue(task.queue_name), key=key, delay=delay, **of_key)
         result = new_result(start(*request), request, task)

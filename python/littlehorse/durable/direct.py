@@ -35,7 +35,8 @@ from littlehorse.durable.machine.scope import scope
 from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import TaskDefId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
-from littlehorse.worker.call_keys import content_of, current_scope, scope_of_call
+from littlehorse.worker.call_arguments import content_of
+from littlehorse.worker.call_keys import current_scope, scope_of_call
 from littlehorse.worker.context import CheckpointContext, WorkerContext
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ import base64
 import json
 import math
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
 
@@ -178,6 +178,9 @@ class _StoredStart(PreparedStart[Any]):
         if message.schema:
             self._latest_inputs().adapt(request.variables)
         return request
+
+    def _as_given(self) -> tuple[str, Sequence[Any], Mapping[str, Any]]:
+        return self._message.name, (), self._message.values
 
     def _latest_inputs(self) -> Receiver:
         connection = self._connection

@@ -189,7 +189,8 @@ class OutboxWriter:
 
     def send_event(self, name: str, key: Key, content: Any = None, *, event_id: Key | None = None) -> None:
         """After the commit, sends an event to any run that waits for this correlation key, as `Client.send_event`."""
-        self._write(_event_message, "event", name, key_text(key), content, event_id)
+        key = key_text(key)
+        self._write(_event_message, "event", name, key, content, _id_of_event(event_id, name, key, content))
 
     def run(self, key: Key) -> OutboxRun:
         """Returns the run that was started with this key, or will be."""
@@ -211,7 +212,7 @@ class OutboxWriter:
         if not message.name:
             raise ValueError(f"The {message.kind.removeprefix('run-')} needs a name")
         _require_sizes(message)
-        _identify(message)
+        _identify(message, arguments)
         unsaved = [row for row in rows if orm().identity_of(row) is None or orm().unsaved_values(row)]
         if unsaved and self._add_draft is not None:
             # Everything but the rows keeps the value that it has now.
@@ -238,7 +239,8 @@ class OutboxRun:
         Events with the same `event_id` count as one. If no run is open, the row stays in the outbox as refused, unless
         `if_missing` is `"keep"`: the server then stores the event for a run that starts later.
         """
-        self._write(_event_message, "run-event", name, self._key, content, event_id, is_kept(if_missing))
+        id = _id_of_event(event_id, name, self._key, content)
+        self._write(_event_message, "run-event", name, self._key, content, id, is_kept(if_missing))
 
 
 def _start_message(
@@ -282,6 +284,11 @@ def _job_message(
     return message
 
 
+def _id_of_event(given: Key | None, name: str, key: str, content: Any) -> Key | None:
+    """Returns the given id, or else the one that the retry of a task gives to the same event."""
+    return key_of_call(f"outbox {key}/{name}", [content]) if given is None else given
+
+
 def _event_message(kind: Kind, name: str, key: str, content: Any, event_id: Key | None, keeps: bool = False) -> Message:
     id_of_key(key)
     name = event_name(name)
@@ -294,11 +301,10 @@ def _event_message(kind: Kind, name: str, key: str, content: Any, event_id: Key 
     return message
 
 
-def _identify(message: Message) -> None:
+def _identify(message: Message, arguments: tuple[Any, ...]) -> None:
     """Gives a key to a start that has none. The retry of a task gives the same start the same key."""
     if not message.key:
-        values = (message.values[name] for name in sorted(message.values))
-        message.key = key_of_call(f"{message.kind}/{message.name}", values) or new_run_id()
+        message.key = key_of_call(f"{message.kind}/{message.name}", arguments) or new_run_id()
 
 
 def _require_sizes(message: Message) -> None:

@@ -10,6 +10,8 @@ from __future__ import annotations
 import contextlib
 import functools
 import hashlib
+import math
+import threading
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -20,11 +22,10 @@ from weakref import WeakKeyDictionary
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from littlehorse._values.notes.secrets import secret_contents
-from littlehorse._values.passing.sending import send_content, send_for_display
 from littlehorse.logs import HasTask, current_task
 from littlehorse.model.service_pb2 import ScheduledTask
-from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.call_arguments import given_text
 
 CALL_KEY_PREFIX = "call"
 """What precedes a key that was derived from its call (`task_rescue.rs` in the server)."""
@@ -74,9 +75,11 @@ class KeyScope:
         self.key = key
         self._counters = defaultdict[str, Iterator[int]](count)
 
-    def next_key(self, name: str, values: Iterable[VariableValue]) -> str:
+    def next_key(self, name: str, arguments: Iterable[object]) -> str:
         """Counts a call, and returns its key."""
-        call = _digest(name.encode(errors="replace"), *map(_content, values))
+        call = _digest(
+            name.encode(errors="replace"), *(given_text(each).encode(errors="replace") for each in arguments)
+        )
         return _digest(self.key().encode(errors="replace"), call.encode(), b"%d" % next(self._counters[call]))
 
 
@@ -89,24 +92,55 @@ _attempt_scopes = WeakKeyDictionary[HasTask, KeyScope]()
 _submitter = ContextVar[Context | None]("littlehorse_submitter", default=None)
 """In the thread of a pool, the context of the task that has submitted the running function."""
 
+_starters = WeakKeyDictionary[threading.Thread, Context]()
+"""The contexts in which tasks have started threads of their own."""
+
+_is_in_pool = ContextVar("littlehorse_is_in_pool", default=False)
+"""Whether a pool is being asked for a thread, which it will also lend to other code."""
+
 
 @functools.cache
-def follow_thread_pools() -> None:
-    """Gives the scope of a task to the functions that it submits to a pool, which passes on no context."""
+def follow_threads() -> None:
+    """Gives the scope of a task to its threads and to what it submits to a pool. Python passes on no context."""
     submit: Callable[..., Future[Any]] = ThreadPoolExecutor.submit
+    start = threading.Thread.start
 
     @functools.wraps(submit)
     def submit_in_scope(pool: ThreadPoolExecutor, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        return submit(pool, with_current_scope(function), *args, **kwargs)
+        token = _is_in_pool.set(True)
+        try:
+            return submit(pool, with_current_scope(function), *args, **kwargs)
+        finally:
+            _is_in_pool.reset(token)
+
+    @functools.wraps(start)
+    def start_in_scope(thread: threading.Thread) -> None:
+        if not _is_in_pool.get() and (context := _context_of_task()) is not None:
+            _starters[thread] = context
+        start(thread)
 
     ThreadPoolExecutor.submit = submit_in_scope  # type: ignore[method-assign, assignment]
+    threading.Thread.start = start_in_scope  # type: ignore[method-assign, assignment]
+
+
+def _context_of_task() -> Context | None:
+    """Returns the context of the task for which the running code works, if any."""
+    if current_task.get() is not None or _inner_scope.get() is not None:
+        return copy_context()
+    return _submitter.get() or _context_of_starter()
+
+
+def _context_of_starter() -> Context | None:
+    """Returns the context that has started this thread, until its attempt ends: the thread may then serve others."""
+    starter = _starters.get(threading.current_thread())
+    attempt = None if starter is None else starter.get(current_task)
+    is_running = isinstance(attempt, RunningAttempt) and (attempt.ended == math.inf or attempt.is_in_thread)
+    return starter if is_running else None
 
 
 def with_current_scope[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     """Returns a function that has the scope of the running code in any thread."""
-    if current_task.get() is None and _submitter.get() is None:
-        return function
-    return functools.partial(_call_for, copy_context(), function)
+    return function if (context := _context_of_task()) is None else functools.partial(_call_for, context, function)
 
 
 def _call_for(submitter: Context, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
@@ -123,25 +157,15 @@ def current_scope() -> KeyScope | None:
     if (inner := _inner_scope.get()) is not None and inner[0] is attempt:
         return inner[1]
     if attempt is None:
-        return None if (submitter := _submitter.get()) is None else submitter.copy().run(current_scope)
+        submitter = _submitter.get() or _context_of_starter()
+        return None if submitter is None else submitter.copy().run(current_scope)
     task = attempt.task
     return _attempt_scopes.setdefault(attempt, KeyScope(lambda: f"{key_prefix_of(task)}/{key_of(task)}"))
 
 
-def key_of_call(name: str, values: Iterable[VariableValue]) -> str | None:
+def key_of_call(name: str, arguments: Iterable[object]) -> str | None:
     """Counts a call that a task makes, such as a start or an event, and returns its key. None outside of tasks."""
-    return None if (scope := current_scope()) is None else scope.next_key(name, values)
-
-
-def key_of_plain_call(name: str, arguments: Iterable[object]) -> str | None:
-    """Does the same as `key_of_call` for Python values, which are converted only inside a task."""
-    return key_of_call(name, map(_value_of, arguments))
-
-
-def content_of(argument: object) -> bytes:
-    """Returns bytes that are the same for equal arguments. They include secrets, so they must not be stored."""
-    value = _value_of(argument, send_content)
-    return _content(value) + repr(secret_contents(value)).encode()
+    return None if (scope := current_scope()) is None else scope.next_key(name, arguments)
 
 
 @contextlib.contextmanager
@@ -157,24 +181,8 @@ def in_scope(key: Callable[[], str]) -> Iterator[None]:
 
 def scope_of_call(name: str, arguments: Iterable[object]) -> contextlib.AbstractContextManager[None]:
     """Returns the scope for the plain call of a task or a workflow. Outside of tasks, it has none."""
-    key = key_of_plain_call(name, arguments)
+    key = key_of_call(name, arguments)
     return contextlib.nullcontext() if key is None else in_scope(lambda: key)
-
-
-def _value_of(argument: object, send: Callable[[object], VariableValue] = send_for_display) -> VariableValue:
-    """Returns what stands for an argument. A plain call may also take objects that no worker could get."""
-    with contextlib.suppress(Exception):  # the code of a class may raise anything
-        if not isinstance(argument, Iterator):  # it would be used up
-            return send(argument)
-    return VariableValue(str=type(argument).__qualname__)
-
-
-def _content(value: VariableValue) -> bytes:
-    """Returns a value without its type notes, which may differ between two workers."""
-    plain = VariableValue()
-    plain.CopyFrom(value)
-    plain.DiscardUnknownFields()
-    return plain.SerializeToString(deterministic=True)
 
 
 def _digest(*parts: bytes) -> str:

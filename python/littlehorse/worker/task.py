@@ -24,7 +24,7 @@ from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.utils import to_type, unwrap_annotation
 from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.call_keys import follow_thread_pools
+from littlehorse.worker.call_keys import follow_threads
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.secret_settings import encoded_secrets
@@ -90,7 +90,7 @@ class LHTask:
         traits = traits_of(callable)
         is_decorated = traits.schemas is not None
         if is_decorated:
-            follow_thread_pools()
+            follow_threads()
         self.follows_masks = traits.follows_masks
         self.secrets = encoded_secrets() if traits.follows_masks else {}
         """The secrets of the environment. A result that contains one is masked (03/E-7164)."""

@@ -16,7 +16,7 @@ from littlehorse._cli.errors import CliError
 from littlehorse._cli.input.values import note_ignored, parse_annotated, parse_wf_run_id
 from littlehorse._cli.lookup import find
 from littlehorse._cli.parser import whole_number
-from littlehorse._connection.event_ids import SENT_BEFORE
+from littlehorse._connection.event_ids import OTHER_CONTENT, SENT_BEFORE
 from littlehorse._connection.reads import if_permitted
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.event_types import own_event_types, reads_untyped, with_own_type
@@ -137,7 +137,10 @@ def _repetition_note(
     """Describes an event whose id was used before. Raises CliError if that was certainly another event."""
     from littlehorse.client.repetitions import fetch_difference  # slow to import
 
-    run = refusal_reason(refusal).parameters.get("run")  # an earlier run of the key (03/E-1810)
+    reason = refusal_reason(refusal)
+    if reason.code == "OTHER_CONTENT":
+        raise CliError(OTHER_CONTENT)
+    run = reason.parameters.get("run")  # an earlier run of the key (03/E-1810)
     id = ExternalEventId(
         wf_run_id=WfRunId(id=run) if run else request.wf_run_id,
         external_event_def_id=request.external_event_def_id,

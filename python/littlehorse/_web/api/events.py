@@ -162,6 +162,8 @@ async def _post_to_run(call: Call) -> Response:
             with refusals_at():
                 return await _send(connection, put), True
         except Conflict as conflict:
+            if refusal_reason(conflict.__cause__).code == "OTHER_CONTENT":
+                raise Problem(422, f"This {KEY_HEADER} has already sent an event with {OTHER_CONTENT}") from None
             id = repeated_event(request, conflict)
             earlier = await connection.read(rpcs.GetExternalEvent, id)
         if earlier is not None:

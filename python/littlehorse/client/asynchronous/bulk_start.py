@@ -131,8 +131,8 @@ class AsyncBulkStart:
                 continue
             try:
                 existing = None if isinstance(run, ClientError) else run
-                if item.start._needs_restart(existing):
-                    self._outcomes[item.position] = await item.start._send_as_call(item.request)
+                if item.start._has_key_of_call():
+                    self._outcomes[item.position] = await item.start._run_with_key(item.request, conflict)
                 else:
                     self._outcomes[item.position] = item.start._existing_run(item.request, conflict, existing)
             except ClientError as error:

@@ -61,6 +61,7 @@ from littlehorse.model import (
     SearchUserTaskRunRequest,
     WfRunId,
 )
+from littlehorse.worker.call_keys import key_of_call
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -376,7 +377,8 @@ class AsyncClient:
             cron: Minute, hour, day of month, month and day of week, as in a crontab. `L` is the month's last day.
             every: The time between two starts, instead of `cron`. The first one is that long from now. Whole days
                 keep their local time when the clocks change.
-            key: A string, integer or UUID that identifies the schedule. None creates a new schedule each time.
+            key: A string, integer or UUID that identifies the schedule. None creates a new schedule each time,
+                except in the retry of a task.
             inputs: Values by the names of the workflow's variables.
             time_zone: A name such as Europe/Berlin; by default that of the server.
             overlap: What a start does while the previous run is open: `wait` starts after its end, `skip` starts
@@ -389,6 +391,9 @@ class AsyncClient:
         """
         if cron is None and every is None:
             raise TypeError("A schedule needs cron or every")
+        name = workflow_name(scheduled_workflow(workflow))
+        if key is None:
+            key = key_of_call(f"schedule {name}", [cron, every, time_zone, inputs])
         options = change_request(
             await schedule_id(self._connection, key), cron, every, time_zone or "", overlap, catch_up
         )
@@ -396,7 +401,6 @@ class AsyncClient:
         set_dates(options, {"first_date": first_date, "last_date": last_date})
         has_times = any(option is not None for option in (every, time_zone, first_date, last_date))
         is_plain = not has_times and (overlap, catch_up, update) == (DEFAULT_OVERLAP, "all", False)
-        name = workflow_name(scheduled_workflow(workflow))
         refuse_unused_options(workflow)
         if named_task(name):
             await self._connection.fetch_with(lambda call: register_if_missing(call, name))

@@ -13,6 +13,8 @@ from functools import partial
 from typing import Any, TypeVar
 
 from littlehorse._connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
+from littlehorse._connection.reads import UNIMPLEMENTED
+from littlehorse._connection.refusals import reason_of
 from littlehorse._connection.start_fields import with_call_key, with_key
 from littlehorse._definitions.calls import BINDING_INPUT
 from littlehorse._runs.fallback.names import is_job_workflow
@@ -24,7 +26,15 @@ from littlehorse.client.asynchronous.run_end import start_and_read_at_end
 from littlehorse.client.asynchronous.run_of_key import find_after_outage, latest_of_key
 from littlehorse.client.asynchronous.sending import follow_event, log_fields_ignored_by_runs, receiver_in
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, Unreachable
+from littlehorse.client.errors import (
+    ClientError,
+    Conflict,
+    InvalidRequest,
+    NotAllowed,
+    NotFound,
+    Unreachable,
+    ignoring_status,
+)
 from littlehorse.client.events import SentEvent, require_not_lost
 from littlehorse.client.keys import Key, new_id, new_run_id
 from littlehorse.client.other_versions import Receiver, drop_needless_binding, has_records, record_type
@@ -37,7 +47,6 @@ from littlehorse.client.values import inputs_as_declared, to_sent_value
 from littlehorse.client.waiting import ENDS, deadline
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.model import (
-    COMPLETED,
     ExternalEvent,
     ExternalEventDefId,
     ExternalEventId,
@@ -124,7 +133,7 @@ class AsyncPreparedStart[R = Any](ABC):
         name = event_name(name)
         connection, value = self._connection, to_sent_value(content, name, has_schema=False)
         given_id = self._options.get("request_id") if event_id is None else event_id
-        guid = new_id(key_of_call(f"{self.key}/{name}", [value]) if given_id is None else given_id)
+        guid = new_id(key_of_call(f"{self.key}/{name}", [content]) if given_id is None else given_id)
         definition = ExternalEventDefId(name=name)
 
         async def send(run: RunWfRequest) -> StartWfRunResponse:
@@ -158,6 +167,10 @@ class AsyncPreparedStart[R = Any](ABC):
         """Returns the request. Without a key, each has another id."""
 
     @abstractmethod
+    def _as_given(self) -> tuple[str, Sequence[Any], Mapping[str, Any]]:
+        """Returns the name of the target, and the positional and named arguments of the caller."""
+
+    @abstractmethod
     async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
         """Returns the request to send after a rejection. Raises ClientError if there is none."""
 
@@ -180,8 +193,8 @@ class AsyncPreparedStart[R = Any](ABC):
     async def _first_request(self) -> RunWfRequest:
         """Returns the request. Inside a task, the retry of that task gets the same run for the same start."""
         request = await self._request()
-        inputs = (request.variables[name] for name in sorted(request.variables))
-        self._call_key = key_of_call(f"{request.wf_spec_name}/{self.key}", inputs)
+        name, *arguments = self._as_given()
+        self._call_key = key_of_call(f"{name}/{self.key}", arguments)
         if self._call_key is None:
             return request
         if self.key is None:
@@ -200,13 +213,23 @@ class AsyncPreparedStart[R = Any](ABC):
             return {**self._options, "if_ended": "start-if-failed"}
         return {"request_id": self._call_key, **self._options}
 
-    def _needs_restart(self, existing: WfRun | None) -> bool:
-        """Returns whether a run is the failed one that an earlier attempt of the calling task has started."""
-        has_failed = existing is not None and existing.status in ENDS and existing.status != COMPLETED
-        return has_failed and self._call_key is not None and self.key is None
+    def _has_key_of_call(self) -> bool:
+        """Returns whether a task makes this start without a key, so that its id was derived from the task's key."""
+        return self._call_key is not None and self.key is None
 
     async def _send_as_call(self, request: RunWfRequest) -> AsyncRun[R]:
-        return self._run_of(await self._send_with_options(with_options(request, self._options_of_call())))
+        try:
+            return self._run_of(await self._send_with_options(with_options(request, self._options_of_call())))
+        except InvalidRequest as refused:
+            reason = reason_of(refused.__cause__)
+            if not self._has_key_of_call() or reason.code != "OTHER_INPUTS":
+                raise
+            names = reason.parameters["difference"].rpartition(": ")[2].rstrip(".")
+            raise InvalidRequest(
+                f"An earlier attempt of this task has started run {reason.parameters['run']} with the same call, but "
+                f"with another default or secret in {names}. Give it the same value in each attempt, or give the start "
+                "a key"
+            ) from refused.__cause__
 
     async def _send_with_options(self, request: StartWfRunRequest) -> StartWfRunResponse:
         rpcs: Any = self._connection.rpcs
@@ -245,9 +268,10 @@ class AsyncPreparedStart[R = Any](ABC):
         return run
 
     async def _run_with_key(self, request: RunWfRequest, refused: Conflict) -> AsyncRun[R]:
+        if self._has_key_of_call():
+            with ignoring_status(UNIMPLEMENTED):
+                return await self._send_as_call(request)
         existing = await self._connection.read(self._connection.rpcs.GetWfRun, run_with_key(request, refused))
-        if self._needs_restart(existing):
-            return await self._send_as_call(request)
         return self._existing_run(request, refused, existing)
 
     def _new_run(self, request: RunWfRequest, started: WfRun) -> AsyncRun[R]:
@@ -296,6 +320,9 @@ class AsyncFunctionStart[R = Any](AsyncPreparedStart[R]):
             request.variables[name].CopyFrom(value)
         return with_key(request, self.key)
 
+    def _as_given(self) -> tuple[str, Sequence[Any], Mapping[str, Any]]:
+        return self._workflow.name, self._positional, self._named
+
     async def _latest_inputs(self) -> Receiver:
         connection = self._connection
         known: Receiver | None = connection.recent.get(self._workflow)
@@ -332,6 +359,9 @@ class AsyncNamedStart(AsyncPreparedStart[Any]):
             RunWfRequest(wf_spec_name=self._workflow, id=new_run_id(self.key), variables=variables), self.key
         )
 
+    def _as_given(self) -> tuple[str, Sequence[Any], Mapping[str, Any]]:
+        return self._workflow, (), self._inputs
+
     async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
         """Converts lists and dicts to the declared types."""
         if not isinstance(rejection, InvalidRequest):
@@ -361,6 +391,9 @@ class AsyncJobStart(AsyncPreparedStart[Any]):
             (await self._deployed_inputs(own)).adapt(request.variables)
         request.id = new_run_id(self.key)
         return with_key(request, self.key)
+
+    def _as_given(self) -> tuple[str, Sequence[Any], Mapping[str, Any]]:
+        return f"task {self._call.name}", self._call.positional, self._call.named
 
     async def _deployed_inputs(self, own: str) -> Receiver:
         connection, kind = self._connection, (self._call.name, own, self._call.input_names)

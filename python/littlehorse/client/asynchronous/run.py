@@ -14,7 +14,13 @@ from littlehorse._connection.admin.admin_pb2 import (
     SetVariableRequest,
 )
 from littlehorse._connection.polling import POLL_SECONDS_MAX, delay_after
-from littlehorse._definitions.spec_extensions import MIGRATION_SECONDS, REPLY_PREFIX, REQUEST_PREFIX, is_resumable
+from littlehorse._definitions.spec_extensions import (
+    MIGRATION_SECONDS,
+    REPLY_PREFIX,
+    REQUEST_PREFIX,
+    TASK_REQUEST_PREFIX,
+    is_resumable,
+)
 from littlehorse._operations import cancel, correct, rerun, stop
 from littlehorse._operations.correct.effects import report_correction, report_rerun
 from littlehorse._operations.delete import delete_run
@@ -52,6 +58,7 @@ from littlehorse.client.events import (
     Event,
     SentEvent,
     closed_handler_error,
+    has_only_read,
     read_reply,
     require_sent,
 )
@@ -79,6 +86,7 @@ from littlehorse.model import (
     ERROR,
     EXCEPTION,
     AwaitWorkflowEventRequest,
+    ExternalEvent,
     ExternalEventDefId,
     ExternalEventId,
     GetLatestWfSpecRequest,
@@ -92,7 +100,7 @@ from littlehorse.model import (
     WorkflowEventDefId,
     WorkflowEventId,
 )
-from littlehorse.worker.call_keys import key_of_plain_call
+from littlehorse.worker.call_keys import key_of_call
 
 T = TypeVar("T")
 
@@ -304,13 +312,25 @@ class AsyncRun[R = Any]:
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
         """
         name = event_name(name)
-        guid = new_id(key_of_plain_call(f"{self.id}/{name}", [content]) if key is None else key)
-        end, began = deadline(timeout), time.monotonic()
+        end = deadline(timeout)
+        while True:  # the retry of a task passes over the earlier requests that have changed nothing (09/E-7006)
+            of_task = key_of_call(f"{self.id}/{name}", [content]) if key is None else None
+            guid = new_id(key) if of_task is None else TASK_REQUEST_PREFIX + of_task
+            stored, is_new = await self._exchange(name, content, guid, timeout, end)
+            if is_new or of_task is None or not has_only_read(stored):
+                return read_reply(stored, reply, f"Run {self.id}", name)
+
+    async def _exchange(
+        self, name: str, content: Any, guid: str, timeout: float | None, end: float
+    ) -> tuple[ExternalEvent, bool]:
+        """Sends a request unless the run has it. Returns its reply, and whether the request was new."""
+        began, is_new = time.monotonic(), False
         definition = ExternalEventDefId(name=REQUEST_PREFIX + name)
         id = ExternalEventId(wf_run_id=self.wf_run_id, external_event_def_id=definition, guid=REPLY_PREFIX + guid)
         if (run := await self._fetch()).status not in ENDS:
             sent = {"id": guid, "content": content}
-            await post_to_run(self._connection, self.wf_run_id, definition.name, sent, record_type(content), guid)
+            record = record_type(content)
+            _, is_new = await post_to_run(self._connection, self.wf_run_id, definition.name, sent, record, guid)
         elif run.status == LHStatus.ERROR:
             await self._connection.fetch_with(partial(require_sent, reply=id, guid=guid, name=name))
         wait = Wait(self._connection.waits, end)
@@ -322,8 +342,7 @@ class AsyncRun[R = Any]:
                 next_check = now + (now - began)
                 is_closed = await self._connection.persist(wait, has_closed_handler, self._connection, run, sent_id)
             with suppress(NotFound):
-                stored = await self._read(wait, self._connection.rpcs.GetExternalEvent, id)
-                return read_reply(stored, reply, f"Run {self.id}", name)
+                return await self._read(wait, self._connection.rpcs.GetExternalEvent, id), is_new
             if run.status in ENDS and run.status != LHStatus.ERROR:
                 raise Conflict(f"Run {self.id} ended without replying to the request {name}")
             if is_closed:

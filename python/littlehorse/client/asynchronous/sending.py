@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from littlehorse._connection.admin.admin_pb2 import WfRunHistory
 from littlehorse._connection.reads import ABSENT_CODES, UNIMPLEMENTED
+from littlehorse._definitions.spec_extensions import TASK_REQUEST_PREFIX
 from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._operations.events import EventCall, plan_for_key, plan_for_run
 from littlehorse._runs.fallback.closed_handlers import is_closed, may_close_handlers
@@ -23,7 +24,7 @@ from littlehorse._values.converter.json_schema import Schema
 from littlehorse._values.schemas.own_classes import sent_by_python
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound, ignoring_status
-from littlehorse.client.events import SentEvent, repeated_event, require_not_lost
+from littlehorse.client.events import SentEvent, explaining_retry, repeated_event, require_not_lost
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text
 from littlehorse.client.other_versions import Receiver, record_type
 from littlehorse.client.outgoing_events import OutgoingEvent, Recipient
@@ -88,16 +89,17 @@ async def post_to_run(
         receiver.adapt({name: value})
     else:
         sent_by_python(value, content)
-    guid = key_of_call(f"{run_name(id)}/{name}/{correlation_key}", [value]) if key is None else id_of_key(key)
+    guid = key_of_call(f"{run_name(id)}/{name}/{correlation_key}", [content]) if key is None else id_of_key(key)
     request = PutExternalEventRequest(wf_run_id=id, external_event_def_id=definition, guid=guid, content=value)
     waited_key = None if correlation_key is None else key_text(correlation_key)
     put = plan_for_run(request, is_by_key=by_key and bool(guid), correlation_key=waited_key, keeps=keeps)
     try:
         stored = await _send(connection, put)
     except Conflict as conflict:
-        earlier = await connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict))
-        if isinstance(earlier, ExternalEvent):  # a stub may be a mock
-            await _check_repetition(connection, earlier, value, waited_key)
+        with explaining_retry(name, is_of_task=key is None or str(key).startswith(TASK_REQUEST_PREFIX)):
+            earlier = await connection.read(rpcs.GetExternalEvent, repeated_event(request, conflict))
+            if isinstance(earlier, ExternalEvent):  # a stub may be a mock
+                await _check_repetition(connection, earlier, value, waited_key)
         return earlier, False
     log_unknown_content(name, stored.content)
     return stored, True
@@ -285,9 +287,10 @@ async def send_to_key(
     if record:
         await adapt_to_waiters(connection, id, request.content, record)
     sent_by_python(request.content, content)  # further runs may wait later
-    guid = id_of_event(event_id) or key_of_call(f"{request.key}/{definition.name}", [request.content])
+    guid = id_of_event(event_id) or key_of_call(f"{request.key}/{definition.name}", [content])
     try:
-        stored = await _send(connection, plan_for_key(request, guid))
+        with explaining_retry(definition.name, is_of_task=event_id is None and guid is not None):
+            stored = await _send(connection, plan_for_key(request, guid))
     except Conflict as conflict:  # PutCorrelatedEvent returns this status for a duplicate only (05/E-46, E-87)
         return SentEvent.after_conflict(conflict, await connection.read(rpcs.GetCorrelatedEvent, id))
     if record or not isinstance(stored, CorrelatedEvent):  # a record was checked above, and a stub may be a mock

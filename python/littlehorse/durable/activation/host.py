@@ -30,6 +30,7 @@ from littlehorse.durable.activation.excused_calls import excuse_interrupted_call
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.activation.read_only_requests import HandlerSnapshot
 from littlehorse.durable.activation.requests import OWN_FUNCTIONS, REQUESTS
 from littlehorse.durable.activation.skipped_results import gathering_of, ignores_result, may_use_results
 from littlehorse.durable.machine.failures import UNREADABLE
@@ -79,6 +80,7 @@ class RunHost:
         self.answer_authors: list[tuple[object, AnswerAuthor]] = []
         self.sent_changes: SentChanges | None = None
         self.has_unreadable_event = False
+        self.before_requests: dict[str, HandlerSnapshot] = {}
         self.log: TaskLog | None = None
         """What the workflow has logged in this activation, if anything."""
 

@@ -29,7 +29,7 @@ from typing import NoReturn
 
 from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
 from littlehorse._definitions.calls import PLAIN_CALLS
-from littlehorse._definitions.spec_extensions import EXCEPTION_DATA, REQUEST_PREFIX
+from littlehorse._definitions.spec_extensions import EXCEPTION_DATA, REQUEST_PREFIX, TASK_REQUEST_PREFIX
 from littlehorse._text.run_ids import run_id_of
 from littlehorse._values.compiled import converter_for
 from littlehorse._values.notes.messages import data_of_message
@@ -49,6 +49,7 @@ from littlehorse.durable.activation.failed_handlers import (
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_fields import keep_new_fields
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
+from littlehorse.durable.activation.read_only_requests import HandlerSnapshot
 from littlehorse.durable.activation.repairs import REPAIR_NOTES, Repairs
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH
@@ -384,6 +385,9 @@ class Delivery:
         if node["kind"] == kinds.HANDLE:
             if not self._loop.handle(name, content):
                 self._loop.put_back(name, (None,), content)
+            elif is_request and isinstance(content, dict) and str(content.get("id")).startswith(TASK_REQUEST_PREFIX):
+                handler = self._loop.listeners(name)[0].detail
+                scope.host.before_requests[content["id"]] = HandlerSnapshot(self._program, self._loop, handler)
         elif operation is None:
             self._loop.put_back(name, (outcome.key or None,), content)
         else:

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 from littlehorse._connection.admin.inbox_pb2 import AnswerAuthor
 from littlehorse._connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse._definitions.calls import BINDING_INPUT, PLAIN_CALLS
-from littlehorse._definitions.spec_extensions import REPLY_PREFIX
+from littlehorse._definitions.spec_extensions import ONLY_READ, REPLY_PREFIX
 from littlehorse._text.keys import id_of_key, key_text
 from littlehorse._text.run_ids import run_id_of
 from littlehorse._values.compiled.wire import VARINTS, tag
@@ -28,6 +28,7 @@ from littlehorse.durable.activation.arguments.bound_calls import inputs_by_rules
 from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS, converting, raise_conversion_fault
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.plan import CallPlan, VersionPlan
+from littlehorse.durable.activation.read_only_requests import HandlerSnapshot
 from littlehorse.durable.activation.shown_values import declared_values, require_same_values
 from littlehorse.durable.declared_keys import declared_key
 from littlehorse.durable.format.flows import OPTIONS
@@ -61,6 +62,7 @@ class RequestContext(Protocol):
     answer_authors: list[tuple[object, AnswerAuthor]]
     sent_changes: SentChanges | None
     opens_signed_form: bool
+    before_requests: dict[str, HandlerSnapshot]
 
 
 def _task(call: Call, context: RequestContext) -> Request:
@@ -206,14 +208,16 @@ def _reply(call: Call, context: RequestContext) -> Request:
     request_id, *outcome = _given(call)
     address = VariableValue(str=REPLY_PREFIX + id_of_key(request_id))
     is_masked = outcome[:1] == ["result"] and context.masks.hides_reply(call.target, outcome[1])
-    return name, _addressed("to", address, argument(_reply_content(context.masks, *outcome), is_masked))
+    before = context.before_requests.pop(request_id, None)
+    marks = {ONLY_READ: True} if before is not None and before.is_unchanged() else {}
+    return name, _addressed("to", address, argument(_reply_content(context.masks, marks, *outcome), is_masked))
 
 
 def _addressed(function: str, address: VariableValue, content: VariableAssignment) -> bytes:
     return Node(throw_event={"content": server_call(function, literal(address), content)}).SerializeToString()
 
 
-def _reply_content(masks: Masks, kind: str = "", value: Any = None) -> VariableValue:
+def _reply_content(masks: Masks, marks: dict[str, bool], kind: str = "", value: Any = None) -> VariableValue:
     """Returns the content of a reply: a result, an exception, or nothing.
 
     A result that cannot be converted is replaced by a TypeError for the caller.
@@ -221,11 +225,11 @@ def _reply_content(masks: Masks, kind: str = "", value: Any = None) -> VariableV
     if not kind:
         return json_value({})
     if kind == "failure" and masks.hides_error(value):
-        return json_value({kind: failure_of_class(type(value), MASK)})
+        return json_value({kind: failure_of_class(type(value), MASK), **marks})
     try:
-        return send_from_workflow({kind: failure_of(value) if kind == "failure" else value})
+        return send_from_workflow({kind: failure_of(value) if kind == "failure" else value, **marks})
     except CONVERSION_ERRORS as error:
-        return _reply_content(masks, "failure", TypeError(f"The reply cannot be sent: {error}"))
+        return _reply_content(masks, marks, "failure", TypeError(f"The reply cannot be sent: {error}"))
 
 
 def _ask(call: Call, context: RequestContext) -> Request:

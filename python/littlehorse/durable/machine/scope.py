@@ -95,6 +95,9 @@ class Host(Protocol):
     received: list[tuple[int, Any]]
     """The operations that have received events in this activation, with the contents."""
 
+    before_requests: dict[str, Any]
+    """What the handlers could reach before the requests of tasks, by the ids of these (09/E-7006)."""
+
     masked_answers: list[Any]
     """The masked answers that have arrived in this activation."""
     answer_authors: list[tuple[object, AnswerAuthor]]

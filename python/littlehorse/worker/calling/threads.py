@@ -11,6 +11,7 @@ import itertools
 import os
 import threading
 from collections.abc import Callable
+from contextvars import Context
 from queue import Empty, SimpleQueue
 
 IDLE_SECONDS = 60
@@ -39,7 +40,7 @@ def start_in_thread(call: Call, before_waking: Callable[[int], None] | None = No
     except IndexError:
         inbox = _Inbox()
         thread = threading.Thread(target=_serve, args=(inbox,), name=f"lh-task_{next(_numbers)}", daemon=True)
-        thread.start()
+        Context().run(thread.start)  # it does not belong to the task that needs it first
         inbox.thread = thread.native_id or 0
     if before_waking is not None:
         before_waking(inbox.thread)

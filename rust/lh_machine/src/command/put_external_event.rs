@@ -14,8 +14,8 @@ use crate::{
     run::{Run, advance, edge, interrupt, timestamp, waits::early_events::EarlyEvents, waits::events},
     schema::{entrances, event_types},
     spec::CompiledWfSpec,
-    value,
-    version::REPEATED_VALUE_CHECK,
+    value::{self, compare::same_data},
+    version::{DEFAULTS_AT_CLAIM, REPEATED_VALUE_CHECK},
 };
 
 impl CommandBehavior for pb::PutExternalEventRequest {
@@ -169,10 +169,34 @@ pub(super) fn accept(
             let delivery = entrances::EventDelivery { has_run: true, definitions: &state.definitions, tenant };
             entrances::event(std::iter::once(&run.spec), name, content, None, delivery, version)?;
         }
-        return Err(rejection);
+        let is_other = run.is_some_and(|run| has_other_content(state, run, request, version).unwrap_or(false));
+        return Err(if is_other { rejection.because("OTHER_CONTENT", &[]) } else { rejection });
     }
     let content = content(state, tenant, &definition, request.content.clone().unwrap_or_default(), receiver, version)?;
     Ok(AcceptedEvent { definition, id, content })
+}
+
+/// Returns whether a run certainly has the event of a request with other content. Unlike the sender, this sees masked
+/// values. A run that was migrated may have stored another form, so it is not compared.
+///
+/// # Errors
+/// Those of [`content`].
+pub(super) fn has_other_content(
+    state: &State,
+    run: &Run,
+    request: &pb::PutExternalEventRequest,
+    version: MachineVersion,
+) -> Result<bool, Rejection> {
+    let name = request.external_event_def_id.as_ref().map_or("", |id| id.name.as_str());
+    let event = run.events.external(name, request.guid()).filter(|_| run.wf_run.old_wf_spec_versions.is_empty());
+    let Some(stored) = event.and_then(|event| event.content.as_ref()) else { return Ok(false) };
+    let Some(definition) = state.definitions.external_event_def(&run.tenant, name) else { return Ok(false) };
+    let sent = request.content.clone().unwrap_or_default();
+    let sent = content(state, &run.tenant, &definition, sent, Some(&run.spec), version)?;
+    // An event from before machine version 22 was stored with its defaults.
+    let claimed = |content| entrances::claimed_event(&run.spec, name, content, std::iter::empty(), version).content;
+    let has_same_meaning = || same_data(&claimed(stored.clone()), &claimed(sent.clone()));
+    Ok(!(same_data(stored, &sent) || version.is_at_least(DEFAULTS_AT_CLAIM) && has_same_meaning()))
 }
 
 fn check_new(

@@ -73,7 +73,11 @@ pub(in crate::command) fn post(
     };
     if let Some(earlier) = earlier.filter(|earlier| **earlier != wf_run_id) {
         let text = format!("ExternalEvent {id} was sent before, to WfRun {earlier} of the same key.");
-        return Err(Rejection::new(RejectionCode::AlreadyExists, text).because("SENT_BEFORE", &[("run", earlier)]));
+        let version = crate::MachineVersion::from_stamp(stamp);
+        let differs = |run| put_external_event::has_other_content(state, run, request, version).unwrap_or(false);
+        let is_other = state.run(&key::run(tenant, &key_runs::root(earlier))).is_some_and(differs);
+        let reason = if is_other { "OTHER_CONTENT" } else { "SENT_BEFORE" };
+        return Err(Rejection::new(RejectionCode::AlreadyExists, text).because(reason, &[("run", earlier)]));
     }
     let reply = put_external_event::post(request, options, state, stamp, tenant, effects)?;
     // The event may have ended a run that was deleted at once. The key must then not remember the request, because

@@ -45,7 +45,6 @@ use crate::{
         activation::{abandoned_children, unfinished_events},
         failure,
     },
-    value::compare,
     version::{DROPPED_EVENT_RECORDS, START_EVENT_CHECK, START_OPTIONS, UNIFORM_CLEANUP},
 };
 
@@ -229,28 +228,15 @@ fn require_same_inputs(
     start.map_or(Ok(()), |start| super::same_inputs::require(state, run, start, version))
 }
 
-/// Refuses an event that the run has with other content. An earlier version of the run may have stored another form.
+/// Refuses an event that the run has with other content.
 fn require_same_content(
     state: &State,
     run: &Run,
     request: &StartWfRunRequest,
     version: MachineVersion,
 ) -> Result<(), Rejection> {
-    let is_comparable = version.is_at_least(START_EVENT_CHECK) && run.wf_run.old_wf_spec_versions.is_empty();
-    let stored = posted_event(run, request).and_then(|event| event.content.as_ref()).filter(|_| is_comparable);
-    let Some((stored, event)) = stored.zip(request.event.as_ref()) else { return Ok(()) };
-    let Some(definition) = state.definitions.external_event_def(&run.tenant, event_name(event)) else { return Ok(()) };
-    let sent = event.content.clone().unwrap_or_default();
-    let sent = put_external_event::content(state, &run.tenant, &definition, sent, Some(&run.spec), version)?;
-    // An event from before machine version 22 was stored with its defaults.
-    let claimed = |content| {
-        crate::schema::entrances::claimed_event(&run.spec, event_name(event), content, std::iter::empty(), version)
-            .content
-    };
-    let has_same_meaning = || compare::same_data(&claimed(stored.clone()), &claimed(sent.clone()));
-    if compare::same_data(stored, &sent)
-        || (version.is_at_least(crate::version::DEFAULTS_AT_CLAIM) && has_same_meaning())
-    {
+    let Some(event) = request.event.as_ref().filter(|_| version.is_at_least(START_EVENT_CHECK)) else { return Ok(()) };
+    if !put_external_event::has_other_content(state, run, event, version)? {
         return Ok(());
     }
     Err(Rejection::invalid("This id has already sent an event with other content.").because("OTHER_CONTENT", &[]))
