@@ -6,6 +6,7 @@ The file shrinks in steps, because the program that has filled the disk may take
 from __future__ import annotations
 
 import os
+import random
 import shutil
 import sys
 from pathlib import Path
@@ -24,6 +25,8 @@ DELETION_BYTES = 32 << 20
 RESERVE_BYTES = STARTS * START_BYTES + DELETION_BYTES
 RENEWAL_FREE_BYTES = 128 << 20
 """Free space that a new reserve must leave, so that it never makes the server refuse runs."""
+_BLOCK_BYTES = 512
+"""The unit of `st_blocks`."""
 
 
 def free_for_start(data_dir: Path) -> None:
@@ -45,8 +48,9 @@ def renew_reserve(data_dir: Path) -> None:
     with (data_dir / RESERVE).open("wb") as file:
         if sys.platform == "linux":
             os.posix_fallocate(file.fileno(), 0, RESERVE_BYTES)
-        else:
-            file.write(bytes(RESERVE_BYTES))
+        # ZFS only pretends to allocate, and a file system that compresses would store zeros in no space.
+        if os.fstat(file.fileno()).st_blocks * _BLOCK_BYTES < RESERVE_BYTES:
+            file.write(random.randbytes(RESERVE_BYTES))
 
 
 def _size(data_dir: Path) -> int:
