@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from littlehorse._connection.admin.admin_pb2 import ChangeScheduleRequest, Schedule
-from littlehorse._connection.reads import Call
+from littlehorse._connection.reads import PERMISSION_DENIED, Call, find
 from littlehorse._connection.rpc_table import RPC
+from littlehorse._operations.refusal import OperationRefused
 from littlehorse.model import DeleteScheduledWfRunRequest, ScheduledWfRun, ScheduledWfRunId, ScheduleWfRequest
 
 _WAITS_FOR_OPEN_RUN = b"\xa0\x6a\x01"
@@ -22,6 +23,18 @@ def change(call: Call, request: ChangeScheduleRequest) -> Schedule:
     """Changes the parts of a schedule that the request has. With a `target`, it creates a missing schedule."""
     changed: Schedule = call(RPC.ChangeSchedule, request)
     return changed
+
+
+def replace(call: Call, request: ChangeScheduleRequest) -> Schedule:
+    """Like `change`, for a person who names an id. Raises OperationRefused if another workflow has it (07/E-8260)."""
+    if request.HasField("target") and not request.keeps_existing:
+        existing = find(call, RPC.GetScheduledWfRun, ScheduledWfRunId(id=request.id), PERMISSION_DENIED)
+        if existing is not None and (other := existing.wf_spec_id.name) != request.target.wf_spec_name:
+            raise OperationRefused(
+                f"The schedule {request.id} starts runs of {other}, which would lose it. Choose another id, or delete "
+                "that schedule first."
+            )
+    return change(call, request)
 
 
 def delete(call: Call, id: ScheduledWfRunId) -> None:

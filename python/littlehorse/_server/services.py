@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from littlehorse._connection.admin.admin_pb2 import SERVER_REMOVED
 from littlehorse._server.backup.archive_service import ArchiveService
 from littlehorse._server.backup.backup_list import BackupList
 from littlehorse._server.backup.bucket_copy import UploadedBackup
@@ -55,3 +56,12 @@ class Services(DataServices):
             return []
         unknown = [group.shard for group in self.cluster.replicas.all_groups() if not group.members]
         return [shard for shard in unknown if shard < self.cluster.slot_table().shards]
+
+    def earlier_members(self, machine_version: int) -> list[int]:
+        """Returns the servers that have an earlier machine version."""
+        members = {} if self.cluster is None else self.cluster.members.all()
+        return [
+            number
+            for number, entry in members.items()
+            if entry.state != SERVER_REMOVED and entry.machine_version < machine_version
+        ]

@@ -12,6 +12,7 @@ import io
 import re
 from collections.abc import Iterable, Sequence
 from datetime import date, datetime
+from decimal import Decimal
 from itertools import chain, islice
 
 BYTE_ORDER_MARK = "\ufeff"
@@ -52,7 +53,7 @@ _QUOTED_LENGTH_MAX = 255
 # Spreadsheets round larger numbers.
 _DIGITS_MAX = 15
 
-Cell = str | int | float | date | None
+Cell = str | int | float | Decimal | date | None
 
 
 def csv_table(head: Sequence[str], rows: Iterable[Sequence[Cell]]) -> str:
@@ -73,6 +74,9 @@ def _cell(value: Cell) -> Cell:
         return f"{value:%Y-%m-%d %H:%M:%S}"
     if isinstance(value, int) and len(str(abs(value))) > _DIGITS_MAX:
         value = str(value)
+    if isinstance(value, Decimal):
+        is_exact = value.is_finite() and len(value.as_tuple().digits) <= _DIGITS_MAX
+        value = value if is_exact else str(value)
     if not isinstance(value, str):
         return value
     parts = _BEFORE_INNER_FORMULA.split(value)

@@ -137,7 +137,7 @@ def test_many_are_stopped_resumed_cancelled_and_deleted(real_lh: Lh, client: Cli
 
 
 def test_a_second_rerun_leaves_out_the_reruns_of_the_first(real_lh: Lh, client: Client) -> None:
-    """Each repair runs an original again once; through its first rerun if the filter does not match the original.
+    """A run is rerun once, unless the repair is forced; through its rerun if the filter does not match the original.
 
     See 07/E-1459.
     """
@@ -154,7 +154,8 @@ def test_a_second_rerun_leaves_out_the_reruns_of_the_first(real_lh: Lh, client: 
         return len(json.loads(done(real_lh(f"search wf-run {bank.workflow} --output json")))["results"])
 
     # The failed run is not repeated once its rerun has completed: it would pay twice.
-    assert [rerun(status) for status in ("ERROR", "ERROR", "COMPLETED", "COMPLETED")] == [3, 3, 5, 7]
+    assert [rerun(status) for status in ("ERROR", "ERROR", "COMPLETED", "COMPLETED")] == [3, 3, 5, 5]
+    assert rerun("COMPLETED --force") == 7
 
 
 def test_a_bulk_job_deletes_finished_runs(real_lh: Lh, client: Client) -> None:

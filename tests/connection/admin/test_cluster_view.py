@@ -101,6 +101,14 @@ def test_problems_are_listed_as_far_as_they_are_known() -> None:
     assert (server_state(cluster, 1).text, cluster.broken_links) == ("has problems", {})
 
 
+def test_a_silent_server_is_no_problem_of_the_others() -> None:
+    """Although each of them reports it."""
+    silence = "server 3 (host-3:2023) does not respond: start it or check the network"
+    health = {1: ServerHealth(reached=[2], problems=[silence]), 2: ServerHealth(reached=[1], problems=[silence, "own"])}
+    cluster = view({1: group(1, progress=peers(3)), 2: group(1)}, health=health)
+    assert [server_state(cluster, server).text for server in (1, 2, 3)] == ["works", "has problems", "silent"]
+
+
 def test_a_busy_leader_is_not_silent() -> None:
     """It responds to the other servers, but not with its status."""
     cluster = view({2: group(1), 1: [], 3: group(1)})

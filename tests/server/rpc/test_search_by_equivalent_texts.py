@@ -53,6 +53,7 @@ def test_equal_decimals_are_found(config: LHConfig, workflow: str) -> None:
 @pytest.mark.parametrize("workflow", ["indexed", "scanned"])
 def test_only_lists_find_other_spellings_of_a_name(config: LHConfig, workflow: str) -> None:
     found = {"o'brien": [0, 1, 2], "ÖZIL": [5, 6], "ab1": [7], "1.1": [9], "o": [], "": [11], "studio 54": [12]}
+    found |= {"Ab1": [7, 8], "Studio 54 ": [12]}
     for text, numbers in (found | {"STRAUSS": [13], "ipek": [14], "müller": [15, 16], "muller": []}).items():
         exact = config.stub().SearchWfRun(search_for(workflow, "name", text)).results
         assert len(exact) == NAMES.count(text)

@@ -49,6 +49,7 @@ def readable_data(call: Call, *other_ids: WfRunId) -> dict[str, str]:
         search_events = model.SearchCorrelatedEventRequest(external_event_def_id=definition)
         for id in read("SearchCorrelatedEvent", search_events).results:
             read("GetCorrelatedEvent", id)
+            read("ListKeyEvents", id)
     for limit in read("ListLimits", admin.ListLimitsRequest()).limits:
         read("ListLimitUse", admin.ListLimitUseRequest(limit=limit.name))
     read("CountWfRuns", admin.CountWfRunsRequest(by_cause=True))

@@ -42,6 +42,7 @@ ADMIN_RPCS: dict[str, tuple[str, str] | None] = {
 # Those without a path for a Struct, most of which Rust handles.
 WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("FollowWfRun", "GetPermitWait", "GetWfRunHistory", "GetWfRunMoment"), ("ACL_WORKFLOW", "READ")),
+    "ListKeyEvents": ("ACL_EXTERNAL_EVENT", "READ"),
     **dict.fromkeys(("AwaitWfRun", "ListFailedHandlers", "ListKeyWaiters"), ("ACL_WORKFLOW", "READ")),
     "CompleteTaskInputs": ("ACL_TASK", "RUN"),
     **dict.fromkeys(("PauseTask", "ResumeTask"), ("ACL_TASK", "WRITE_METADATA")),

@@ -10,7 +10,9 @@ from google.protobuf.empty_pb2 import Empty
 from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.display.output import Block, CommandResult, FieldList
 from littlehorse._cli.errors import CliError
-from littlehorse._cli.input.acls import (
+from littlehorse._cli.lookup import find
+from littlehorse._cli.parser import whole_number
+from littlehorse._connection.rights import (
     ACTIONS,
     EVERYTHING,
     RESOURCES,
@@ -22,8 +24,6 @@ from littlehorse._cli.input.acls import (
     requester_acl,
     struct_reader_acl,
 )
-from littlehorse._cli.lookup import find
-from littlehorse._cli.parser import whole_number
 from littlehorse._connection.rpc_table import RPC
 from littlehorse.model import (
     ACL_ALL_RESOURCES,

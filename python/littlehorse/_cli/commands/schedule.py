@@ -30,7 +30,9 @@ from littlehorse._connection.admin.schedules import (
     OUTCOMES,
     OVERLAPS,
     date_of,
+    declaration_note,
     find_schedule_id,
+    idle_state,
     is_problem,
     set_dates,
     set_policies,
@@ -166,7 +168,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
             set_policies(whole, DEFAULT_OVERLAP, "all")
             set_dates(whole, dict.fromkeys(DATE_OPTIONS))
             whole.MergeFrom(change)
-            reply = schedules.change(connection.call_admin, whole).schedule
+            reply = schedules.replace(connection.call, whole).schedule
     except grpc.RpcError as error:
         if refusal_reason(error).code == "INVALID_CRON":
             raise CliError(f"{error.details()} A valid expression is {EXAMPLE}.") from error
@@ -219,7 +221,7 @@ def update(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         flags = "--when, --time-zone, --first-date, --last-date, --overlap, --catch-up or --var"
         raise CliError(f"Name what to change: {flags}.", exit_code=2)
     reply = schedules.change(connection.call_admin, request)
-    return CommandResult(reply, _blocks(reply.schedule, reply))
+    return CommandResult(reply, _blocks(reply.schedule, reply), declaration_note(reply))
 
 
 def pause(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -288,9 +290,7 @@ def _blocks(scheduled: ScheduledWfRun, found: Schedule | None) -> list[Table | F
 def _next_text(row: Schedule) -> str:
     if row.HasField("next"):
         return local_text(row.next)
-    if row.options.is_paused:
-        return "paused"
-    return "ended" if row.options.last_date else ""
+    return idle_state(row)
 
 
 def _schedules(connection: Connection, wf_spec: str) -> list[Schedule]:

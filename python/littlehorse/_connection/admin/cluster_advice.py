@@ -142,7 +142,9 @@ def server_state(cluster: ClusterView, server: int) -> Advice:
         return Advice("wait", "behind")
     if server in cluster.broken_links:
         return Advice("wait", "broken link")
-    if cluster.problems(server):
+    # Each server reports those that do not answer it, which says nothing about itself.
+    about_silent = tuple(f"server {silent} " for silent in cluster.silent_servers)
+    if any(not problem.startswith(about_silent) for problem in cluster.problems(server)):
         return Advice("wait", "has problems")
     return Advice("wait", "draining") if state == SERVER_DRAINING else Advice("good", "works")
 

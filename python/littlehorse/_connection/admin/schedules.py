@@ -42,6 +42,20 @@ def timing_text(schedule: Schedule) -> str:
     return f"every {' '.join(parts)}" if parts else schedule.schedule.cron_expression
 
 
+def idle_state(schedule: Schedule) -> str:
+    """Returns why a schedule has no next start: `paused`, or `ended` after its last date; nothing if it has one."""
+    if schedule.next_ms:
+        return ""
+    return "paused" if schedule.options.is_paused else "ended" if schedule.options.last_date else ""
+
+
+def declaration_note(schedule: Schedule) -> str:
+    """Says that a change will not last, if code declares the schedule."""
+    if not schedule.declared_by:
+        return ""
+    return f"The code in {schedule.declared_by} declares this schedule, so the next deployment undoes a change."
+
+
 def is_problem(start: ScheduleStart) -> bool:
     """Returns whether a start has no run and will get none."""
     return start.outcome not in (ScheduleStart.STARTED, ScheduleStart.WAITING)

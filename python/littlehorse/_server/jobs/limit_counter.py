@@ -12,14 +12,14 @@ from enum import Enum, auto
 from functools import partial
 
 from littlehorse._connection.admin.admin_pb2 import Limit
-from littlehorse._definitions.limit_numbers import has_numbers, subjects_of
+from littlehorse._definitions.limit_numbers import has_numbers, is_pause, subjects_of
 from littlehorse._server.definitions import Kind
 from littlehorse._server.internal.command_pb2 import Command, CountWork
 from littlehorse._server.job_thread import JobRetries
 from littlehorse._server.search.run_index import Index, open_index, read
 from littlehorse._server.search.tree_lookup import count_shards_with_runs, slot_table
 from littlehorse._server.services import Services
-from littlehorse.model import HALTED, RUNNING, STARTING, TASK_RUNNING, TaskRunId, WfRunId
+from littlehorse.model import HALTED, RUNNING, STARTING, TASK_RUNNING, TASK_SCHEDULED, TaskRunId, WfRunId
 from littlehorse.shard.scan import Position, TimeRange
 
 # Runs that are counted at once: this takes some milliseconds of a shard's time.
@@ -82,7 +82,8 @@ class LimitCount:
         Positions depend on neither status nor shard, so no run is missed that changes them between two steps.
         """
         limit = self._limit
-        kind, statuses = (Index.TASK_RUN, [TASK_RUNNING]) if limit.task else (Index.WF_RUN, [STARTING, RUNNING, HALTED])
+        task_status = TASK_SCHEDULED if is_pause(limit.name) else TASK_RUNNING
+        kind, statuses = (Index.TASK_RUN, [task_status]) if limit.task else (Index.WF_RUN, [STARTING, RUNNING, HALTED])
         with open_index(self._services, self._tenant) as index:
             prefixes = [index.prefix(kind, name, str(status)) for _, name in subjects_of(limit) for status in statuses]
             found = list(itertools.islice(index.entries(prefixes, TimeRange(), self._position), RUNS_PER_STEP + 1))

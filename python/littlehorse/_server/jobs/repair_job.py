@@ -159,6 +159,8 @@ class RepairJob:
     overrider: str = ""
     # For `migrate`: the number of `refused` runs that stay on their version because people have signed them.
     signed: int = 0
+    # The cause in words, if `cause` is an id.
+    cause_text: str = ""
 
     @classmethod
     def from_json(cls, stored: StoredDefinition) -> RepairJob:
@@ -193,6 +195,7 @@ class RepairJob:
             "has_masks",
             "overrider",
             "signed",
+            "cause_text",
         )
         content = {name: value for name, value in asdict(self).items() if name not in optional or value}
         content["told"] = content.pop("results")

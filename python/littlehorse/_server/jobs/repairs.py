@@ -31,8 +31,10 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from littlehorse._connection.admin.admin_pb2 import RescuePlan
+from littlehorse._operations.rerun.relatives import Relative, omission, relatives_of
 from littlehorse._operations.rerun.repeated_steps import repeated_steps
 from littlehorse._runs.fallback.names import is_python, node_title, with_titles
+from littlehorse._runs.story.outcome import root_failure
 from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse._server.errors import Code, RpcError
@@ -73,7 +75,6 @@ from littlehorse._server.jobs.reruns import (
     latest_step,
     new_run_id,
     refuse_old_arguments,
-    relatives_of,
     rerun_command,
     result_of_rerun,
 )
@@ -90,7 +91,6 @@ from littlehorse._server.services import Services
 from littlehorse._text.run_ids import run_id_of, run_name
 from littlehorse.model import (
     ERROR,
-    EXCEPTION,
     RUNNING,
     ApplyWorkflowMigrationPlanRequest,
     DeleteWfRunRequest,
@@ -113,6 +113,7 @@ SCANNED_MAX = 1000
 IN_PROGRESS_MAX = 100
 # Maximum number of runs that the trial of a migration passes in one step because they are refused.
 REFUSALS_PER_STEP_MAX = 20
+_CAUSE_TEXT_VERSION = 23
 
 
 class Candidate(NamedTuple):
@@ -294,6 +295,7 @@ class RepairRunner:
             previous = repair.last_ms, repair.last_id
             repair.last_ms, repair.last_id = position.time_ms, position.id.decode()
             if failure is not None and row is not None:
+                self._name_cause(repair, row)
                 action = self._action(index, repair, PlannedAction(previous, failure, None), row[0])
                 planned.append(_for_migration(action, route, row) if repair.does == MIGRATE else action)
             elif repair.runs:
@@ -308,6 +310,13 @@ class RepairRunner:
             else:
                 repair.state = DONE
         return planned
+
+    def _name_cause(self, repair: RepairJob, row: RunWithNodes) -> None:
+        """Puts the id of a cause into words, which no run has once all are repaired."""
+        root = root_failure(*row) if repair.cause and not repair.cause_text else None
+        # An earlier release cannot read a repair with this field.
+        if root and repair.cause == root.cause_id and not self._services.earlier_members(_CAUSE_TEXT_VERSION):
+            repair.cause_text = shorten(root.cause)
 
     def _is_any_left(self, index: RunIndex, repair: RepairJob) -> bool:
         """Returns whether another run matches, or may match because too many runs would have to be examined."""
@@ -342,8 +351,9 @@ class RepairRunner:
             found = heapq.merge(found, self._handler_candidates(index, repair, last), key=lambda it: it.position)
         for position, failure, row in found:
             if position != last:
-                is_rerun = failure is not None and repair.does == RERUN
-                is_covered = is_rerun and self._is_covered(index, repair, search, position)
+                is_covered = False
+                if failure is not None and row is not None and repair.does == RERUN:
+                    is_covered = self._is_covered(index, repair, search, row[0])
                 if failure is not None and row is not None and repair.does == RESCUE:
                     is_covered = self._is_taken_over(index, row[0].id)
                 yield Candidate(position, None if is_covered else failure, row)
@@ -371,32 +381,23 @@ class RepairRunner:
         selection = RunSelection.of_repair(repair.search_request(), statuses)
         return WfRunSearch(self._services, Call(index.tenant, ""), index, selection, repair.has_masks)
 
-    def _is_covered(self, index: RunIndex, repair: RepairJob, search: WfRunSearch, position: Position) -> bool:
-        """Returns whether another run stands for this one, so that it is not rerun.
+    def _is_covered(self, index: RunIndex, repair: RepairJob, search: WfRunSearch, run: WfRun) -> bool:
+        """Returns whether another run stands for this one, so that it is not rerun."""
 
-        A run's relatives are its original and the reruns of that original. An earlier relative stands for the run if
-        the repair selects that relative. If the repair selects failed runs, a later relative that has not failed does.
-        """
-
-        def links(run: str) -> tuple[str | None, list[str]]:
-            record = index.find_run_record(run_id_of(run))
+        def links(name: str) -> tuple[str | None, list[str]]:
+            record = index.find_run_record(run_id_of(name))
             return (None, []) if record is None else self._services.keys.rerun_links(record)
 
-        name = position.id.decode()
-        selects_failed = repair.search_request().status in (ERROR, EXCEPTION)
-        own_rerun = new_run_id(self._services.keys, index.tenant, repair.id, name)
-        for run in relatives_of(name, links):
-            row = index.find_run(run_id_of(run))
-            if row is None or run == own_rerun:
-                continue
-            other = Position(row[0].start_time.ToMilliseconds(), run.encode())
-            if other < position:
-                is_touched = repair.task is None or run in self._touched[repair.id].first_tasks
-                if is_touched and _candidate_at(index, repair, search, other)[1] is not None:
-                    return True
-            elif selects_failed and row[0].status not in (ERROR, EXCEPTION):
-                return True
-        return False
+        own_rerun = new_run_id(self._services.keys, index.tenant, repair.id, run_name(run.id))
+        relatives = []
+        for name in relatives_of(run_name(run.id), links):
+            row = index.find_run(run_id_of(name))
+            if row is not None and name != own_rerun:
+                position = _position_of(row[0])
+                is_touched = repair.task is None or name in self._touched[repair.id].first_tasks
+                is_selected = is_touched and _candidate_at(index, repair, search, position).failure is not None
+                relatives.append(Relative(row[0].status, position < _position_of(run), is_selected))
+        return bool(omission(run.status, relatives, force=repair.force))
 
     def _named_candidates(self, index: RunIndex, repair: RepairJob) -> Iterator[Candidate]:
         """Like `_candidates`, for a repair that lists its runs. A position holds a run's number instead of a time."""
@@ -521,6 +522,10 @@ class RepairRunner:
             return change
 
         self._services.definitions.change_unread(evaluate)
+
+
+def _position_of(run: WfRun) -> Position:
+    return Position(run.start_time.ToMilliseconds(), run_name(run.id).encode())
 
 
 def _candidate(index: RunIndex, repair: RepairJob, position: Position, match: WfRunId | None) -> Candidate:

@@ -9,8 +9,6 @@ from __future__ import annotations
 import base64
 import hashlib
 import itertools
-from collections import deque
-from collections.abc import Callable, Iterator
 
 from google.protobuf.json_format import ParseDict
 
@@ -48,25 +46,6 @@ def new_run_id(keys: KeyLayout, tenant: str, repair: str, run: str) -> str:
     begin = hashlib.sha256(f"{repair}/{run}".encode()).hexdigest()[:24]
     ids = (f"{begin}{number:04x}" for number in itertools.count())
     return next(id for id in ids if keys.shard_of(tenant, id, SLOTS) == slot)
-
-
-def relatives_of(run: str, links: Callable[[str], tuple[str | None, list[str]]]) -> Iterator[str]:
-    """Yields the other runs that go back to the same original, the original first.
-
-    `links` returns the origin and the reruns of a run.
-    """
-    root, seen = run, {run}
-    # Ids can be used again, so the links may form a cycle.
-    while (origin := links(root)[0]) is not None and origin not in seen:
-        root = origin
-        seen.add(root)
-    pending, seen = deque([root]), {root}
-    while pending:
-        if (relative := pending.popleft()) != run:
-            yield relative
-        reruns = [it for it in links(relative)[1] if it not in seen]
-        seen.update(reruns)
-        pending += reruns
 
 
 def rerun_command(id: WfRunId, new_id: str, repair: RepairJob, step: NodeRun | None) -> RerunWfRun:

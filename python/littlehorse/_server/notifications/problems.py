@@ -16,10 +16,10 @@ from littlehorse._connection.admin.definition_owners_pb2 import Application
 from littlehorse._connection.admin.owners import stray_advice
 from littlehorse._connection.admin.scheduled_time import local_text
 from littlehorse._connection.admin.schedules import OUTCOMES, is_problem
-from littlehorse._connection.admin.task_queue_pb2 import FailingTask
 from littlehorse._definitions.limit_numbers import is_pause, subjects_of
 from littlehorse._runs.failed_handlers import incidents_of
 from littlehorse._runs.fallback.names import node_title, queue_title
+from littlehorse._runs.outages import Outage, outages_of
 from littlehorse._runs.story import RunData, describe_run, wait_reasons
 from littlehorse._server.cluster.cluster_status import cluster_status
 from littlehorse._server.data_services import Call
@@ -109,7 +109,7 @@ def find_problems(services: Services, tenant: str, topic: Topic) -> Iterator[Pro
 
 
 def _failures(services: Services, tenant: str) -> Iterator[Problem]:
-    """Yields the causes of failures that no operator has acknowledged, and the tasks that keep failing."""
+    """Yields the causes of failures and the tasks that keep failing, unless they are acknowledged."""
     first_day = services.clock_ms() // DAY_MS - FAILURE_DAYS + 1
     missing = services.unreadable_shards()
     totals = services.failure_counts.by_cause(services, tenant, None, first_day, missing)
@@ -130,7 +130,7 @@ def _failures(services: Services, tenant: str) -> Iterator[Problem]:
             count.last.ended_ms,
         )
     failing = services.failing_tasks.of_tenant(services, tenant, missing)
-    yield from (_failing_task(task, services.clock_ms()) for task in failing.tasks)
+    yield from (_outage(it, services.clock_ms()) for it in outages_of(failing.tasks) if not it.is_acknowledged)
     if missing:
         raise IncompleteSearch
     yield from _failed_handlers(services, tenant, first_day * DAY_MS)
@@ -138,24 +138,24 @@ def _failures(services: Services, tenant: str) -> Iterator[Problem]:
         raise IncompleteSearch
 
 
-def _failing_task(failing: FailingTask, now_ms: int) -> Problem:
-    """Describes a task that keeps failing. Its key begins with an empty workflow, because several may call it."""
-    calls = f"{'at least ' if failing.has_more else ''}{failing.calls:,} {'call' if failing.calls == 1 else 'calls'}"
-    has_retries = failing.calls > failing.caught_calls
-    reaction = "are retrying it" if has_retries else "have caught the error"
+def _outage(outage: Outage, now_ms: int) -> Problem:
+    """Describes tasks that keep failing. Its key begins with an empty workflow, because several may call them."""
+    first = outage.tasks[0]
+    calls = f"{'at least ' if outage.has_more else ''}{outage.calls:,} {'call' if outage.calls == 1 else 'calls'}"
+    reaction = "are retrying it" if outage.retried_tasks else "have caught the error"
     lines = [
-        failing.error[:_TEXT_LENGTH_MAX],
-        f"Runs of {', '.join(failing.workflows)} {reaction}, such as {failing.runs[0]}.",
+        first.error[:_TEXT_LENGTH_MAX],
+        f"Runs of {', '.join(outage.workflows)} {reaction}, such as {first.runs[0]}.",
+        *(f"Once the cause is fixed: lh tasks retry-now {task}" for task in outage.retried_tasks),
     ]
-    if has_retries:
-        lines.append(f"Once the cause is fixed: lh tasks retry-now {failing.task}")
+    titles = " and ".join(queue_title(task.task) for task in outage.tasks)
     return Problem(
         Topic.FAILURES,
-        f"\nattempts of {failing.task}",
-        f"{queue_title(failing.task)} keeps failing ({calls})",
+        f"\nattempts of {first.task}",
+        f"{titles} {'keeps' if len(outage.tasks) == 1 else 'keep'} failing ({calls})",
         "\n".join(lines),
-        _page("tasks", {"name": failing.task}),
-        failing.first_ms,
+        _page("tasks", {"name": first.task}),
+        first.first_ms,
         now_ms,
         absence_ms=OUTAGE_ABSENCE_MS,
     )

@@ -20,7 +20,7 @@ from littlehorse._server.search.acknowledgements import variants_of
 from littlehorse._server.search.failure_counts import Cause, runs_with_cause
 from littlehorse._server.search.run_index import open_index
 from littlehorse._server.services import Services
-from littlehorse.model import ERROR
+from littlehorse.model import ERROR, RUNNING
 
 # Older acknowledgements are deleted with the next change. Pages show failures of a week.
 AGE_MAX_MS = 30 * 24 * 60 * 60 * 1000
@@ -30,7 +30,8 @@ _TEXT_LENGTH_MAX = 1000
 def acknowledge(services: Services, call: Call, request: AcknowledgeCauseRequest) -> AcknowledgeCauseResponse:
     """Stores or withdraws the acknowledgement of a cause."""
     cause = Cause(request.wf_spec, request.status, request.step, request.failure_name, request.cause)
-    if not cause.wf_spec or any(len(str(text)) > _TEXT_LENGTH_MAX for text in asdict(cause).values()):
+    has_subject = cause.step if cause.status == RUNNING else cause.wf_spec  # a task that keeps failing, or failed runs
+    if not has_subject or any(len(str(text)) > _TEXT_LENGTH_MAX for text in asdict(cause).values()):
         raise invalid("A cause needs a wf_spec, and texts of at most 1,000 characters.")
 
     def evaluate() -> MetadataChange[AcknowledgeCauseResponse]:

@@ -201,20 +201,28 @@ def delete(services: Services, call: Call, request: DeleteLimitRequest) -> Empty
 
 
 def pause_task(services: Services, call: Call, request: PauseTaskRequest) -> Empty:
-    """Stores a limit that admits no attempt (04/E-3200), or NOT_FOUND. Running attempts need not be counted for it."""
+    """Stores a limit that admits no attempt (04/E-3200), or NOT_FOUND.
+
+    If the task has other limits, a count lets its queued attempts give their permits back (04/E-8200).
+    """
     pause = pause_of(request.task)
     pause.has_hashed_keys = True
+    key = services.definitions.key(Kind.LIMIT, call.tenant, pause.name)
 
     def evaluate() -> MetadataChange[Empty]:
         change = MetadataChange(Empty())
         _expect_right(services, call, pause, change)
         require_task(services, call, request.task)
         if services.definitions.get(Kind.LIMIT, call.tenant, pause.name) is None:
-            key = services.definitions.key(Kind.LIMIT, call.tenant, pause.name)
+            limits = (Limit.FromString(it.value) for it in services.definitions.all(Kind.LIMIT, call.tenant))
+            pause.is_counting = any(has_numbers(it) and ("task", pause.task) in subjects_of(it) for it in limits)
             change.put(key, pause.SerializeToString(deterministic=True), seen=None)
         return change
 
-    return deploy(services, evaluate)
+    deploy(services, evaluate)
+    if pause.is_counting:
+        _count(services, key)
+    return Empty()
 
 
 def resume_task(services: Services, call: Call, request: ResumeTaskRequest) -> Empty:

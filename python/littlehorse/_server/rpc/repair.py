@@ -38,6 +38,7 @@ from littlehorse._server.jobs.repair_job import (
     RESCUE,
     RESULTS_MAX,
     STATUS_BY_ACTION,
+    STOPPED,
     TRIAL,
     Preview,
     RepairJob,
@@ -148,7 +149,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
 
 
 def change(services: Services, call: Call, request: ChangeRepairRequest) -> Repair:
-    """Changes the rate of a repair, or its state."""
+    """Changes the rate or the state of a repair, or lets it rescue with the latest version (07/E-8252)."""
     state = request.state
     if state and state not in ORDERS:
         raise invalid(f"state must be one of {', '.join(ORDERS)}, but is {state[:50]!r}.")
@@ -161,6 +162,9 @@ def change(services: Services, call: Call, request: ChangeRepairRequest) -> Repa
         if repair.overrider and state in (TRIAL, ACTIVE) and not call.profile.may_override_signatures:
             text = "This repair may change signed values, so continuing it needs the right override-signatures."
             raise RpcError(Code.PERMISSION_DENIED, text)
+        if request.migrates and (repair.does != RESCUE or repair.state != STOPPED):
+            raise RpcError(Code.FAILED_PRECONDITION, "Only a rescue that has stopped can change to the latest version.")
+        repair.migrates |= request.migrates
         repair.state, repair.rate = state or repair.state, _rate(request) or repair.rate
         repair.is_ended_early = repair.state == DONE
         update = MetadataChange(repair)
@@ -313,7 +317,8 @@ def _to_message(repair: RepairJob) -> Repair:
     fields: dict[str, Any] = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
     del fields["parts"], fields["principal"], fields["rescues"], fields["has_masks"], fields["own_workflows"]
     del fields["type_notes"], fields["overrider"]
-    fields |= {name: fields[name] or None for name in ("pending", "signed", "is_ended_early", "force", "migrates")}
+    optional = "pending", "signed", "is_ended_early", "force", "migrates", "cause_text"
+    fields |= {name: fields[name] or None for name in optional}
     if repair.task is not None:
         del fields["task"]["where"]
     return Repair(**fields)

@@ -25,9 +25,9 @@ _IRREGULAR = APOSTROPHES + "\u00df\u1e9e\u0130\u0131\u03c2\u00b5"
 
 
 def folded_name(text: str) -> str:
-    """Returns a name in the form in which its spellings are equal; empty for other texts, such as ids."""
-    is_id = " " not in text and any(map(str.isdigit, text))
-    return folded(text) if len(text) <= _NAME_LENGTH_MAX and text.isprintable() and not is_id else ""
+    """Returns a text in the form in which its spellings are equal, without outer spaces; empty if it is no name."""
+    name = text.strip()
+    return folded(name) if len(name) <= _NAME_LENGTH_MAX and name.isprintable() else ""
 
 
 class EquivalentTexts:

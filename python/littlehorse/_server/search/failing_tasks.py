@@ -31,6 +31,8 @@ from littlehorse._runs.fallback.messages import cause_of
 from littlehorse._runs.fallback.tracebacks import reason_of
 from littlehorse._server.data_services import DataServices
 from littlehorse._server.definitions import Kind
+from littlehorse._server.search.acknowledgements import acknowledged, acknowledgement_of
+from littlehorse._server.search.failure_counts import Cause
 from littlehorse._server.search.run_index import Index, RunIndex
 from littlehorse._server.search.store_views import open_stores
 from littlehorse._text.run_ids import run_id_of
@@ -122,7 +124,13 @@ class FailingTasks:
         with open_stores(services, is_exact=False, without=unreadable) as views:
             verdicts = self._examine(services, names, views)
         tasks = sorted(filter(None, verdicts.values()), key=lambda task: -task.calls)
-        return ListFailingTasksResponse(tasks=tasks, is_partial=bool(unreadable) or len(verdicts) < len(names))
+        found = ListFailingTasksResponse(tasks=tasks, is_partial=bool(unreadable) or len(verdicts) < len(names))
+        known = acknowledged(services, tenant) if tasks else {}
+        for task in found.tasks:
+            cause = Cause("", RUNNING, task.task, "", task.cause)
+            if mark := acknowledgement_of(cause, known, first_ms=task.first_ms, last_ms=services.clock_ms()):
+                task.acknowledged_ms, task.acknowledged_by = mark.at_ms, mark.principal
+        return found
 
     def calls_in(
         self, services: DataServices, names: Collection[TaskName], shards: Iterable[int]
@@ -262,6 +270,7 @@ class _TaskSample:
             caught_calls=caught,
             has_more=has_more,
             error=typical[-1].error,
+            cause=cause,
             first_ms=min(call.first_ms for call in typical),
             failed_attempts=max(call.failures for call in calls),
             runs=list(dict.fromkeys(call.run for call in typical))[:_RUNS_NAMED],

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import heapq
 import sys
 from collections.abc import Iterator
 from dataclasses import replace
@@ -9,7 +11,7 @@ from dataclasses import replace
 from littlehorse._connection.admin.admin_pb2 import ListWfRunsResponse
 from littlehorse._connection.admin.owners import APPLICATION_PREFIX
 from littlehorse._connection.admin.run_query_pb2 import RunQuery, RunQueryResult
-from littlehorse._runs.search.query import with_result
+from littlehorse._runs.search.query import extension_of, with_result
 from littlehorse._runs.titles import title_in
 from littlehorse._server.data_services import Call, DataServices
 from littlehorse._server.search.paging import limit_of, start_of
@@ -115,15 +117,34 @@ def list_runs(
             response = TitleSearch(services, index, selection, title).page(SCANNED_MAX)
             found = [summaries.find(row.wf_run.id) for row in response.rows if selection.query.with_summaries]
             result = RunQueryResult(summaries=filter(None, found))
+        elif selection.query.sampled_runs > 0:
+            examined_max = min(selection.query.sampled_runs, SCANNED_MAX if request.variable_filters else COUNTED_MAX)
+            response, result = _sample(index, _Page(search, request, newest_first, examined_max), limit)
         else:
             page = _Page(search, request, newest_first, max(SCANNED_MAX, limit + 1))
             response, result = _read_rows(index, selection, page, summaries)
             if search.values.has_masks and not page.is_exhausted():
                 # The real number of examined runs would reveal whether the index has a masked value.
                 response.looked_at = len(response.rows)
+            if selection.query.with_total and page.next is not None:
+                total = _count(services, call, index, selection, WfRunSearch(services, call, index, selection))
+                result.count = 0 if total.HasField("bookmark") else extension_of(total).result.count
         if response.rows or result.summaries:
             result.lenient_filters.extend(search.lenient_filters)
     return with_result(response, result) if selection.has_query else response
+
+
+def _sample(index: RunIndex, page: _Page, size: int) -> tuple[ListWfRunsResponse, RunQueryResult]:
+    """Returns the matches of a page whose ids have the least hashes, in that order. New runs change few of them."""
+
+    def rank(match: tuple[int, WfRunId]) -> bytes:
+        return hashlib.blake2b(match[1].SerializeToString(), digest_size=8).digest()
+
+    matches = list(page.matches())
+    found = (index.run_row(shard, id) for shard, id in heapq.nsmallest(size, matches, key=rank))
+    rows = [row for row in found if row is not None and page.reserve(row.ByteSize())]
+    response = ListWfRunsResponse(rows=rows, looked_at=len(matches), bookmark=page.bookmark)
+    return response, RunQueryResult(count=len(matches))
 
 
 def _read_rows(

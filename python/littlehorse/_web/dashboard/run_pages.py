@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import binascii
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -88,6 +87,8 @@ class RunPage:
     summaries: Sequence[RunSummary] = ()
     lenient_filters: Sequence[str] = ()
     """The filters that have matched in another case, because no run has their exact spelling."""
+    count: int | None = None
+    """The number of runs that match, if the search has asked for it and it is known."""
 
     @property
     def rows(self) -> list[dict[str, Any]]:
@@ -134,15 +135,21 @@ def fetch_page(
     request.CopyFrom(search)
     request.limit = most
     if bookmark:
-        try:
-            request.bookmark = base64.b64decode(bookmark, altchars=b"-_", validate=True)
-        except binascii.Error as error:
-            raise RequestError(400, "no place", "before is not a position in the list.") from error
+        request.bookmark = bookmark_of(bookmark)
     found: ListWfRunsResponse = client.call_admin(RPC.ListWfRuns if newest_first else RPC.ListOldestWfRuns, request)
     runs = [ListedRun(client, row, with_limits) for row in found.rows]
     place = base64.urlsafe_b64encode(found.bookmark).decode()
     result = extension_of(found).result
-    return RunPage(runs, place, found.looked_at, found.until_ms, result.summaries, result.lenient_filters)
+    count = result.count if result.count > 0 else None
+    return RunPage(runs, place, found.looked_at, found.until_ms, result.summaries, result.lenient_filters, count)
+
+
+def bookmark_of(text: str) -> bytes:
+    """Returns the bookmark in the address of a page. Raises RequestError."""
+    try:
+        return base64.b64decode(text, altchars=b"-_", validate=True)
+    except ValueError as error:
+        raise RequestError(400, "no place", "This link names no position in the list.") from error
 
 
 def fetch_pages_with_values(
@@ -205,13 +212,19 @@ def search_of_version(id: WfSpecId, status: LHStatus) -> SearchWfRunRequest:
 
 
 def run_counts(
-    client: ServerClient, days: int, workflow: str = "", *, with_late_failures: bool = False, with_origins: bool = False
+    client: ServerClient,
+    days: int,
+    workflow: str = "",
+    *,
+    with_late_failures: bool = False,
+    with_origins: bool = False,
+    with_deleted: bool = False,
 ) -> Iterator[DailyRunCounts]:
     """Yields the counts of the last days, including today, for one workflow or for all.
 
     0 days = all runs, in total. `with_late_failures` adds the runs that started earlier and failed in these days.
     `with_origins` adds them too, and counts an exception that was raised again at the step that it came from. For
-    that, the server examines all failed runs.
+    that, the server examines all failed runs. `with_deleted` adds the deleted runs of the last month.
     """
     request = CountWfRunsRequest(
         wf_spec=workflow,
@@ -219,6 +232,7 @@ def run_counts(
         all_days=days == 0,
         by_cause=with_late_failures or with_origins,
         only_late=not with_origins,
+        with_deleted=with_deleted,
     )
     found: CountWfRunsResponse = client.call_admin(RPC.CountWfRuns, request)
     note_unexamined(found.failures_left_out)

@@ -24,7 +24,14 @@ from littlehorse._operations.rescue.requests import rescue_plan
 from littlehorse._process.loggers import logger_of
 from littlehorse._runs.fallback.names import node_title
 from littlehorse._runs.replays import lines_of, refusal_of
-from littlehorse._web.dashboard.forms import FORMS, FormInput, bulk_corrections, changed_values, switch_view
+from littlehorse._web.dashboard.forms import (
+    FORMS,
+    FormInput,
+    bulk_corrections,
+    changed_values,
+    delete_schedule,
+    switch_view,
+)
 from littlehorse._web.dashboard.graph import inputs_of
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.response import RequestError, as_json
@@ -41,7 +48,7 @@ _OPERATIONS: dict[str, Callable[[Call, Any], Message | None]] = {
     "CancelWfRun": cancel.execute,
     "ChangeInboxTask": forms.change_in_inbox,
     "DeleteCorrelatedEvent": lambda call, request: delete.delete_correlated_events(call, request.id),
-    "DeleteScheduledWfRun": lambda call, request: schedules.delete(call, request.id),
+    "DeleteScheduledWfRun": lambda call, request: delete_schedule(call, request.id),
     "PauseTask": lambda call, request: queues.pause(call, request.task),
     "PurgeTask": queues.purge_part,
     "ResumeTask": lambda call, request: queues.resume(call, request.task),
@@ -167,10 +174,11 @@ def repair_of(client: ServerClient, body: bytes) -> Struct:
 
     It may also have `migrates`, `force`, and a form `task`.
     `rerun` also has the `step` to begin with, and other values as the fields of a `FormInput`.
-    Alternatively, `runs` has the ids of selected runs, and `workflow` their workflow if they have only one.
+    Alternatively, `runs` has the ids of selected runs, and `workflow` their workflow if they have only one. Together
+    with `filter`, `runs` are those that its plan has listed.
     """
     arguments = MessageToDict(_parse(body, Struct()))
-    if "runs" in arguments:
+    if "runs" in arguments and "filter" not in arguments:
         selection = Struct()
         selection.update(
             {"wf_spec": arguments.get("workflow"), "does": arguments.get("does"), "runs": arguments["runs"]}
@@ -180,7 +188,10 @@ def repair_of(client: ServerClient, body: bytes) -> Struct:
     if not isinstance(fields, dict) or not all(isinstance(value, str) for value in fields.values()):
         raise RequestError(400, "bad request", "filter must have the fields of a list of runs, which are text.")
     query = Query({name: [value] for name, value in fields.items()})
-    search = MessageToDict(search_of(client, query))
+    is_listed = "runs" in arguments
+    if is_listed and not arguments["runs"]:
+        raise RequestError(400, "bad request", "runs must have the ids of runs.")
+    search = {"status": query.text("status")} if is_listed else MessageToDict(search_of(client, query))
     request = Struct()
     request.update(
         {
@@ -207,6 +218,8 @@ def repair_of(client: ServerClient, body: bytes) -> Struct:
         request.update({"search": search, "variables": variables})
         if arguments.get("step") or "task" not in arguments:
             request.update({"step": _step_name(spec, str(arguments.get("step")))})
+    if is_listed:
+        request.update({"runs": arguments["runs"], "search": {}, "node": "", "cause": ""})
     return request
 
 

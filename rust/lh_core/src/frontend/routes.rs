@@ -48,6 +48,7 @@ pub enum HotRpc {
     GetTaskWorkerGroup,
     GetWfRunHistory,
     GetWfRunMoment,
+    ListKeyEvents,
     ListKeyWaiters,
     ListLimitUse,
     PutCheckpoint,
@@ -316,7 +317,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running RPCs access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 92] = [
+pub const ADMIN_ROUTES: [Route; 93] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -361,6 +362,7 @@ pub const ADMIN_ROUTES: [Route; 92] = [
     row("ListChildWorkflows", READ, Cold, grant(AclTask, Run)),
     row("ListFailedHandlers", READ, Cold, grant(AclWorkflow, Read)),
     row("ListFailingTasks", READ, Cold, grant(AclWorkflow, Read)),
+    row("ListKeyEvents", READ, Hot(ListKeyEvents), grant(AclExternalEvent, Read)),
     row("ListKeyWaiters", READ, Hot(ListKeyWaiters), grant(AclWorkflow, Read)),
     row("ListLimitUse", READ, Hot(ListLimitUse), grant(AclTask, Read)),
     row("ListLimits", READ, Cold, grant(AclTask, Read)),

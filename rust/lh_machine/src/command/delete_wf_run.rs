@@ -11,7 +11,7 @@
 //! The signatures of deleted NodeRuns move to records of their own (see `signatures/`).
 
 use crate::{
-    Effects, Rejection, Reply, Stamp, State,
+    Effects, MachineVersion, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties, run_wf::key_runs},
     index,
     internal::{ChildRun, Deadline, NodeRecord, deadline::Kind},
@@ -34,6 +34,7 @@ use crate::{
     },
     signatures::ledger,
     trace,
+    version::DELETED_RUN_COUNTS,
 };
 
 /// Maximum number of NodeRuns and WorkflowEvents that one command deletes. A timer that is
@@ -156,6 +157,8 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     let mut context = state.context(stamp, effects);
     deadline::cancel_timer(&mut run, &mut context);
     correlation::unregister_all(&mut run, &mut context);
+    // A refused run has never begun, and one that continues as new does not end.
+    let counts_as_deleted = run.history.renewal.is_none() && !limits::run_start::is_undecided(&run);
     if run.history.renewal.is_none() {
         limits::run_start::return_permits(&mut run, &mut context);
         super::scheduled_wf_run::report_end(&mut run, &mut context);
@@ -174,6 +177,9 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     }
     context.writes.extend(run.stored.large_values.keys(&run.key).map(|key| (key, None)));
     state.count_changes.change(run.stored.counted.as_ref(), None);
+    if counts_as_deleted && MachineVersion::from_stamp(stamp).is_at_least(DELETED_RUN_COUNTS) {
+        state.count_changes.add_deleted(&run, stamp.now_ms);
+    }
     ledger::keep_changes(state, stamp, &run, effects);
     if let Some(next) = run.history.renewal.take() {
         let mut context = state.context_with_ancestors(&run.tenant, &id, stamp, effects);

@@ -2,7 +2,7 @@
 //!
 //! It is SCHEDULED meanwhile, but in no queue.
 
-use super::{Requester, permits};
+use super::{ApplicableLimits, DefinedLimit, Requester, permits};
 use crate::{
     Effects, Stamp, State,
     command::unclaim_task::return_to_front,
@@ -10,7 +10,8 @@ use crate::{
     invariants::invariant_broken,
     key,
     node::task::{self, QueueEnd},
-    run::{Run, TaskRunRef},
+    pb::TaskStatus,
+    run::{Run, TaskRunRef, control::open_tasks},
     state::Context,
     step_queues,
 };
@@ -40,6 +41,29 @@ pub(crate) fn enqueue(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) 
     }
     let entry = task::queue_entry(id, at, &task_run.attempts, state);
     state.queue_sequence = context.queues.push(&tenant, &queue, entry, context.writes);
+}
+
+/// Takes the queued attempts of paused tasks out of their queues if they have permits, which they give back. They wait
+/// for the end of the pause instead (04/E-8200).
+pub(super) fn withdraw_paused(run: &mut Run, context: &mut Context<'_>) {
+    for at in open_tasks(run) {
+        let Some(task_def) = run.task(at).map(|task_run| task::task_def_name(task_run).to_owned()) else { continue };
+        let requester = Requester::Attempt { at, task_def: &task_def };
+        let mut limits = requester.limits(run, context).into_iter().flat_map(ApplicableLimits::with_permits);
+        if !limits.any(DefinedLimit::is_pause) || requester.state(run).is_none_or(|state| state.permits.is_empty()) {
+            continue;
+        }
+        let tenant = run.tenant.clone();
+        let Some((task_run, state)) = run.task_mut(at).filter(|(it, _)| it.status() == TaskStatus::TaskScheduled)
+        else {
+            continue;
+        };
+        let sequence = std::mem::take(&mut state.queue_sequence);
+        context.queues.invalidate(&tenant, &step_queues::of_attempt(task_run, state), sequence, context.writes);
+        if permits::request_missing(run, requester, false, context) {
+            enqueue(run, at, context);
+        }
+    }
 }
 
 /// Records a permit that an attempt has got. The attempt is queued unless it needs another permit.

@@ -1,15 +1,15 @@
 //! Executes CountWork: counts a run and its attempts for a limit that is newer than their start (04/L-10).
 
-use super::{counting, run_start};
+use super::{attempt, counting, run_start};
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
     internal::{CountPermit, CountWork, receive_message::Message},
-    key,
+    key::{self, MetaKind},
     missing_records::ancestor_records,
     mutants::{self, Mutant},
     outbox,
-    version::RUNNING_WORK_COUNTS,
+    version::{PAUSES_WITHOUT_PERMITS, RUNNING_WORK_COUNTS},
 };
 
 impl CommandBehavior for CountWork {
@@ -35,9 +35,17 @@ impl CommandBehavior for CountWork {
             outbox::send(state, state.config.shard, tenant, Message::CountPermit(CountPermit::default()), effects);
             return Ok(Reply::Done);
         };
-        let Some(run) = state.take_run(&key::run(tenant, id)) else { return Ok(Reply::Done) };
+        let Some(mut run) = state.take_run(&key::run(tenant, id)) else { return Ok(Reply::Done) };
         if run.is_being_deleted() || mutants::is_on(Mutant::RunningWorkNotCounted) {
             state.return_run(run);
+            return Ok(Reply::Done);
+        }
+        let limit = state.definitions.limits().get(&key::meta(MetaKind::Limit, tenant, &self.limit, &[]));
+        if limit.is_some_and(|limit| limit.is_pause())
+            && MachineVersion::from_stamp(stamp).is_at_least(PAUSES_WITHOUT_PERMITS)
+        {
+            attempt::withdraw_paused(&mut run, &mut state.context(stamp, effects));
+            state.put_run(run);
             return Ok(Reply::Done);
         }
         let was_waiting = run_start::is_waiting(&run);

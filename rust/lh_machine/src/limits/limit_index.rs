@@ -23,6 +23,11 @@ impl DefinedLimit {
         self.has_hashed_keys && !self.by.is_empty() && version.is_at_least(DISTINCT_LIMIT_KEYS)
     }
 
+    /// Returns whether it is the pause of a task. No other limit admits nothing.
+    pub fn is_pause(&self) -> bool {
+        self.running == Some(0)
+    }
+
     /// Returns the name of its pool for a key.
     pub fn pool(&self, key_name: &str) -> String {
         format!("{}/{}/{key_name}", self.name, self.by)

@@ -22,6 +22,8 @@
 //! 3. Once their messages have arrived, it stores the limit without `is_counting`. Timers that are due at once let the
 //!    pools decide.
 //!
+//! The pause of a task takes the same steps with its scheduled attempts, which give their permits back.
+//!
 //! A limit without `has_hashed_keys` is one of an older release. It keeps the keys of machine version 8 until the
 //! server has passed it through the same steps.
 

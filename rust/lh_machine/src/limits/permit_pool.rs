@@ -62,7 +62,9 @@ pub struct PermitPool {
     by_holder: BTreeMap<u128, u64>,
     /// Sequence numbers of the waiting holders.
     waiting: BTreeSet<u64>,
-    /// The same holders in the order in which they get permits.
+    /// Numbers of the waiting attempts by their TaskDef.
+    waiting_by_task: BTreeMap<String, usize>,
+    /// The waiting holders in the order in which they get permits.
     work_order: WorkOrder,
     /// Number of holders that have a permit.
     running: usize,
@@ -162,6 +164,11 @@ impl PermitPool {
     /// Returns the numbers of holders and starts.
     pub fn numbers(&self) -> PoolUse {
         PoolUse { running: self.running, starts: self.started_weight, waiting: self.waiting.len() }
+    }
+
+    /// Returns how many attempts of each TaskDef wait.
+    pub fn waiting_by_task(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.waiting_by_task.iter().map(|(task, waiting)| (task.as_str(), *waiting)).filter(|(_, waiting)| *waiting > 0)
     }
 
     /// Returns the number of holders that wait before this one; `None` if it does not wait.
@@ -474,6 +481,12 @@ impl PermitPool {
                 self.next = is_added.then_some(sequence);
             }
             set(&mut self.waiting, sequence, is_added);
+            if let Some(task) = record.holder.as_ref().map(|holder| &holder.task_def_name).filter(|it| !it.is_empty()) {
+                match self.waiting_by_task.get_mut(task) {
+                    Some(waiting) => change(waiting),
+                    None => change(self.waiting_by_task.entry(task.clone()).or_default()),
+                }
+            }
             match is_added {
                 true => self.work_order.insert(record.order.as_ref(), sequence),
                 false => self.work_order.remove(record.order.as_ref(), sequence),

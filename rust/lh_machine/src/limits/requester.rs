@@ -17,7 +17,10 @@ use crate::{
     run::{NodeRunRef, Run, TaskRunRef, VariableRef},
     state::Context,
     value::convert,
-    version::{DISTINCT_LIMIT_KEYS, EARLY_REFUSALS, FRACTIONAL_PRIORITIES, STEP_QUEUES, WEIGHTED_STARTS},
+    version::{
+        DISTINCT_LIMIT_KEYS, EARLY_REFUSALS, FRACTIONAL_PRIORITIES, PAUSES_WITHOUT_PERMITS, STEP_QUEUES,
+        WEIGHTED_STARTS,
+    },
 };
 
 /// The thread whose state stores the run's permits, and whose variables the limits of workflows refer to.
@@ -80,8 +83,12 @@ impl<'a> Requester<'a> {
         let limits = limits.filter(|limit| applies(limit));
         let mut needed: Vec<_> = limits.filter_map(|limit| self.permit(run, limit, context.machine_version)).collect();
         if context.machine_version.is_at_least(EARLY_REFUSALS) {
-            // A run is refused before it waits for another limit, or replaces another run.
-            needed.sort_by_key(|permit| permit.limit.when_full() != WhenFull::Refuse);
+            // A run is refused before it waits for another limit, or replaces another run. A paused attempt waits
+            // before it takes a place that other tasks could use.
+            let is_pause_first = context.machine_version.is_at_least(PAUSES_WITHOUT_PERMITS);
+            let is_first =
+                |limit: &DefinedLimit| limit.when_full() == WhenFull::Refuse || is_pause_first && limit.is_pause();
+            needed.sort_by_key(|permit| !is_first(permit.limit));
         }
         needed
     }

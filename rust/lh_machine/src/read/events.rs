@@ -11,7 +11,7 @@ use super::{
     view::{auxiliary_record, corrupt, latest_value, not_found},
 };
 use crate::{
-    Rejection, State,
+    Rejection, State, admin,
     command::correlated_event,
     extensions::REPLY_PREFIX,
     key, pb,
@@ -59,6 +59,23 @@ pub(super) fn correlated_event(
         .external_events
         .retain(|_| !sent.next().is_some_and(|sent| state.outbox.contains_key(&(sent.target_shard, sent.sequence))));
     Ok(public_correlated_event(&state.definitions, tenant, event).encode_to_vec())
+}
+
+/// Returns the oldest events of a key that no run has received.
+pub(super) fn key_events(
+    state: &State,
+    tenant: &str,
+    id: &pb::CorrelatedEventId,
+    fetched: &FetchedRecords,
+) -> Result<Vec<u8>, ReadInterrupt> {
+    /// Maximum number of events, which is a page of the dashboard.
+    const EVENTS_MAX: usize = 50;
+    let correlation = correlation_of(state, tenant, id, fetched)?;
+    let series = correlation.earlier.into_iter().filter_map(|earlier| earlier.event).chain(correlation.event);
+    let mut unreceived = series.filter(|event| event.external_events.is_empty());
+    let first = unreceived.by_ref().take(EVENTS_MAX);
+    let events = first.map(|event| public_correlated_event(&state.definitions, tenant, event)).collect();
+    Ok(admin::ListKeyEventsResponse { events, left_out: unreceived.count() as i64 }.encode_to_vec())
 }
 
 /// Returns the first runs that wait for a key.

@@ -51,6 +51,8 @@ pub enum Read {
     ExternalEvent(pb::ExternalEventId),
     /// GetCorrelatedEvent.
     CorrelatedEvent(pb::CorrelatedEventId),
+    /// ListKeyEvents.
+    KeyEvents(pb::CorrelatedEventId),
     /// ListKeyWaiters.
     KeyWaiters(pb::CorrelatedEventId),
     /// GetScheduledWfRun.
@@ -117,6 +119,7 @@ impl Read {
             Self::TaskAttempt(id) => id.task_run_id.as_ref().and_then(|id| id.wf_run_id.as_ref()),
             Self::Rows(request) => request.task_run_id.as_ref().and_then(|id| id.wf_run_id.as_ref()),
             Self::CorrelatedEvent(_)
+            | Self::KeyEvents(_)
             | Self::KeyWaiters(_)
             | Self::ScheduledWfRun(_)
             | Self::RefusedStart(_)
@@ -171,6 +174,7 @@ pub fn read(state: &State, tenant: &str, read: &Read, fetched: &FetchedRecords, 
         Read::Variables(request) => list::variables(state, tenant, request, fetched),
         Read::ExternalEvent(id) => events::external_event(state, tenant, id, fetched),
         Read::CorrelatedEvent(id) => events::correlated_event(state, tenant, id, fetched),
+        Read::KeyEvents(id) => events::key_events(state, tenant, id, fetched),
         Read::KeyWaiters(id) => events::key_waiters(state, tenant, id, fetched),
         Read::ScheduledWfRun(id) => get::scheduled_wf_run(state, tenant, id, fetched),
         Read::Schedule(id) => get::schedule_details(state, tenant, id, fetched),

@@ -105,7 +105,13 @@ fn limits_in_use(state: &State, tenant: &str, request: &LimitUseRead) -> Vec<u8>
     let mut uses = Vec::new();
     for (number, (name, pool)) in state.permit_pools.with_prefix(tenant, &prefix).enumerate() {
         let label = if lists_values { pool.to_pool().label(None) } else { None };
-        uses.push(limit_use(name, pool.numbers(), label.as_deref()));
+        let mut part = limit_use(name, pool.numbers(), label.as_deref());
+        if part.waiting > 0 && !lists_values {
+            let pool = pool.to_pool();
+            part.waiting_by_task =
+                pool.waiting_by_task().map(|(task, waiting)| (task.to_owned(), waiting as i64)).collect();
+        }
+        uses.push(part);
         if (number + 1).is_multiple_of(POOLS_PER_MERGE) {
             uses = merge_uses(uses, &interim);
         }
@@ -123,6 +129,9 @@ pub fn merge_uses(uses: Vec<admin::LimitUse>, request: &LimitUseRead) -> Vec<adm
                     whole.running += part.running;
                     whole.starts += part.starts;
                     whole.waiting += part.waiting;
+                    for (task, waiting) in part.waiting_by_task {
+                        *whole.waiting_by_task.entry(task).or_default() += waiting;
+                    }
                 }
                 None => merged.push(admin::LimitUse { by: String::new(), value: String::new(), ..part }),
             }
@@ -144,5 +153,5 @@ fn limit_use(pool: &str, numbers: PoolUse, label: Option<&str>) -> admin::LimitU
     let PoolUse { running, starts, waiting } = numbers;
     let value = shown_value(pool, label).to_owned();
     let [running, starts, waiting] = [running, starts, waiting].map(|number| number as i64);
-    admin::LimitUse { limit, by, value, running, starts, waiting }
+    admin::LimitUse { limit, by, value, running, starts, waiting, ..Default::default() }
 }

@@ -6,6 +6,8 @@
 //! A run remembers its last [`RunContribution`]. When the run is encoded again, [`CountChanges`] subtracts that
 //! contribution and adds the new one, and the complete flush set applies the sum to the [`RunCountTable`]. For a run
 //! that was stored as RUNNING and has completed since, that is -1 RUNNING and +1 COMPLETED.
+//!
+//! Only the numbers of deleted runs cannot be derived from records. The commands themselves add and expire them.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +24,26 @@ use crate::{
 };
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+
+/// Number of days, including today, whose deleted runs are still counted. The pages compare two weeks.
+const DELETED_DAYS: u32 = 31;
+
+fn day_of(time_ms: i64) -> u32 {
+    (time_ms.max(0) / DAY_MS) as u32
+}
+
+fn start_day(wf_run: &pb::WfRun) -> u32 {
+    day_of(wf_run.start_time.as_ref().map(milliseconds).unwrap_or_default())
+}
+
+/// Returns the first day whose deleted runs are counted at this time.
+fn first_day_with_deleted(now_ms: i64) -> u32 {
+    day_of(now_ms).saturating_sub(DELETED_DAYS - 1)
+}
+
+fn is_before_day(key: &[u8], day: u32) -> bool {
+    key::parse_counts(key).is_some_and(|key| key.day < day)
+}
 
 /// The contribution of one run to the counts under one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +116,7 @@ fn contribution<'a>(
     archived: impl Iterator<Item = &'a pb::ThreadRun>,
     node: impl Fn(NodeRunRef) -> Option<&'a str>,
 ) -> RunContribution {
-    let day = wf_run.start_time.as_ref().map(milliseconds).unwrap_or_default().max(0) / DAY_MS;
+    let day = start_day(wf_run);
     let wf_spec = wf_run.wf_spec_id.clone().unwrap_or_default();
     // The positions of a ThreadRun begin at 0.
     let node_runs = |thread: &pb::ThreadRun| i64::from(thread.current_node_position) + 1;
@@ -110,13 +132,13 @@ fn contribution<'a>(
         Some(left) => {
             let mut by_version = by_version(threads.map(|thread| (thread, node_runs(thread))), left);
             let of_other_versions =
-                |(id, node_runs): (WfSpecKey, i64)| (key::counts(tenant, &id.into(), day as u32), node_runs);
+                |(id, node_runs): (WfSpecKey, i64)| (key::counts(tenant, &id.into(), day), node_runs);
             let own = by_version.remove(&WfSpecKey::from(&wf_spec)).unwrap_or_default();
             (own, by_version.into_iter().map(of_other_versions).collect())
         }
     };
     RunContribution {
-        key: key::counts(tenant, &wf_spec, day as u32),
+        key: key::counts(tenant, &wf_spec, day),
         status: wf_run.status,
         is_taken_over: false,
         node_runs,
@@ -165,6 +187,7 @@ fn by_version<'a>(
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct CountRecord {
     runs: BTreeMap<i32, i64>,
+    deleted: BTreeMap<i32, i64>,
     taken_over: i64,
     node_runs: i64,
     thread_positions: BTreeMap<ThreadPosition, i64>,
@@ -182,6 +205,7 @@ impl CountRecord {
 
     fn join(&mut self, change: Self) {
         change.runs.into_iter().for_each(|(status, runs)| *self.runs.entry(status).or_default() += runs);
+        change.deleted.into_iter().for_each(|(status, runs)| *self.deleted.entry(status).or_default() += runs);
         change
             .thread_positions
             .into_iter()
@@ -196,7 +220,13 @@ impl CountRecord {
         let position =
             |it: ThreadPositionCount| (ThreadPosition(it.thread_spec_name, it.node_name, it.status), it.count);
         let thread_positions = record.thread_positions.into_iter().map(position).collect();
-        Self { runs: record.runs, taken_over: record.taken_over, node_runs: record.node_runs, thread_positions }
+        Self {
+            runs: record.runs,
+            deleted: record.deleted,
+            taken_over: record.taken_over,
+            node_runs: record.node_runs,
+            thread_positions,
+        }
     }
 
     fn to_record(&self) -> internal::RunCounts {
@@ -210,6 +240,7 @@ impl CountRecord {
         let thread_positions = self.thread_positions.iter().map(position_count).collect();
         internal::RunCounts {
             runs: self.runs.clone(),
+            deleted: self.deleted.clone(),
             node_runs: self.node_runs,
             thread_positions,
             taken_over: self.taken_over,
@@ -219,9 +250,32 @@ impl CountRecord {
 
 /// Changes of the counts by the records of one flush set.
 #[derive(Debug, Default)]
-pub struct CountChanges(BTreeMap<Vec<u8>, CountRecord>);
+pub struct CountChanges {
+    by_key: BTreeMap<Vec<u8>, CountRecord>,
+    /// The stored counts of earlier days lose their deleted runs before `by_key` is added; 0 = none do.
+    first_day_with_deleted: u32,
+}
 
 impl CountChanges {
+    /// Counts a run as deleted, so that the totals of its day stay the same (07/E-8210).
+    pub fn add_deleted(&mut self, run: &Run, now_ms: i64) {
+        let day = start_day(&run.wf_run);
+        if !run.is_auxiliary() && day >= first_day_with_deleted(now_ms) {
+            let count = self.by_key.entry(key::counts(&run.tenant, &run.spec.id, day)).or_default();
+            *count.deleted.entry(run.wf_run.status).or_default() += 1;
+        }
+    }
+
+    /// Forgets the deleted runs of old days if a new day has begun since `last_ms`.
+    pub(super) fn expire_deleted(&mut self, last_ms: i64, now_ms: i64) {
+        if day_of(now_ms) > day_of(last_ms) {
+            let first_day = first_day_with_deleted(now_ms);
+            self.first_day_with_deleted = self.first_day_with_deleted.max(first_day);
+            let expired = self.by_key.iter_mut().filter(|(key, _)| is_before_day(key, first_day));
+            expired.for_each(|(_, count)| count.deleted.clear());
+        }
+    }
+
     /// Replaces the contribution `before` of a run by `now`.
     pub fn change(&mut self, before: Option<&RunContribution>, now: Option<&RunContribution>) {
         if before == now {
@@ -230,12 +284,12 @@ impl CountChanges {
         for (contribution, times) in
             before.map(|contribution| (contribution, -1)).into_iter().chain(now.map(|contribution| (contribution, 1)))
         {
-            match self.0.get_mut(&contribution.key) {
+            match self.by_key.get_mut(&contribution.key) {
                 Some(count) => count.add(contribution, times),
-                None => self.0.entry(contribution.key.clone()).or_default().add(contribution, times),
+                None => self.by_key.entry(contribution.key.clone()).or_default().add(contribution, times),
             }
             for (key, node_runs) in &contribution.of_other_versions {
-                self.0.entry(key.clone()).or_default().node_runs += times * node_runs;
+                self.by_key.entry(key.clone()).or_default().node_runs += times * node_runs;
             }
         }
     }
@@ -274,8 +328,16 @@ impl RunCountTable {
     }
 
     /// Applies the changes of a flush set, and adds the changed counts to its writes.
-    pub(super) fn apply_changes(&mut self, changes: CountChanges, writes: &mut Writes) {
-        for (key, change) in changes.0 {
+    pub(super) fn apply_changes(&mut self, mut changes: CountChanges, writes: &mut Writes) {
+        if changes.first_day_with_deleted > 0 {
+            for (key, count) in &mut self.0 {
+                if !count.deleted.is_empty() && is_before_day(key, changes.first_day_with_deleted) {
+                    count.deleted.clear();
+                    changes.by_key.entry(key.clone()).or_default();
+                }
+            }
+        }
+        for (key, change) in changes.by_key {
             let count = self.0.entry(key.clone()).or_default();
             count.join(change);
             let value = (*count != CountRecord::default()).then(|| record::with_format(&count.to_record()));
@@ -292,14 +354,13 @@ impl RunCountTable {
         writes.extend(all);
     }
 
-    /// Returns the keys under which two tables differ.
+    /// Returns the keys under which two tables differ in the runs that exist.
     pub fn differences<'a>(&'a self, other: &'a Self) -> Vec<&'a Vec<u8>> {
+        let existing = |table: &Self, key: &[u8]| CountRecord {
+            deleted: BTreeMap::new(),
+            ..table.0.get(key).cloned().unwrap_or_default()
+        };
         let missing = other.0.keys().filter(|key| !self.0.contains_key(*key));
-        self.0
-            .iter()
-            .filter(|(key, count)| other.0.get(*key) != Some(*count))
-            .map(|(key, _)| key)
-            .chain(missing)
-            .collect()
+        self.0.keys().chain(missing).filter(|key| existing(self, key) != existing(other, key)).collect()
     }
 }

@@ -294,6 +294,7 @@ impl State {
             self.metrics.close(last_ms, self.applied.clock_set_backs, &mut self.pending_writes);
             self.applied.clock_set_backs += u32::from(stamp.now_ms < last_ms);
             self.change_feeds.expire(stamp.now_ms, &mut self.pending_writes);
+            self.count_changes.expire_deleted(last_ms, stamp.now_ms);
         }
         self.change_feeds.set_stamp(stamp);
         let machine_version = MachineVersion::from_stamp(stamp);

@@ -106,7 +106,7 @@ impl State {
         }
         let of_key = |id: &crate::pb::CorrelatedEventId| correlation_root(correlated_event::definition_of(id), &id.key);
         let root_id = match read {
-            Read::CorrelatedEvent(id) | Read::KeyWaiters(id) => Some(of_key(id)),
+            Read::CorrelatedEvent(id) | Read::KeyEvents(id) | Read::KeyWaiters(id) => Some(of_key(id)),
             Read::ScheduledWfRun(id) | Read::RefusedStart(id) | Read::Schedule(id) => Some(schedule_root(&id.id)),
             Read::Limits(LimitRead { kind: Some(limit_read::Kind::PermitWait(request)) }) => {
                 Some(permit_root(&request.pool))

@@ -27,6 +27,7 @@ mod joins;
 mod losses;
 mod order;
 mod outages;
+mod pauses;
 mod releases;
 mod replays;
 mod retries;
@@ -41,7 +42,7 @@ mod weights;
 
 pub use self::{
     applications::*, calls::*, child_keys::*, deadlines::*, dispatch::*, events::*, history::*, housekeeping::*,
-    inbox::*, interfaces::*, joins::*, losses::*, order::*, outages::*, releases::*, replays::*, retries::*,
+    inbox::*, interfaces::*, joins::*, losses::*, order::*, outages::*, pauses::*, releases::*, replays::*, retries::*,
     searches::*, signatures::*, single_effects::*, timers::*, up_to_9::*, up_to_18::*, values::*, weights::*,
 };
 use crate::{

@@ -80,7 +80,8 @@ fn deletion_removes_archived_parts() {
     world.replica.flush();
     world.replica.restart();
     world.delete();
-    let is_retained = |key: &[u8]| matches!(key[0], key::TABLE_QUEUE | key::TABLE_OPEN_METRICS);
+    // The counts have the number of deleted runs (07/E-8210).
+    let is_retained = |key: &[u8]| matches!(key[0], key::TABLE_QUEUE | key::TABLE_OPEN_METRICS | key::TABLE_COUNT);
     let left = world.replica.store.keys().filter(|key| !before.contains(*key) && !is_retained(key));
     let left: Vec<String> = left.map(|key| lh_machine::verify::describe_key(key)).collect();
     assert_eq!(left, Vec::<String>::new(), "03/E-943");

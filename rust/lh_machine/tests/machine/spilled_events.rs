@@ -244,8 +244,9 @@ fn deletion_in_parts_leaves_nothing_behind() {
         // 2,200 NodeRuns of the children, some of the entrypoint, 2,050 WorkflowEvents; each command deletes a
         // thousand.
         assert_eq!(world.delete(), 5, "03/E-942");
-        // A queue entry is dropped when it reaches the head (04/TW-18), and metrics of past work are kept (07/M-1).
-        let is_retained = |key: &[u8]| matches!(key[0], key::TABLE_QUEUE | key::TABLE_OPEN_METRICS);
+        // A queue entry is dropped when it reaches the head (04/TW-18), and metrics of past work are kept (07/M-1),
+        // like the number of deleted runs (07/E-8210).
+        let is_retained = |key: &[u8]| matches!(key[0], key::TABLE_QUEUE | key::TABLE_OPEN_METRICS | key::TABLE_COUNT);
         let left = world.replica.store.keys().filter(|key| !before.contains(*key) && !is_retained(key));
         let left: Vec<String> = left.map(|key| lh_machine::verify::describe_key(key)).collect();
         assert_eq!(left, Vec::<String>::new(), "03/E-943: flushed before: {flushed_before}");

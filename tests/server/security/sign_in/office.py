@@ -8,13 +8,13 @@ from typing import Any
 
 import grpc
 
-from littlehorse._cli.input.acls import inbox_acl
 from littlehorse._connection.admin.admin_pb2 import (
     ChangeInboxTaskRequest,
     InboxTask,
     SearchInboxRequest,
     SearchInboxResponse,
 )
+from littlehorse._connection.rights import inbox_acl
 from littlehorse.model import (
     PutUserTaskDefRequest,
     RunWfRequest,

@@ -9,8 +9,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse._cli.input.acls import inbox_acl
 from littlehorse._connection.admin.client import SERVICE
+from littlehorse._connection.rights import inbox_acl
 from littlehorse.model import (
     ASSIGNED,
     COMPLETED,

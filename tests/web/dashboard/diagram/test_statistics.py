@@ -20,7 +20,6 @@ from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse._web.dashboard.views import VIEWS
 from littlehorse.client import Client
 from littlehorse.durable import ask, task, workflow
-from littlehorse.model import SearchWfRunRequest
 from littlehorse.testing import Server
 from tests.durable.source.conftest import server
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
@@ -198,19 +197,14 @@ def test_the_department_that_holds_the_runs_is_the_slowest_step(
 def test_the_cost_does_not_grow_with_the_stored_runs(
     server: Server, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """08/E-6800. The sample has early runs too. LH_TEST_STORED_RUNS sets the larger number."""
+    """08/E-8240. The view says of which runs it has a sample. LH_TEST_STORED_RUNS sets the larger number."""
     monkeypatch.setattr(sampling, "RUNS_MAX", 10)
-    for runs in (20, STORED_RUNS - 20):
+    monkeypatch.setattr(sampling, "EXAMINED_MAX", 50)
+    for runs, population, has_older in ((20, 20, False), (STORED_RUNS - 20, 50, True)):
         started = client.start_many(client.workflow(trivial).prepare() for _ in range(runs))
         assert len(list(client.as_completed(started, timeout=DEADLINE_SECONDS + runs))) == runs
-        server.skip(timedelta(days=1))
         cost = Counter[str]()
-        assert view(server, client, "steps", cost, name="trivial")["runs"] == 10
-        # At most nine slices in three rounds, and one call for each sampled run.
-        assert (cost["calls"] <= 50, cost["examined"] <= 70) == (True, True), cost
-
-    reader = Counting(server)
-    sampled = sampling.sample_of(reader, SearchWfRunRequest(wf_spec_name="trivial")).runs
-    reader.close()
-    first_day = min(run.start_time.seconds for run in sampled) + 12 * 3600
-    assert 3 <= sum(run.start_time.seconds < first_day for run in sampled) <= 7
+        numbers = view(server, client, "steps", cost, name="trivial")
+        assert (numbers["runs"], numbers["population"], numbers["hasOlder"]) == (10, population, has_older)
+        # One call for each sampled run.
+        assert (cost["calls"] <= 30, cost["examined"]) == (True, population), cost

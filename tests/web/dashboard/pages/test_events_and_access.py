@@ -54,8 +54,8 @@ def test_permissions_are_readable(browser: Browser, shop: Client) -> None:
     assert access["me"] == "anonymous"
     assert principals["anonymous"] == [{"tenant": "", "may": ["everything"]}]
     assert principals["eve"] == [
-        {"tenant": "", "may": ["see and run workflows and tasks"]},
-        {"tenant": "default", "may": ["do everything with tasks"]},
+        {"tenant": "", "may": ["read and run workflows, tasks"]},
+        {"tenant": "default", "may": ["do all with tasks"]},
     ]
     assert "default" in {tenant["name"] for tenant in access["tenants"]}
     shop.stub.DeletePrincipal(DeletePrincipalRequest(id=PrincipalId(id="eve")))

@@ -78,6 +78,18 @@ def test_runs_are_rescued_with_the_latest_version(open_page: OpenPage, program: 
         assert until_completed(second) == 10
 
 
+def test_a_failed_trial_offers_the_latest_version(open_page: OpenPage, program: Program) -> None:
+    """07/E-8252"""
+    with program.released(ORDER):
+        run = program.ended_run(cents=100)
+    with program.released(ORDER, FIX):
+        page = open_page(f"repair?workflow={program.workflow}&status=ERROR")
+        page.get_by_role("button", name="Rescue it").click()
+        page.get_by_role("button", name="Try one with the latest version").click()
+        assert until_completed(run) == 10
+        page.get_by_role("heading", name="1 run rescued").wait_for()
+
+
 @pytest.mark.slow
 def test_a_wrapped_outage_is_rescued_after_a_confirmation(open_page: OpenPage, program: Program) -> None:
     WORLD.down.add("bank")

@@ -13,12 +13,12 @@ from littlehorse._cli.access.connection import Connection
 from littlehorse._cli.commands.identity import principal_blocks
 from littlehorse._cli.display.output import CommandResult, Sentences, Table, struct_of
 from littlehorse._cli.errors import CliError
-from littlehorse._cli.input.acls import additive_acl, deployer_acl, on_call_acl, worker_acl
 from littlehorse._cli.lookup import find
 from littlehorse._cli.owners import callers_by_definition, owners_with
 from littlehorse._connection.admin.definition_owners_pb2 import CloseApplicationRequest, Ownership
 from littlehorse._connection.admin.owners import APPLICATION_PREFIX, OwnedKind, stray_advice
 from littlehorse._connection.reads import PERMISSION_DENIED, ignoring
+from littlehorse._connection.rights import additive_acl, deployer_acl, on_call_acl, worker_acl
 from littlehorse._connection.rpc_table import RPC
 from littlehorse.durable.applications import require_valid_name
 from littlehorse.model import Principal, PrincipalId, PutPrincipalRequest, ServerACL, TaskDefId

@@ -51,7 +51,7 @@ from littlehorse._runs.fallback.names import node_title
 from littlehorse._runs.versions import counted
 from littlehorse._values.readers.durations import second_text
 from littlehorse._values.readers.timestamps import earliest, from_milliseconds, latest
-from littlehorse.model import STARTING, SearchWfRunRequest, SearchWfSpecRequest
+from littlehorse.model import ERROR, EXCEPTION, STARTING, SearchWfRunRequest, SearchWfSpecRequest
 
 # Maximum time that a command waits for the trial. A task may take longer.
 TRIAL_SECONDS = 30.0
@@ -93,7 +93,9 @@ def add_order_arguments(parser: argparse.ArgumentParser, name: str) -> None:
         _add_rate(parser)
     if name == "continue":
         parser.add_argument("--wait", action="store_true", help="wait for the end, and show all results")
-    parser.set_defaults(state=_STATES[name], rate=None, wait=False)
+    if name == "try":
+        parser.add_argument("--migrate", action="store_true", help="rescue with the latest version from now on")
+    parser.set_defaults(state=_STATES[name], rate=None, wait=False, migrate=False)
 
 
 def add_action_arguments(parser: argparse.ArgumentParser, does: str) -> None:
@@ -238,7 +240,9 @@ def _is_known(connection: Connection, wf_spec: str) -> bool:
 
 def change_repair(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Sets the state of a repair."""
-    request = ChangeRepairRequest(id=arguments.id, state=arguments.state, rate=arguments.rate)
+    request = ChangeRepairRequest(
+        id=arguments.id, state=arguments.state, rate=arguments.rate, migrates=arguments.migrate
+    )
     reply = repairs.change(connection.call_admin, request)
     if arguments.wait:
         while reply.state == "works":
@@ -279,6 +283,14 @@ def _state(repair: Repair) -> str:
     return state.lower()
 
 
+def _omissions(repair: Repair) -> str:
+    if repair.does != "rerun" or repair.runs:
+        return ""
+    if repair.force or repair.search.status in (ERROR, EXCEPTION):
+        return "reruns of the selected runs"
+    return "reruns of the selected runs, and runs that have been rerun already (--force repeats them)"
+
+
 def _result(repair: Repair) -> CommandResult:
     words = RESULTS | RESULTS_OF.get(repair.does, {})
     if repair.does == "rescue":
@@ -294,7 +306,7 @@ def _result(repair: Repair) -> CommandResult:
         ("Only", ", ".join(filters)),
         ("With task", task_filter.describe(repair.task)),
         ("From", repair.step),
-        ("Leaves out", "reruns of the selected runs" if repair.does == "rerun" and not repair.runs else ""),
+        ("Leaves out", _omissions(repair)),
         ("Sets", ", ".join(repair.variables)),
         *_preview(repair),
         ("Created", _time(repair)),

@@ -10,7 +10,6 @@ from google.protobuf.message import Message
 from littlehorse._server.data_services import Call
 from littlehorse._server.definitions import Kind, MetadataChange, deletion, required
 from littlehorse._server.errors import Code, RpcError
-from littlehorse._server.internal.cluster_pb2 import SERVER_REMOVED
 from littlehorse._server.rpc.definitions.deployment import deploy
 from littlehorse._server.rpc.definitions.deployment_history import forget_deployments
 from littlehorse._server.search.definition_lookup import struct_defs_in
@@ -73,18 +72,8 @@ def require_upgraded_members(
     services: Services, machine_version: int, refusal: str, code: Code = Code.FAILED_PRECONDITION
 ) -> None:
     """Raises RpcError, beginning with `refusal`, while a server has an earlier machine version."""
-    if earlier := earlier_members(services, machine_version):
+    if earlier := services.earlier_members(machine_version):
         raise RpcError(code, f"{refusal} yet: server {earlier[0]} runs an earlier release. Upgrade all servers first.")
-
-
-def earlier_members(services: Services, machine_version: int) -> list[int]:
-    """Returns the servers that have an earlier machine version."""
-    members = {} if services.cluster is None else services.cluster.members.all()
-    return [
-        number
-        for number, entry in members.items()
-        if entry.state != SERVER_REMOVED and entry.machine_version < machine_version
-    ]
 
 
 def expect_struct_defs(services: Services, tenant: str, definition: Message, change: MetadataChange[Any]) -> None:

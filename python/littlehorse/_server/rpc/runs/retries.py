@@ -57,6 +57,7 @@ def _visible_part(services: Services, call: Call, task: FailingTask) -> FailingT
     part.CopyFrom(task)
     part.runs[:] = [run for run in task.runs if call.may_see(reads.wf_run(run_id_of(run)).wf_spec_id.name)]
     part.error = "The error is hidden, because it may belong to a run of another application"
+    part.ClearField("cause")
     return part
 
 

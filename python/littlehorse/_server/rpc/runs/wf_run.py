@@ -58,7 +58,7 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
         raise missing_permission(text, "ACL_WORKFLOW", "READ")
     first_day = request.earliest_ms // DAY_MS
     sums: dict[StartKey, _RunTotal] = {}
-    for found in counts_of(services, call.tenant, request.wf_spec or None):
+    for found in counts_of(services, call.tenant, request.wf_spec or None, with_deleted=request.with_deleted):
         if found.day < first_day or not call.may_see(found.wf_spec):
             continue
         day = first_day if request.all_days else found.day

@@ -1,14 +1,15 @@
-"""Chooses the runs from which the diagram of a workflow takes its times and shares.
+"""Chooses the runs from which the diagram of a workflow takes its times and shares (08/E-8240).
 
-If few runs match, the sample has all of them. Otherwise the time in which they started is divided into slices, each of
-which contributes its newest runs. The cost is therefore the same for any number of stored runs.
+The server draws the sample from its index, where each of the newest runs has the same chance, whenever it has started.
 """
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
-from itertools import chain, zip_longest
 
+from littlehorse._connection.admin.run_query_pb2 import RunQuery
+from littlehorse._runs.search.query import with_query
 from littlehorse._runs.story.run_data import count_steps
 from littlehorse._web.dashboard.run_pages import fetch_page
 from littlehorse._web.dashboard.server_client import ServerClient
@@ -16,71 +17,44 @@ from littlehorse.model import SearchWfRunRequest, WfRun
 
 RUNS_MAX = 100
 """A share from this many runs is accurate to about ten percentage points."""
+EXAMINED_MAX = 10_000
+"""Number of the newest runs from which a sample is drawn. Reading their index entries takes a tenth of a second."""
 STEPS_MAX = 10_000
 """A sample of long runs ends once it has this many steps, each of which has to be read."""
-_SLICES_MAX = 8
-# If slices have fewer runs than their part, the others are asked for more, up to this many times.
-_ROUNDS_MAX = 3
+_DEVIATIONS = 1.96
+"""A share is within this many standard deviations in 19 of 20 samples."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """Runs that match a search. With `is_complete`, no others do."""
+    """Some of the newest `population` runs that match a search. With `has_older`, further runs match."""
 
     runs: list[WfRun]
-    is_complete: bool
+    population: int
+    has_older: bool
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether it has all runs that match."""
+        return len(self.runs) >= self.population and not self.has_older
+
+    def margin(self, deciders: int) -> int:
+        """Returns by how many percentage points a share of this many of its runs may be off."""
+        unsampled = max(0.0, 1 - len(self.runs) / max(self.population, 1))
+        return min(100, math.ceil(100 * _DEVIATIONS * math.sqrt(unsampled / (4 * max(deciders, 1)))))
 
 
-@dataclass(slots=True)
-class _Slice:
-    search: SearchWfRunRequest
-    runs: list[WfRun]
-    bookmark: str = ""
-
-
-def sample_of(client: ServerClient, search: SearchWfRunRequest) -> Sample:
-    """Returns a sample, which includes the oldest run."""
-    oldest = fetch_page(client, search, RUNS_MAX, newest_first=False)
-    runs = [it.found.wf_run for it in oldest.runs]
-    if oldest.bookmark:
-        first_ms = runs[0].start_time.ToMilliseconds() if runs else oldest.until
-        spread = _spread(client, search, first_ms)
-        runs = [*runs[:1], *(it for it in spread if not runs or it.id != runs[0].id)][:RUNS_MAX]
+def sample_of(client: ServerClient, search: SearchWfRunRequest, *, with_oldest: bool = False) -> Sample:
+    """Returns a random sample. With `with_oldest`, the oldest run that matches takes the place of one of its runs."""
+    page = fetch_page(client, with_query(search, RunQuery(sampled_runs=EXAMINED_MAX)), RUNS_MAX)
+    runs = [it.found.wf_run for it in page.runs]
+    if with_oldest and runs:
+        oldest = [it.found.wf_run for it in fetch_page(client, search, 1, newest_first=False).runs]
+        runs = [*oldest, *(run for run in runs if all(run.id != it.id for it in oldest))][:RUNS_MAX]
     affordable: list[WfRun] = []
     steps = 0
     for run in runs:
         if steps < STEPS_MAX:
             affordable.append(run)
             steps += count_steps(run)
-    return Sample(affordable, is_complete=not oldest.bookmark and len(affordable) == len(runs))
-
-
-def _spread(client: ServerClient, search: SearchWfRunRequest, first_ms: int) -> list[WfRun]:
-    """Returns runs of all slices, taking the slices in turn."""
-    newest = fetch_page(client, search, 1)
-    last_ms = newest.runs[0].found.wf_run.start_time.ToMilliseconds() if newest.runs else newest.until
-    slices = [_Slice(it, []) for it in _slice_searches(search, first_ms, last_ms)]
-    unfinished = slices
-    for _ in range(_ROUNDS_MAX):
-        missing = RUNS_MAX - sum(len(it.runs) for it in slices)
-        if missing <= 0 or not unfinished:
-            break
-        for part in unfinished:
-            page = fetch_page(client, part.search, -(-missing // len(unfinished)), part.bookmark)
-            part.runs += [it.found.wf_run for it in page.runs]
-            part.bookmark = page.bookmark
-        unfinished = [it for it in unfinished if it.bookmark]
-    return [it for it in chain.from_iterable(zip_longest(*(it.runs for it in slices))) if it is not None]
-
-
-def _slice_searches(search: SearchWfRunRequest, first_ms: int, last_ms: int) -> list[SearchWfRunRequest]:
-    """The bounds are multiples of a power of two, so that most of a sample stays the same while new runs start."""
-    width_ms = 1 << ((last_ms - first_ms) // _SLICES_MAX).bit_length()
-    searches = []
-    for start_ms in range(first_ms - first_ms % width_ms, last_ms + 1, width_ms):
-        part = SearchWfRunRequest()
-        part.CopyFrom(search)
-        part.earliest_start.FromMilliseconds(max(start_ms, first_ms))
-        part.latest_start.FromMilliseconds(start_ms + width_ms - 1)
-        searches.append(part)
-    return searches
+    return Sample(affordable, max(page.count or 0, len(runs)), has_older=bool(page.bookmark))

@@ -57,6 +57,12 @@ def branch_shares(passages: Sequence[Passage]) -> dict[str, dict[str, float]]:
     return {name: _shares(counts, deciders[name]) for name, counts in takers.items()}
 
 
+def deciding_runs(passages: Sequence[Passage]) -> Counter[str]:
+    """Returns the number of runs on which the shares of each decision are based."""
+    undecided = set[str]().union(*(it.undecided for it in passages))
+    return Counter(name for passage in passages for name in {it.name for it in passage.decisions} - undecided)
+
+
 def _shares(counts: dict[str, int], total: int) -> dict[str, float]:
     """Returns the shares of links. If their whole percentages would not add up to 100, the largest takes the rest."""
     shares = {label: count / total for label, count in counts.items()}

@@ -55,8 +55,12 @@ def download_run(client: ServerClient, query: Query) -> Response:
 
 
 def download_numbers(client: ServerClient, _query: Query) -> Response:
-    """Returns the number of runs by start day (UTC), workflow, version and current status, as CSV for spreadsheets."""
+    """Returns the number of runs by start day (UTC), workflow, version and current status, as CSV for spreadsheets.
+
+    Deleted runs count by their last status, for a month.
+    """
     head = ["day", "workflow", "version", "started", *(name.lower() for name in _COUNTED)]
+    counts = run_counts(client, _DAYS, with_deleted=True)
     rows: list[list[Cell]] = [
         [
             datetime.fromtimestamp(row.day_ms / 1000, UTC).date(),
@@ -66,7 +70,7 @@ def download_numbers(client: ServerClient, _query: Query) -> Response:
             sum(row.runs.values()),
             *(row.runs.get(name, 0) for name in _COUNTED),
         ]
-        for row in sorted(run_counts(client, _DAYS), key=lambda row: (row.day_ms, row.workflow, row.version))
+        for row in sorted(counts, key=lambda row: (row.day_ms, row.workflow, row.version))
     ]
     return _file("numbers.csv", csv_table(head, rows))
 

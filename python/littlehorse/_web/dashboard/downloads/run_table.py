@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import time
 from datetime import UTC, datetime
+from decimal import Decimal
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse._runs.fallback.titles import title_variables
+from littlehorse._runs.search.kinds import NUMBERS, Kind, comparable
 from littlehorse._text.csv_table import Cell, csv_table
 from littlehorse._text.run_ids import run_name
 from littlehorse._web.dashboard.json_view import FORM_TEXT_MAX, to_milliseconds, value_text, version
@@ -28,8 +30,8 @@ _HEAD = ("run", "workflow", "version", "status", "started (UTC)", "ended (UTC)",
 def create_run_table(client: ServerClient, query: Query) -> str:
     """Returns the runs that match the filters of the page "Runs" as CSV, the newest first.
 
-    Each variable that is part of a title, or is one of the `columns`, has a column, and so has each searchable field.
-    If there are too many runs, the last row says so.
+    Each variable that is part of a title, or is one of the `columns`, has a column, and so has each searchable field,
+    unless it is `hidden`. If there are too many runs, the last row says so.
     """
     search = request_of(client, query)
     names = query.names("columns")
@@ -76,10 +78,15 @@ def _cells(client: ServerClient, listed: ListedRun, query: Query, names: list[st
     }
     titles = [variable.var_def.name for variable in title_variables(client.wf_spec(run.wf_spec_id))]
     values = {variable.id.name: variable.value for variable in row.variables if variable.id.thread_run_number == 0}
-    cells |= {_column(name): _value(values[name]) for name in dict.fromkeys([*titles, *names]) if name in values}
-    fields = [it for it in client.declared_values(run.wf_spec_id) if it.keys]
-    found = listed.cells(fields, FORM_TEXT_MAX)
-    return cells | {_column(name): None if it["type"] == "null" else str(it["text"]) for name, it in found.items()}
+    found = {name: _value(values[name]) for name in dict.fromkeys([*titles, *names]) if name in values}
+    declared = client.declared_values(run.wf_spec_id)
+    for name, cell in listed.cells([it for it in declared if it.keys], FORM_TEXT_MAX).items():
+        found[name] = None if cell["type"] == "null" else str(cell["text"])
+    for name in (it.name for it in declared if it.kind in NUMBERS and isinstance(found.get(it.name), str)):
+        if isinstance(number := comparable(found[name], Kind.NUMBER), Decimal):
+            found[name] = number
+    hidden = query.names("hidden")
+    return cells | {_column(name): cell for name, cell in found.items() if name not in hidden}
 
 
 def _column(name: str) -> str:

@@ -20,13 +20,15 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 import grpc
 
+from littlehorse._connection.admin.admin_pb2 import ListSchedulesRequest
 from littlehorse._connection.admin.schedules import find_schedule_id, is_problem, start_now
-from littlehorse._connection.reads import ignoring
+from littlehorse._connection.reads import Call, ignoring
 from littlehorse._connection.rpc import AnyRpc
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._operations import correct, events, rerun, schedules
@@ -58,6 +60,7 @@ from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse.model import (
     ExternalEvent,
     GetLatestWfSpecRequest,
+    ScheduledWfRunId,
     VariableDef,
     VariableValue,
     WfRun,
@@ -72,6 +75,7 @@ __all__ = [
     "FormInput",
     "bulk_corrections",
     "changed_values",
+    "delete_schedule",
     "switch_view",
     "view_event_form",
     "view_start_form",
@@ -135,7 +139,7 @@ def _schedule(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput)
     if request.id:
         request.id = find_schedule_id(client.call, request.id, request.id)
     with _add_inputs(client, request, given).refusals():
-        return schedules.create(client.call, request)
+        return _listed(client.call, schedules.create(client.call, request))
 
 
 def _change_schedule(client: ServerClient, rpc: AnyRpc, request: Any, given: FormInput) -> Any:
@@ -152,9 +156,25 @@ def _change_schedule(client: ServerClient, rpc: AnyRpc, request: Any, given: For
     except ValueError as error:
         raise RequestError(400, "INVALID_ARGUMENT", f"{error}.") from error
     if not request.HasField("target"):
-        return schedules.change(client.call, request)
+        return _listed(client.call, schedules.change(client.call, request))
     with _add_inputs(client, request.target, given).refusals():
-        return schedules.change(client.call, request)
+        try:
+            return _listed(client.call, schedules.replace(client.call, request))
+        except OperationRefused as error:
+            raise RequestError(409, "FAILED_PRECONDITION", str(error)) from error
+
+
+def delete_schedule(call: Call, id: ScheduledWfRunId) -> None:
+    """Deletes a schedule, and returns once the lists lack it."""
+    schedules.delete(call, id)
+    _listed(call, None)
+
+
+def _listed[T](call: Call, result: T) -> T:
+    """Returns the result of a change once the lists of schedules have it. They are up to a second old otherwise."""
+    with suppress(grpc.RpcError):  # the change has succeeded, even if the user may not list schedules
+        call(RPC.ListSchedules, ListSchedulesRequest(limit=1, exact=True))
+    return result
 
 
 def _add_inputs(client: ServerClient, request: Any, given: FormInput) -> Reading:

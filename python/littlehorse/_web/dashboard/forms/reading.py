@@ -33,6 +33,7 @@ from littlehorse._values.readers.schema_values import typed_content
 from littlehorse._values.readers.timestamps import date_order, local_zone, parse_date
 from littlehorse._values.readers.variables import read_value
 from littlehorse._web.dashboard.forms.fields import ABSENT, FormField
+from littlehorse._web.dashboard.forms.files import is_named_file
 from littlehorse._web.dashboard.forms.sources import Form
 from littlehorse._web.dashboard.response import RequestError
 from littlehorse.client.catalog.expected import aware_time_json, naive_time_json, written_time_json
@@ -181,6 +182,9 @@ class Reading:
         if shape is None:
             return None if field.is_nullable else ABSENT
         start = field.default if saved is ABSENT else saved
+        # The page shows a file as one field, so its parts are never missing on their own.
+        if is_named_file(field) and start is ABSENT and not texts.get(f"{path}/content"):
+            return ABSENT
         parts = None if field.parts is None or start in (ABSENT, None) else field.split(start)
         # A record that must be there shows its fields at once. An empty list needs a decision of the user.
         is_open = field.type in ("RECORD", "ROW") and field.is_needed and saved is ABSENT

@@ -6,38 +6,25 @@ from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse._connection.admin.owners import ON_CALL_PREFIX
 from littlehorse._connection.reads import if_permitted
+from littlehorse._connection.rights import in_words
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._definitions.spec_extensions import SIGNATURES_RIGHT
 from littlehorse._web.dashboard.gaps import first_results
 from littlehorse._web.dashboard.json_view import to_milliseconds
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.server_client import DEFAULT_TENANT, ServerClient
 from littlehorse.model import (
-    ACLAction,
-    ACLResource,
     Principal,
     Quota,
     SearchPrincipalRequest,
     SearchQuotaRequest,
     SearchTenantRequest,
-    ServerACL,
     ServerACLs,
 )
 
 # Maximum number of objects per page. Each costs a call.
 MOST = 500
 _EVERYWHERE = ""
-# In the order of the contract's numbers.
-_ACTIONS = {"READ": "see", "RUN": "run", "WRITE_METADATA": "define", "ALL_ACTIONS": "do everything with"}
-_RESOURCES = {
-    "ACL_ALL_RESOURCES": "everything",
-    "ACL_EXTERNAL_EVENT": "events from outside",
-    "ACL_USER_TASK": "user tasks",
-    "ACL_TASK_WORKER_GROUP": "worker groups",
-    "ACL_WORKFLOW_EVENT": "events that workflows throw",
-}
 
 
 def view(client: ServerClient, _query: Query) -> dict[str, Any]:
@@ -94,27 +81,6 @@ def _principal(principal: Principal) -> dict[str, Any]:
         "name": principal.id.id,
         "created": to_milliseconds(principal.created_at),
         "rights": [
-            {"tenant": tenant, "may": [_right(acl) for acl in acls.acls]} for tenant, acls in acls_by_tenant.items()
+            {"tenant": tenant, "may": [in_words(acl) for acl in acls.acls]} for tenant, acls in acls_by_tenant.items()
         ],
     }
-
-
-def _right(acl: ServerACL) -> str:
-    """Describes an ACL, e.g. `see and run workflows`."""
-    names = [ACLResource.Name(resource) for resource in acl.resources]
-    actions = [ACLAction.Name(action) for action in acl.allowed_actions]
-    if (names, actions) == (["ACL_USER_TASK"], ["RUN"]) and acl.name.startswith("inbox/"):  # 08/A-11
-        return f"work in the inbox of {acl.name.removeprefix('inbox/') or 'their own groups'}"
-    if (names, actions) == (["ACL_WORKFLOW"], ["READ", "RUN"]) and acl.name.startswith(ON_CALL_PREFIX):
-        return f"see, cancel and rescue the runs of the application {acl.name.removeprefix(ON_CALL_PREFIX)}"
-    if (names, actions, acl.name) == (["ACL_WORKFLOW"], ["RUN"], SIGNATURES_RIGHT):
-        return "force changes of signed values"
-    of_names = f" named {acl.name}" if acl.name else f" whose names begin with {acl.prefix}" if acl.prefix else ""
-    if "ACL_ALL_RESOURCES" in names and "ALL_ACTIONS" in actions and not of_names:
-        return "everything"
-    objects = [_RESOURCES.get(name, f"{name.removeprefix('ACL_').lower()}s") for name in names]
-    return f"{_join_words([_ACTIONS[action] for action in actions])} {_join_words(objects)}{of_names}"
-
-
-def _join_words(words: list[str]) -> str:
-    return " and ".join(filter(None, [", ".join(words[:-1]), *words[-1:]]))

@@ -65,7 +65,8 @@ def name_limits(client: ServerClient, rows: list[dict[str, Any]]) -> None:
         words = f"waits for limit {' or '.join(names)}" if names else "waits for a limit"
         row["stands"] = {"kind": "turn", "subject": "", "words": words, "moment": None, "since": None}
     for wait in queued:
-        if own := [limit for limit in full if limit["task"] in (wait["subject"], wait["taskDef"])]:
+        names = {wait["subject"], wait["taskDef"]}
+        if own := [limit for limit in full if names.intersection(limit["task"].split(", "))]:
             state = wait["words"] if wait["kind"] == "no worker" else f"{wait['subject']} is queued"
             wait.update(words=f"{state}; {', '.join(map(_held_back, own))}", moment=None)
 
@@ -91,6 +92,7 @@ def _limit(limit: Limit, use: LimitUse) -> dict[str, Any]:
         "task": limit.task and ", ".join([limit.task, *limit.shared_with]),
         "workflow": limit.workflow and ", ".join([limit.workflow, *limit.shared_with]),
         "by": limit.by,
+        "waitingByTask": dict(use.waiting_by_task),
         "runningMax": limit.running if limit.HasField("running") else None,
         "startsMax": rate_text(limit),
         **_numbers(use),

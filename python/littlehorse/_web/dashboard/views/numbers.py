@@ -25,10 +25,10 @@ _VERSIONS_MAX = 100
 
 
 def view(client: ServerClient, _query: Query) -> dict[str, Any]:
-    """Counts the runs of the last days by workflow and by day (UTC), and the open user tasks."""
+    """Counts the runs of the last days by workflow and by day (UTC), deleted ones too, and the open user tasks."""
     by_workflow: dict[str, tuple[Counter[str], Counter[str]]] = {}
     by_day: dict[int, Counter[str]] = {first_day_ms(2 * DAYS) + day * DAY_MS: Counter() for day in range(2 * DAYS)}
-    for row in run_counts(client, 2 * DAYS):
+    for row in run_counts(client, 2 * DAYS, with_deleted=True):
         current, previous = by_workflow.setdefault(row.workflow, (Counter(), Counter()))
         (current if row.day_ms >= first_day_ms(DAYS) else previous).update(row.runs)
         by_day.setdefault(row.day_ms, Counter()).update(row.runs)

@@ -40,7 +40,7 @@ from littlehorse._web.dashboard.run_pages import fetch_page, first_day_ms
 from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse._web.dashboard.views import repairs, servers
 from littlehorse._web.dashboard.views.limits import name_limits
-from littlehorse._web.dashboard.views.tasks import abandoned, failing, paused
+from littlehorse._web.dashboard.views.tasks import abandoned, outage_row, outages, paused
 from littlehorse.model import (
     ERROR,
     EXCEPTION,
@@ -70,8 +70,12 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     `known` has the failures whose cause was acknowledged. `exceptions` has the runs that ended with an exception of the
     workflow, which is a result and no incident. `failed` counts neither, nor the `parents` of a cause: runs that failed
     only because their child did. `share` belongs to the first of the `failures`. `failedEarlier` counts the runs
-    that failed before these `days`, and that still exist.
+    that failed before these `days`, and that still exist. The `outage` of a cause is its place in `failing`.
     """
+    cluster = if_permitted(lambda: servers.fetch(client), otherwise=None)
+    if cluster is not None and cluster.stopped_shards and len(cluster.stopped_shards) == len(cluster.shards):
+        # Each other call would wait for a leader, and then fail.
+        return {"hasStopped": True, "servers": servers.urgent(cluster)}
     first_day = first_day_ms(DAYS)
     counted: CountWfRunsResponse = client.call_admin(
         RPC.CountWfRuns, CountWfRunsRequest(earliest_ms=first_day, by_cause=True)
@@ -91,6 +95,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     waiting, recent = _waiting(client), _recent(client)
     name_limits(client, waiting + recent)
     versions = failing_versions(counted)
+    failing = outages(client)
     recently_failed = sum(part.runs.get("ERROR", 0) for part in (*counted.counts, *counted.late_failures))
     ever: CountWfRunsResponse = client.call_admin(RPC.CountWfRuns, CountWfRunsRequest(all_days=True))
 
@@ -100,11 +105,14 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
             "bug": _bug(client, cause),
             "isJob": is_job_workflow(cause.wf_spec, cause.step),
             "isCurrent": is_current(cause, now),
+            "outage": next(
+                (at for at, it in enumerate(failing) if it.has_ended_runs(cause.step, cause.last_message)), None
+            ),
             "parents": [cause_row(parent) for parent in incident.parents],
             "versions": sorted(versions.get((cause.wf_spec, cause.step), ())),
         }
 
-    return {
+    found = {
         "failed": recently_failed
         - sum(it.cause.runs for it in known)
         - counted.taken_over
@@ -116,16 +124,24 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
         "exceptions": [row(it) for it in first_of(exceptions, CAUSES_MAX, "causes of exceptions")],
         "leftOut": counted.failures_left_out,
         "days": DAYS,
-        "servers": servers.urgent(client),
+        "servers": [] if cluster is None else servers.urgent(cluster),
         "repairs": repairs.unfinished(client),
         "queues": [queue for queue in queues or () if queue["name"] not in paused_names],
         "paused": paused_queues,
-        "failing": failing(client),
+        "failing": [outage_row(client, it) for it in failing],
         "handlers": _failed_handlers(client, first_day),
         "halted": fetch_page(client, SearchWfRunRequest(status=HALTED), _OLDEST).rows,
         "waiting": waiting,
         "recent": recent,
     }
+    return found | {"needsPerson": _needs_person(found)}
+
+
+def _needs_person(found: dict[str, Any]) -> bool:
+    """Returns whether anything will stay as it is unless somebody acts (08/E-8270)."""
+    problems = "failedEarlier", "servers", "queues", "paused", "failing", "handlers", "halted"
+    has_idle_repair = any(repair["state"] not in ("tries", "works") for repair in found["repairs"])
+    return found["failed"] > 0 or has_idle_repair or any(found[name] for name in problems)
 
 
 def _bug(client: ServerClient, cause: FailureCount) -> dict[str, str] | None:

@@ -30,6 +30,8 @@ from littlehorse._web.dashboard.server_client import ServerClient
 from littlehorse.client.catalog.signature_export import Selection, answer_texts, read_page
 from littlehorse.model import ListUserTaskRunRequest, NodeRunId, UserTaskRun, VariableValue, WfRunId, WfSpecId
 
+_OPEN = ("STARTING", "RUNNING", "HALTING", "HALTED")
+
 
 def run_history(client: ServerClient, wf_run_id: WfRunId, status: str) -> dict[str, Any]:
     """Returns the corrections of a run, the oldest first, its origin, reruns, failed handlers and trace."""
@@ -50,6 +52,7 @@ def run_history(client: ServerClient, wf_run_id: WfRunId, status: str) -> dict[s
             }
             for it in history.corrections
         ],
+        "isCancelling": status in _OPEN and any(it.HasField("cancellation") for it in history.interventions),
         "starter": history.starter.name,
         "forcedChanges": len(history.forced_changes),
         "origin": {"run": run_name(origin.wf_run_id), "step": node_title(origin.node_name)}

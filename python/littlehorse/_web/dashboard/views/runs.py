@@ -52,12 +52,16 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     The rows of a single workflow have its first searchable values, except those in `hidden`, and those in `columns`.
     With `folded`, the page shows a run and its children as one line, and may need more rows.
     `inOtherCase` names the filters that have matched only in another case.
-    `before` is `next` of the previous page. `total` is the number of runs, if it is known without a search.
+    `before` is `next` of the previous page. `total` is the number of runs, if that is quick to count.
     """
     search = request_of(client, query)
     runs: list[ListedRun] = []
     examined = 0
+    total = _total(client, query)
+    if query.with_prefix("var") and not any(map(query.text, ("step", "cause", "error", "before"))):
+        search = with_query(search, RunQuery(with_total=True))
     for page in fetch_pages_with_values(client, search, ROWS, query.text("before")):
+        total = page.count if total is None and not examined else total
         examined += page.examined
         runs += matching(page.runs, query)
         if _fill_a_page(runs, query) or examined >= LOOKED_AT_MAX:
@@ -73,7 +77,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "next": page.bookmark or None,
         "until": page.until if page.bookmark else None,
         "lookedAt": examined,
-        "total": _total(client, query),
+        "total": total,
     }
 
 

@@ -14,7 +14,6 @@ from littlehorse._connection.admin.cluster_advice import (
     summary,
 )
 from littlehorse._connection.admin.cluster_view import LAG_ENTRIES, ClusterView, ReplicaMove
-from littlehorse._connection.reads import if_permitted
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._process.own_version import own_version
 from littlehorse._web.dashboard.query import Query
@@ -39,10 +38,9 @@ def fetch(client: ServerClient) -> ClusterView:
     return ClusterView(status, status.others)
 
 
-def urgent(client: ServerClient) -> list[dict[str, str]]:
-    """Returns the sentences for the start page: what is broken. Users without the right to see servers get none."""
-    cluster = if_permitted(lambda: fetch(client), otherwise=None)
-    return [_sentence(one) for one in (summary(cluster), *advice(cluster)) if one.tone == "bad"] if cluster else []
+def urgent(cluster: ClusterView) -> list[dict[str, str]]:
+    """Returns the sentences for the start page: what is broken."""
+    return [_sentence(one) for one in (summary(cluster), *advice(cluster)) if one.tone == "bad"]
 
 
 def describe(cluster: ClusterView, address: str, chosen: int | None = None) -> dict[str, Any]:

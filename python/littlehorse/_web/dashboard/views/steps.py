@@ -15,7 +15,15 @@ from littlehorse._runs.story.program import step_info
 from littlehorse._web.dashboard.diagram.passage import CardId, Passage, passage_of
 from littlehorse._web.dashboard.diagram.sample import Sample, sample_of
 from littlehorse._web.dashboard.diagram.scene import Scene
-from littlehorse._web.dashboard.diagram.statistics import SLOW, USUAL, CardTimes, branch_shares, card_times, quantile
+from littlehorse._web.dashboard.diagram.statistics import (
+    SLOW,
+    USUAL,
+    CardTimes,
+    branch_shares,
+    card_times,
+    deciding_runs,
+    quantile,
+)
 from littlehorse._web.dashboard.json_view import to_milliseconds
 from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.run_pages import (
@@ -57,6 +65,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
 
     `steps` has the exact counts of each node, and `elsewhere` the number of open runs of other versions. The durations
     in `cards` and the shares in `branches` come from `runs` of the runs that started in the last `hours` (0 = ever).
+    These are drawn from the newest `population`, and a share may be off by `margin` percentage points.
     The waits in `cards` come from `openRuns` of the open runs.
     """
     name = query.required_text("name")
@@ -65,7 +74,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     now_ms = time.time_ns() // 1_000_000
     hours = query.number("hours", HOURS) or 0
     of_period = sample_of(client, _search_of_period(wf_spec, now_ms - hours * _HOUR_MS if hours else 0))
-    of_open_runs = sample_of(client, search_of_version(wf_spec.id, RUNNING))
+    of_open_runs = sample_of(client, search_of_version(wf_spec.id, RUNNING), with_oldest=True)
     scene = Scene(client, {})
     passages = _passages(scene, of_period)
     times = card_times(passages, _passages(scene, of_open_runs))
@@ -90,6 +99,9 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "days": DAYS,
         "runs": len(of_period.runs),
         "isSample": not of_period.is_complete,
+        "population": of_period.population,
+        "hasOlder": of_period.has_older,
+        "margin": max(map(of_period.margin, deciding_runs(passages).values()), default=0),
         "openRuns": len(of_open_runs.runs),
         "isOpenSample": not of_open_runs.is_complete,
         "elsewhere": other_versions,

@@ -14,6 +14,7 @@ from littlehorse._connection.reads import PERMISSION_DENIED
 from littlehorse._connection.rpc_table import RPC
 from littlehorse._definitions.spec_extensions import COMPUTING_TASK
 from littlehorse._runs.fallback.names import queue_title
+from littlehorse._runs.outages import Outage, outages_of
 from littlehorse._text.run_ids import run_id_of
 from littlehorse._values.schemas.annotations import annotation_text
 from littlehorse._web.dashboard.gaps import first_of, first_results, note_gap
@@ -39,7 +40,7 @@ from littlehorse.model import (
 # Maximum number of TaskDefs per page. Each costs one or two calls.
 TASK_DEFS_MAX = 500
 _USED_BY_MAX = 200
-# Each failing task costs two calls for each run that it names.
+# Each outage costs two calls for each run that it names.
 _FAILING_MAX = 20
 
 
@@ -55,11 +56,11 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     owners = Owners(client.call)
     for queue in found:
         queue["application"] = owners.of("task", queue["name"])
-        _add_pause(client, queue, all_limits)
+        _add_limits(client, queue, all_limits)
         queue["lately"] = _recent_results(metrics.sums.get(queue["name"], TaskMetrics()))
     return {
         "queues": [it for it in found if it["name"] == name or not _is_unused_fallback(it)],
-        "failing": failing(client),
+        "failing": [outage_row(client, it) for it in outages(client)],
         "task": _task(client, name) if name else None,
         "limits": [row for row in all_limits if not row["isPause"]],
         "values": limits.values(client, limit) if limit else [],
@@ -84,26 +85,29 @@ def abandoned(client: ServerClient) -> list[dict[str, Any]]:
     ]
 
 
-def failing(client: ServerClient) -> list[dict[str, object]]:
-    """Returns the tasks that keep failing. Their runs still retry them, so no list of failures has them."""
+def outages(client: ServerClient) -> list[Outage]:
+    """Returns the tasks that keep failing, by cause. Their runs still retry them, so no list of failures has them."""
     found = client.call_admin(RPC.ListFailingTasks, ListFailingTasksRequest())
     if found.is_partial:
         note_gap("Not all tasks have been examined for failing attempts yet.")
-    return [
-        {
-            "name": task.task,
-            "title": queue_title(task.task),
-            "calls": task.calls,
-            "hasMore": task.has_more,
-            "hasRetries": task.calls > task.caught_calls,
-            "text": task.error,
-            "first": task.first_ms,
-            "attempts": task.failed_attempts,
-            "workflows": list(task.workflows),
-            "runs": [_named_run(client, run) for run in task.runs],
-        }
-        for task in first_of(list(found.tasks), _FAILING_MAX, "tasks that keep failing")
-    ]
+    return first_of(outages_of(found.tasks), _FAILING_MAX, "causes for which tasks keep failing")
+
+
+def outage_row(client: ServerClient, outage: Outage) -> dict[str, Any]:
+    """Returns an outage with some of its runs."""
+    first = outage.tasks[0]
+    return {
+        "tasks": [{"name": it.task, "title": queue_title(it.task), "cause": it.cause} for it in outage.tasks],
+        "calls": outage.calls,
+        "hasMore": outage.has_more,
+        "retried": outage.retried_tasks,
+        "text": first.error,
+        "first": first.first_ms,
+        "attempts": max(it.failed_attempts for it in outage.tasks),
+        "workflows": outage.workflows,
+        "runs": [_named_run(client, run) for run in first.runs],
+        "acknowledged": {"at": first.acknowledged_ms, "by": first.acknowledged_by} if outage.is_acknowledged else None,
+    }
 
 
 def _named_run(client: ServerClient, name: str) -> dict[str, object]:
@@ -119,16 +123,18 @@ def paused(client: ServerClient) -> list[dict[str, Any]]:
     found = [_queue(client, name, waiting) for name, waiting in _lengths(client) if name in names]
     all_limits = limits.limits(client)
     for queue in found:
-        _add_pause(client, queue, all_limits)
+        _add_limits(client, queue, all_limits)
     return found
 
 
-def _add_pause(client: ServerClient, queue: dict[str, Any], all_limits: list[dict[str, Any]]) -> None:
-    """Marks a queue as paused or not. The tasks of a paused queue wait at its limits, and are counted too."""
+def _add_limits(client: ServerClient, queue: dict[str, Any], all_limits: list[dict[str, Any]]) -> None:
+    """Marks a queue as paused or not, and adds the tasks that wait for a limit or a pause. `heldBy` has the limits."""
     own = [limit for limit in all_limits if queue["name"] in limit["task"].split(", ")]
     queue["isPaused"] = any(limit["isPause"] for limit in own)
-    if queue["isPaused"]:
-        queue["waiting"] += sum(limit["waiting"] for limit in own)
+    held = [(limit, tasks) for limit in own if (tasks := limit["waitingByTask"].get(queue["name"], 0))]
+    queue["heldBy"] = [{"limit": limit["name"], "tasks": tasks} for limit, tasks in held if not limit["isPause"]]
+    if held:
+        queue["waiting"] += sum(tasks for _, tasks in held)
         queue["oldest"] = _oldest(client, queue["name"])
 
 

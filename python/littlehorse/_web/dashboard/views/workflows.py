@@ -9,7 +9,15 @@ from typing import Any
 from littlehorse._connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
 from littlehorse._connection.admin.owners import Owners
 from littlehorse._connection.admin.scheduled_time import local_text
-from littlehorse._connection.admin.schedules import CATCH_UPS, OUTCOMES, OVERLAPS, timing_text
+from littlehorse._connection.admin.schedules import (
+    CATCH_UPS,
+    OUTCOMES,
+    OVERLAPS,
+    date_of,
+    declaration_note,
+    idle_state,
+    timing_text,
+)
 from littlehorse._connection.reads import if_permitted
 from littlehorse._connection.rpc import AnyRpc
 from littlehorse._connection.rpc_table import RPC
@@ -55,6 +63,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
                 runs.setdefault(part.workflow, Counter()).update(found)
         is_counted = True
     owners = Owners(client.call)
+    upcoming = [it for it in _schedules(client, _STARTS_MAX + 1) if not it["hasEnded"]]
     return {
         "days": DAYS,
         "workflows": [
@@ -69,7 +78,8 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
             }
             for name, id in sorted(latest.items())
         ],
-        "schedules": _schedules(client, _STARTS_MAX),
+        "schedules": upcoming[:_STARTS_MAX],
+        "hasMoreSchedules": len(upcoming) > _STARTS_MAX,
     }
 
 
@@ -163,6 +173,10 @@ def _schedule(row: Schedule) -> dict[str, Any]:
         "overlap": OVERLAPS[row.options.overlap],
         "catchUp": CATCH_UPS[row.options.catch_up],
         "isPaused": row.options.is_paused,
+        "hasEnded": idle_state(row) == "ended",
+        "firstDate": str(date_of(row.options.first_date) or ""),
+        "lastDate": str(date_of(row.options.last_date) or ""),
+        "declaration": declaration_note(row),
         "next": row.next_ms or None,
         "nextText": local_text(row.next) if row.HasField("next") else "",
         "inputs": [{"name": name, "value": to_json_value(value, LIST_TEXT_MAX)} for name, value in inputs],

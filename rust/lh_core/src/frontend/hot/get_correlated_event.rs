@@ -1,4 +1,5 @@
-//! Handles `GetCorrelatedEvent` and `ListKeyWaiters`, which read from the shard that owns a key (05/E-55, 09/E-1764).
+//! Handles `GetCorrelatedEvent`, `ListKeyEvents` and `ListKeyWaiters`, which read from the shard that owns a key
+//! (05/E-55, E-8230, 09/E-1764).
 
 use bytes::Bytes;
 use lh_machine::{Read, pb};
@@ -14,6 +15,11 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
 /// Handles `ListKeyWaiters`. Errors: `INVALID_ARGUMENT` for a missing definition.
 pub async fn list_waiters(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     read_key(frontend, caller, decode("ListKeyWaiters", request)?, Read::KeyWaiters).await
+}
+
+/// Handles `ListKeyEvents`. Errors: `INVALID_ARGUMENT` for a missing definition.
+pub async fn list_events(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+    read_key(frontend, caller, decode("ListKeyEvents", request)?, Read::KeyEvents).await
 }
 
 async fn read_key(

@@ -88,6 +88,7 @@ pub async fn handle(
         HotRpc::GetPermitWait => Box::pin(limit_use::get_permit_wait(frontend, caller, request)).await,
         HotRpc::ListLimitUse => Box::pin(limit_use::list_limit_use(frontend, caller, request)).await,
         HotRpc::CompleteTaskInputs => Box::pin(put_checkpoint::complete_inputs(frontend, caller, request)).await,
+        HotRpc::ListKeyEvents => Box::pin(get_correlated_event::list_events(frontend, caller, request)).await,
         HotRpc::ListKeyWaiters => Box::pin(get_correlated_event::list_waiters(frontend, caller, request)).await,
         HotRpc::ReadRows => Box::pin(put_checkpoint::read_rows(frontend, caller, request)).await,
         HotRpc::StageRows => Box::pin(put_checkpoint::stage_rows(frontend, caller, request)).await,

@@ -135,12 +135,18 @@ impl SlotMove {
     }
 }
 
-/// Checks that the store has no trees, and nothing that was derived from them except void queue entries.
+/// Checks that the store has no trees, and nothing that was derived from them except void queue entries. Its
+/// counts have only deleted runs (07/E-8210).
 fn check_emptied(old: &mut Replica) {
     old.flush();
-    let derived = [key::TABLE_TREE, key::TABLE_INDEX, key::TABLE_TIMER, key::TABLE_COUNT];
+    let derived = [key::TABLE_TREE, key::TABLE_INDEX, key::TABLE_TIMER];
     let left: Vec<_> = old.store.keys().filter(|key| derived.contains(&key[0])).map(|key| key.escape_ascii()).collect();
     assert!(left.is_empty(), "the source has kept {}", left[0]);
+    for (_, value) in old.store.iter().filter(|(key, _)| key[0] == key::TABLE_COUNT) {
+        let counts = internal::RunCounts::decode(&value[1..]).unwrap();
+        assert!(!counts.deleted.is_empty());
+        assert_eq!(internal::RunCounts { deleted: Default::default(), ..counts }, Default::default());
+    }
     let queued = old.store.iter().filter(|(key, _)| key[0] == key::TABLE_QUEUE);
     let is_void = |value: &[u8]| internal::QueueEntry::decode(&value[1..]).unwrap().is_void;
     assert!(queued.into_iter().all(|(_, value)| is_void(value)), "a task is queued at the source");

@@ -9,6 +9,7 @@ import { Brand } from "./icons";
 import { startSending } from "./inbox/answers";
 import { ClerkFrame } from "./inbox/frame";
 import { useProfile } from "./inbox/user";
+import { closePages, guardLinks } from "./links";
 import { LoginPage } from "./pages/login";
 import { Waiting } from "./parts";
 import { theme } from "./preferences";
@@ -26,6 +27,7 @@ function App() {
   const { page } = useAddress();
   const { needsLogin } = useConnection();
   const { data: profile, error } = useProfile();
+  closePages(profile?.closedPages ?? []);
   const chosenTheme = theme.use();
   useLayoutEffect(() => {
     document.documentElement.dataset.theme = chosenTheme;
@@ -42,6 +44,7 @@ function App() {
 }
 
 showEverything();
+guardLinks();
 discardOldDrafts();
 connect();
 startSending();

@@ -15,6 +15,7 @@ const STATUS: Record<string, [word: string, tone: string]> = {
   COMPLETED: ["completed", "good"],
   WAITING: ["waiting", "busy"],
   HALTING: ["stopping", "wait"],
+  CANCELLING: ["cancelling", "wait"],
   HALTED: ["stopped", "wait"],
   ERROR: ["failed", "bad"],
   EXCEPTION: ["exception", "wait"],
@@ -226,6 +227,12 @@ export function Action({ children, act, ask, isMain, done }: {
       {problem && <span class="trouble" role="alert">{problem}</span>}
     </span>
   );
+}
+
+/** Lets Enter in a field of a form press its main button. */
+export function pressMainButton(event: Event): void {
+  event.preventDefault();
+  (event.currentTarget as HTMLElement).querySelector<HTMLElement>("button.main")?.click();
 }
 
 export function Choice({ children, isOn, set }: { children: string; isOn: boolean; set: (isOn: boolean) => void }) {

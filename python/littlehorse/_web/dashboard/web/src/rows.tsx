@@ -58,7 +58,7 @@ export function RunRows({ lines, label, selection, columns = [] }: { lines: Line
     selection.select(from < 0 ? [row] : rows.slice(Math.min(from, index), Math.max(from, index) + 1), isOn);
   });
   return (
-    <table class={columns.length ? "runs more" : "runs"} style={{ "--values": columns.length }} aria-label={label}>
+    <table class={columns.length ? `runs more${lines.every(({ row }) => row && !row.stands) ? " settled" : ""}` : "runs"} style={{ "--values": columns.length }} aria-label={label}>
       <thead>
         <tr>
           <th>{selection && box("Select all rows", rows.length > 0 && rows.every(selection.has), (_, isOn) => selection.select(rows, isOn))}{first ? <bdi>{first}</bdi> : "Run"}</th>

@@ -25,8 +25,8 @@ export interface Failures {
   workflow: string; status: string; step: string; failure: string; text: string; cause: string; causeId: string; wrapsError: boolean;
   count: number; first: number; last: number; sample: string; acknowledged: { at: number; by: string } | null;
 }
-/** `parents`: the runs that failed only because they waited for these. */
-export interface Incident extends Failures { bug: { exception: string; place: string } | null; isJob: boolean; isCurrent: boolean; parents: Failures[]; versions: string[] }
+/** `parents`: the runs that failed only because they waited for these. `outage`: the place of the same cause in `Now.failing`. */
+export interface Incident extends Failures { bug: { exception: string; place: string } | null; isJob: boolean; isCurrent: boolean; parents: Failures[]; versions: string[]; outage: number | null }
 /** Of the `runs` of a version and later ones, `failed` failed at a step; at least as many, unless `isExact`. */
 export interface VersionShare { version: string; failed: number; runs: number; isExact: boolean }
 
@@ -34,10 +34,10 @@ export interface Queue {
   name: string; title: string; isOfWorkflow: boolean; waiting: number; oldest: number | null; workers: { id: string; heardOf: number }[];
 }
 
-/** A task whose attempts keep failing, with some of the runs that retry it. */
-export interface FailingTask {
-  name: string; title: string; calls: number; hasMore: boolean; hasRetries: boolean; text: string; first: number; attempts: number;
-  workflows: string[]; runs: { id: string; about: Named[] }[];
+/** The tasks whose attempts keep failing with one error, with some of their runs. `retried`: those whose calls are in a backoff. */
+export interface Outage {
+  tasks: { name: string; title: string; cause: string }[]; calls: number; hasMore: boolean; retried: string[]; text: string; first: number; attempts: number;
+  workflows: string[]; runs: { id: string; about: Named[] }[]; acknowledged: { at: number; by: string } | null;
 }
 
 /** A sentence about the servers, with its urgency. */
@@ -46,7 +46,7 @@ export interface Advice { tone: "bad" | "wait" | "busy" | "good"; text: string }
 export interface Now {
   servers: Advice[]; failed: number; failedEarlier: number; failures: Incident[]; share: VersionShare | null; known: Incident[]; exceptions: Incident[];
   leftOut: number; days: number; queues: Queue[]; paused: Queue[]; repairs: Repair[]; handlers: FailedHandlers[];
-  failing: FailingTask[]; gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
+  failing: Outage[]; hasStopped?: boolean; needsPerson: boolean; gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
 }
 
 /** The failed handlers of one event of a workflow. A blocked handler waits at its failed call; any other has ended. */
@@ -103,7 +103,7 @@ export interface CardTimes {
 }
 /** `branches`: the shares by decision and label. */
 export interface StepStatistics {
-  days: number; runs: number; isSample: boolean; openRuns: number; isOpenSample: boolean; elsewhere: number; steps: StepNumbers[];
+  days: number; runs: number; isSample: boolean; population: number; hasOlder: boolean; margin: number; openRuns: number; isOpenSample: boolean; elsewhere: number; steps: StepNumbers[];
   cards: Record<string, CardTimes>; slowest: string | null; branches: Record<string, Record<string, number>>;
 }
 
@@ -126,7 +126,7 @@ export interface Run {
   result: Value | null; about: Named[]; stands: WaitReason[]; handlers: WaitReason[]; rescue: Rescue | null; others: number; threads: Thread[];
   events: { name: string; guid: string; came: number; content: Value }[];
   children: { id: string; workflow: string; status: string }[];
-  origin: { run: string; step: string } | null; reruns: string[]; scheduled: string | null; starter: string;
+  origin: { run: string; step: string } | null; reruns: string[]; scheduled: string | null; starter: string; isCancelling: boolean;
   failedHandlers: { event: string; message: string; time: number; isHeld: boolean; state: string }[]; canMoveHandlers: boolean;
   corrections: { name: string; thread: number; before: Value; value: Value; time: number; principal: string; tasks: string[] }[];
   positions: { thread: number; position: number; state: string; lines: SourceLine[] }[]; traceback: string;

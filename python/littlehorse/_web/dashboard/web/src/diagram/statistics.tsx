@@ -94,7 +94,8 @@ export function Legend({ many }: { many: StepStatistics }) {
       {has(({ here }) => here) && <span><span class="status busy">still waiting</span> now: half of them have waited that long or longer{many.isOpenSample && `, in a sample of ${count(many.openRuns, "open run")}`}.</span>}
       {many.runs > 0 && (
         <span>
-          Finished steps and shares: {many.isSample ? `a sample of ${count(many.runs, "run")}, spread over the period` : `the ${count(many.runs, "run")} that started in the period`}.
+          Finished steps and shares: {many.isSample && `a random sample of ${many.runs} of `}the {many.hasOlder && "newest "}{count(many.population, "run")} that started in the period.{" "}
+          {many.margin > 0 && `A share may be off by ${count(many.margin, "percentage point")}. `}
           One in ten takes the slow time or longer.
         </span>
       )}

@@ -53,6 +53,7 @@ export function FileField({ field, path, draft, isLocked, naming }: Placed & { n
   const saved = upload === undefined && field.value?.text ? field.value : undefined;
   const absent = field.default?.text ? `Default: ${field.default.text}` : "No file";
   const hasFile = Boolean(upload || saved);
+  const problemPath = path in draft.problems ? path : naming?.recordPath ?? path;
   const most = `${field.bytesMax! >> 20} MiB`;
   const choose = async () => {
     const [file] = input.current!.files!;
@@ -86,13 +87,13 @@ export function FileField({ field, path, draft, isLocked, naming }: Placed & { n
         <p class="actions">
           <span class="button file-choice">
             <span aria-hidden="true">{hasFile ? "Replace" : "Choose a file"}</span>
-            <input ref={input} id={id} type="file" aria-describedby={`${id}-help`} aria-invalid={path in draft.problems || undefined} onChange={() => void choose()} />
+            <input ref={input} id={id} type="file" aria-describedby={`${id}-help`} aria-invalid={problemPath in draft.problems || undefined} onChange={() => void choose()} />
           </span>
           {hasFile && <button type="button" onClick={remove}>Remove</button>}
         </p>
       )}
       <p class="soft below" id={`${id}-help`}>
-        {refusal && <bdi class="bad" role="alert">{refusal}</bdi>}<Problem draft={draft} path={path in draft.problems ? path : naming?.recordPath ?? path} /><bdi>{field.help}</bdi>{!isLocked && ` At most ${most}.`}
+        {refusal && <bdi class="bad" role="alert">{refusal}</bdi>}<Problem draft={draft} path={problemPath} /><bdi>{field.help}</bdi>{!isLocked && ` At most ${most}.`}
       </p>
     </div>
   );

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { to } from "../address";
 import { type Draft, useDraft } from "../drafts";
 import { Fields, type FieldSpec } from "../fields";
-import { Action, Section, Until, Values } from "../parts";
+import { Action, pressMainButton, Section, Until, Values } from "../parts";
 import { submit, write } from "../server";
 import type { Named } from "../shapes";
 
@@ -13,6 +13,7 @@ interface Start { time: string; outcome: string; run: string | null; reason: str
 export interface Schedule {
   id: string; workflow: string; cron: string; words: string; zone: string; overlap: string; catchUp: string; isPaused: boolean;
   next: number | null; nextText: string; inputs: Named[]; starts: Start[];
+  hasEnded: boolean; firstDate: string; lastDate: string; declaration: string;
 }
 
 export const WHEN_HELP = "Minute, hour, day of month, month, day of week; 0 9 * * MON is every Monday at nine. Or an interval: every 15 min.";
@@ -25,15 +26,24 @@ export function optionFields(before?: Schedule): FieldSpec[] {
     ({ name, title, help, type: "ID", isRequired: Boolean(before), value: text ? { type: "STR", text } : null });
   return [
     field("zone", "Time zone", `Such as Europe/Berlin.${before ? "" : " By default that of the server."}`, before?.zone),
+    { ...field("first_date", "First date", "Such as 2027-01-31.", before?.firstDate), isRequired: false },
+    { ...field("last_date", "Last date", "", before?.lastDate), isRequired: false },
     { ...field("overlap", "If the previous run is still open", "", before?.overlap ?? "wait"), isRequired: true, choices: Object.keys(OVERLAPS) },
     { ...field("catch-up", "Missed starts to make up for", "", before?.catchUp ?? "all"), isRequired: true, choices: Object.keys(CATCH_UPS) },
   ];
 }
 
 /** The options that the user has entered, as fields of a ChangeScheduleRequest. */
-export function enteredOptions({ texts }: Draft): Record<string, string> {
+export function enteredOptions({ texts }: Draft): Record<string, string | number> {
   const entered = { time_zone: texts.zone?.trim(), overlap: texts.overlap?.toUpperCase(), catch_up: texts["catch-up"]?.toUpperCase() };
-  return Object.fromEntries(Object.entries(entered).filter((entry): entry is [string, string] => Boolean(entry[1])));
+  const dates = ["first_date", "last_date"].filter((name) => name in texts).map((name) => [name, dateNumber(texts[name]?.trim() ?? "")]);
+  return Object.fromEntries([...Object.entries(entered).filter(([, text]) => text), ...dates]);
+}
+
+/** Returns a date as a schedule stores it, where 0 stands for none. Throws an error for any other text. */
+function dateNumber(text: string): number {
+  if (text && !/^\d{4}-\d\d-\d\d$/.test(text)) throw new Error("Write a date as 2027-01-31.");
+  return Number(text.replaceAll("-", ""));
 }
 
 export function Schedules({ schedules }: { schedules: Schedule[] }) {
@@ -47,11 +57,13 @@ function ScheduleCard({ schedule }: { schedule: Schedule }) {
   const [isEdited, setEdited] = useState(false);
   const latest = starts.find(({ outcome }) => outcome !== "waiting");
   const problem = latest && !latest.run ? latest : null;
+  const dates = [schedule.firstDate && `from ${schedule.firstDate}`, schedule.lastDate && `until ${schedule.lastDate}`].filter(Boolean).join(" ");
   return (
     <li class={problem ? "card bad" : "card"}>
       <div>
         <h3><code>{schedule.cron}</code> <bdi class="soft">{id}</bdi></h3>
-        {schedule.words && <p>It starts a run {schedule.words} ({schedule.zone}).</p>}
+        {schedule.words && <p>It {schedule.hasEnded ? "started" : "starts"} a run {schedule.words} ({schedule.zone}).</p>}
+        {dates && <p>{schedule.hasEnded ? "It has ended. It applied" : "It applies"} {dates}.</p>}
         {isPaused && <p>Paused. Its times are in {schedule.zone}.</p>}
         {schedule.next !== null && <p>Starts next at {schedule.nextText}, <Until at={schedule.next} /></p>}
         <p class="soft">{OVERLAPS[schedule.overlap] && `While the previous run is open, a start ${OVERLAPS[schedule.overlap]}. `}{CATCH_UPS[schedule.catchUp]}</p>
@@ -64,7 +76,7 @@ function ScheduleCard({ schedule }: { schedule: Schedule }) {
         <Action act={() => submit("ChangeSchedule", { id, run_id: "" }, {})} ask={`Start a run of ${id} now?`}>Run now</Action>
         <Action act={() => submit("ChangeSchedule", { id, is_paused: !isPaused }, {})}>{isPaused ? "Resume" : "Pause"}</Action>
         <button type="button" aria-expanded={isEdited} onClick={() => setEdited(!isEdited)}>Change</button>
-        <Action act={() => write("DeleteScheduledWfRun", { id: { id } })} ask={`Delete schedule ${id}?`}>Delete</Action>
+        <Action act={() => write("DeleteScheduledWfRun", { id: { id } })} ask={`Delete schedule ${id}? ${schedule.declaration}`.trim()}>Delete</Action>
       </p>
     </li>
   );
@@ -92,11 +104,18 @@ function ScheduleForm({ schedule, done }: { schedule: Schedule; done: () => void
     await submit("ChangeSchedule", { id: schedule.id, ...cron, ...enteredOptions(draft) }, {});
     draft.discard();
   };
+  const cancel = () => {
+    draft.discard();
+    done();
+  };
   return (
-    <form onSubmit={(event) => event.preventDefault()}>
+    <form onSubmit={pressMainButton}>
+      {schedule.declaration && <p class="gaps" role="note"><bdi>{schedule.declaration}</bdi></p>}
       <Fields draft={draft} fields={[when, ...optionFields(schedule)]} />
       <p class="soft">To change its inputs, use the form that starts a run, with the id of this schedule, and replace it.</p>
-      <Action isMain act={save} done={done}>Save</Action>
+      <p class="actions"><Action isMain act={save} done={done}>Save</Action><button type="button" onClick={cancel}>Cancel</button></p>
+      {/* A form with several fields ignores Enter unless it has such a button. */}
+      <button hidden />
     </form>
   );
 }

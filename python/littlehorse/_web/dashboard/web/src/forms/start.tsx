@@ -70,6 +70,7 @@ export function Start({ workflow, isLatest, like, schedules }: { workflow: Workf
           name: "run-id", title: cron ? "Id of the schedule" : "Id of the run", help: "A second start with the same id has no effect.", type: "ID", isRequired: false,
         }]} />
         {cron && <Fields draft={options} fields={[...optionFields(replaced), ...(id ? [REPLACES] : [])]} />}
+        {replaced?.declaration && <p class="gaps" role="note"><bdi>{replaced.declaration}</bdi></p>}
       </details>
       <Unstored draft={inputs} />
       <Action isMain act={start}>{cron ? "Schedule" : "Start"}</Action>

@@ -16,6 +16,8 @@ export interface Answer extends TaskId {
   seen?: SeenForm; user: string; login?: string; tenant: string; zone: string; mark?: string; firstInDate?: string; texts: Texts; title: string; subject: string; error?: string; isDelayed?: boolean;
 }
 
+export type SentAnswer = Pick<Answer, "run" | "task" | "title" | "subject" | "tenant" | "login">;
+
 // An answer without a response within this time is queued, and the user continues with the next task.
 const PATIENCE_MS = 4000;
 const RETRY_MS = 3000;
@@ -28,6 +30,8 @@ const REFUSALS = [400, 403, 404, 409, 413];
 const queue = stored("answers", "[]");
 // Tasks whose answers the server has accepted from this page. Lists may still contain them for a moment.
 const accepted = new Set<string>();
+// The answers that were sent from the queue, until it is known whether their workflows have accepted them.
+const unchecked = stored("unchecked-answers", "[]");
 let isSending = false;
 let isStored = true;
 
@@ -39,11 +43,19 @@ function answers(): Answer[] {
   }
 }
 
-function isOwn({ login }: Answer): boolean {
+function uncheckedAnswers(): SentAnswer[] {
+  try {
+    return JSON.parse(unchecked.get()) as SentAnswer[];
+  } catch {
+    return [];
+  }
+}
+
+function isOwn({ login }: SentAnswer): boolean {
   return login === undefined || (!currentLogin().isLoading && login === currentLogin().name);
 }
 
-function isSame(one: Answer, other: Answer): boolean {
+function isSame(one: SentAnswer, other: SentAnswer): boolean {
   return keyOf(one) === keyOf(other) && one.tenant === other.tenant && one.login === other.login;
 }
 
@@ -86,6 +98,18 @@ export function useOwnAnswers(): Answer[] {
   queue.use();
   useLogin();
   return answers().filter(isOwn);
+}
+
+/** Returns the answers of this login that were sent from the queue, and that a workflow may still refuse. */
+export function useUncheckedAnswers(): SentAnswer[] {
+  unchecked.use();
+  useLogin();
+  return uncheckedAnswers().filter((answer) => isOwn(answer) && answer.tenant === read().tenant);
+}
+
+/** Forgets an answer that was accepted, or whose refusal the user has seen. */
+export function forgetUnchecked(answer: SentAnswer): void {
+  unchecked.set(JSON.stringify(uncheckedAnswers().filter((one) => !isSame(one, answer))));
 }
 
 /** Returns the number of answers of any login that are still to be sent. */
@@ -158,6 +182,8 @@ export async function sendQueue(): Promise<void> {
     try {
       await send(answer);
       replaceDraft(draftKey(answer, "task", answer.tenant), {});
+      const { run, task, title, subject, tenant, login } = answer;
+      unchecked.set(JSON.stringify([...uncheckedAnswers(), { run, task, title, subject, tenant, login }]));
       remove(answer);
       hasSent = true;
     } catch (error) {
@@ -174,6 +200,7 @@ export async function sendQueue(): Promise<void> {
 /** Deletes the queued answers of this login, because the next user of this browser must not see them. */
 export function discardAnswers(): void {
   queue.set(JSON.stringify(answers().filter((answer) => !isOwn(answer))));
+  uncheckedAnswers().filter(isOwn).forEach(forgetUnchecked);
 }
 
 /** Sends queued answers from now on, whatever page is open. */

@@ -3,7 +3,7 @@
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { useDraft } from "../drafts";
 import { Fields } from "../fields";
-import { Action } from "../parts";
+import { Action, pressMainButton } from "../parts";
 import type { TaskDetails } from "./shapes";
 
 interface Props { task: TaskDetails; user: string; handOver: (colleague: string) => Promise<unknown>; close: () => void }
@@ -18,13 +18,9 @@ export function HandOverForm({ task, user, handOver, close }: Props) {
     await handOver(colleague);
     draft.discard();
   };
-  const submit = (event: Event) => {
-    event.preventDefault();
-    form.current?.querySelector<HTMLElement>("button.main")?.click();
-  };
   const help = `The name with which your colleague logs in. Yours is ${user}. Only members of ${task.group} can open the task.`;
   return (
-    <form class="hand-over" ref={form} onSubmit={submit}>
+    <form class="hand-over" ref={form} onSubmit={pressMainButton}>
       <Fields draft={draft} fields={[{ name: "colleague", title: "Colleague", help, type: "ID", isRequired: true }]} />
       <p class="actions"><Action isMain act={send} done={close}>Hand it over</Action><button type="button" onClick={close}>Cancel</button></p>
     </form>

@@ -1,9 +1,10 @@
 // What the inbox says above its tasks: outages, answers that have not arrived, and what became of the last one.
 
+import { useEffect } from "preact/hooks";
 import { change, to } from "../address";
 import { OFFLINE, useConnection, useView } from "../server";
 import { clock, count, zone } from "../text";
-import { type Answer, isAccepted, isQueueStored, isRefused, withdraw } from "./answers";
+import { type Answer, forgetUnchecked, isAccepted, isQueueStored, isRefused, type SentAnswer, useUncheckedAnswers, withdraw } from "./answers";
 import type { Task, TaskDetails } from "./shapes";
 import { keyOf, subjectOf, TaskName } from "./words";
 
@@ -58,6 +59,28 @@ function FailedAnswer({ of: answer }: { of: Answer }) {
       <bdi>{answer.error}</bdi> <button type="button" onClick={reopen}>Open it</button>
     </p>
   );
+}
+
+/** The answers from the queue that a workflow has refused. `confirmed` is the task that has a `Confirmation`. */
+export function RefusedAnswers({ confirmed }: { confirmed: Task | undefined }) {
+  const answers = useUncheckedAnswers();
+  return <>{answers.map((answer) => <CheckedAnswer key={keyOf(answer)} of={answer} isConfirmed={confirmed !== undefined && keyOf(confirmed) === keyOf(answer)} />)}</>;
+}
+
+function CheckedAnswer({ of: answer, isConfirmed }: { of: SentAnswer; isConfirmed: boolean }) {
+  const { data, error } = useView<TaskDetails>("piece-of-work", { run: answer.run, task: answer.task }, CHECK_SECONDS);
+  // The cache may have the task as it was before the answer.
+  const hasEnded = data?.status === "DONE" || data?.status === "CANCELLED";
+  const isSettled = data?.repeatedAs ? isConfirmed : (hasEnded && !data.isUnchecked) || [403, 404].includes(error?.status ?? 0);
+  useEffect(() => {
+    if (isSettled) forgetUnchecked(answer);
+  }, [isSettled]);
+  return data?.repeatedAs && !isSettled ? (
+    <p class="trouble" role="alert">
+      <TaskName form={answer.title} subject={answer.subject} /> was not accepted.{" "}
+      <a href={to("inbox", { run: answer.run, task: data.repeatedAs })} onClick={() => forgetUnchecked(answer)}>Open it</a>
+    </p>
+  ) : null;
 }
 
 function remainderText({ tasks, isCertain, group }: Remainder): string {

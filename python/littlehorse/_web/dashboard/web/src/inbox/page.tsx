@@ -7,7 +7,7 @@ import { type ApiError, find, isCached, isConnectionError, useConnection, useLog
 import { useListView } from "../steady";
 import { isAccepted, unlessSlow, useOwnAnswers } from "./answers";
 import { Filters, listOf, Tabs, TaskList } from "./list";
-import { type Completion, Confirmation, Outage, WaitingAnswers } from "./notices";
+import { type Completion, Confirmation, Outage, RefusedAnswers, WaitingAnswers } from "./notices";
 import type { Inbox, Profile, Task } from "./shapes";
 import { TaskPanel } from "./task";
 import { canChooseUser, UserForm, useProfile, useUser } from "./user";
@@ -79,6 +79,7 @@ function Desk({ fields, profile, user, groups, editUser }: { fields: URLSearchPa
       <div class="news">
         <Outage hasData={known !== undefined} />
         <WaitingAnswers of={waiting} />
+        <RefusedAnswers confirmed={isConfirming ? last.task : undefined} />
         <div role="status">{isConfirming && <Confirmation of={last} answer={answerTo(last.task)} left={{ tasks: open, isCertain, group }} />}</div>
       </div>
       <div class="pile">

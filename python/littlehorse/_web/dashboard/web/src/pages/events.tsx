@@ -12,36 +12,50 @@ import type { Named, Value } from "../shapes";
 interface Event { name: string; hasKeys: boolean }
 interface WaitingRun { event: string; run: string; workflow: string; about: Named[]; key: string; since: number }
 interface UnclaimedEvent { event: string; key: string; run: string; came: number; content: Value }
-interface Events { events: Event[]; waiting: WaitingRun[]; loose: UnclaimedEvent[]; most: number }
+/** The fields of the address at which a list of one event continues. */
+type Continuation = { name: string; list: string; after: string };
+interface Events { events: Event[]; waiting: WaitingRun[]; loose: UnclaimedEvent[]; more: Continuation[] }
 
 export function EventsPage({ fields }: { fields: URLSearchParams }) {
   const name = fields.get("name") ?? "";
-  const { data, error } = useListView<Events>("events", { name }, 5);
+  const after = fields.get("after") ?? "";
+  const { data, error } = useListView<Events>("events", { name, list: fields.get("list") ?? "", after }, 5);
   const { data: all } = useView<{ definitions: { name: string }[] }>("definitions", { kind: "event" }, 60);
   if (!data) return <Blank error={error} />;
   const keyed = data.events.filter(({ hasKeys }) => hasKeys);
-  const isFull = (rows: { event: string }[]) => data.events.some((event) => rows.filter((row) => row.event === event.name).length >= data.most);
+  const more = (isWaiting: boolean) => {
+    const lists = data.more.filter(({ list }) => (list === "waiting") === isWaiting);
+    return lists.length > 0 && (
+      <p class="pager">
+        <span class="soft">These are the oldest.</span>
+        {lists.map((one) => <a key={`${one.name} ${one.list}`} class="button" href={to("events", one)}>Later ones of <bdi>{one.name}</bdi>{one.list === "runs" && " for runs"}</a>)}
+      </p>
+    );
+  };
   return (
     <>
       <header class="row">
         <h1>Events</h1>
         {(all?.definitions.length ?? 0) > 1 && (
-          <label>Event <select value={name} onChange={(event) => change({ name: event.currentTarget.value }, true)}>
+          <label>Event <select value={name} onChange={(event) => change({ name: event.currentTarget.value, list: undefined, after: undefined }, true)}>
             <option value="">any</option>
             {all!.definitions.map((one) => <option key={one.name} value={one.name}>{one.name}</option>)}
           </select></label>
         )}
       </header>
       <Trouble error={error} />
+      {after && <p><a href={to("events", { name })}>Back to the oldest</a></p>}
       {!data.events.length && <p class="empty">No event is registered yet. A workflow that waits for one registers it.</p>}
       {data.events.length > 0 && (
-        <Section title="Runs waiting for an event" aside={isFull(data.waiting) && <span class="soft">the {data.most} oldest per event</span>}>
+        <Section title="Runs waiting for an event">
           {data.waiting.length ? <Waits rows={data.waiting} /> : <p class="soft">No run is waiting for an event.</p>}
+          {more(true)}
         </Section>
       )}
       {data.loose.length > 0 && (
-        <Section title="Events without a matching run" aside={isFull(data.loose) && <span class="soft">the {data.most} oldest per event</span>}>
+        <Section title="Events without a matching run">
           <UnclaimedEvents rows={data.loose} />
+          {more(false)}
         </Section>
       )}
       {keyed.length > 0 && <Send waiting={data.waiting} events={keyed} />}
@@ -73,14 +87,14 @@ function UnclaimedEvents({ rows }: { rows: UnclaimedEvent[] }) {
     <table aria-label="Events without a matching run" class="events">
       <thead><tr><th>Event</th><th>For</th><th class="spare">Content</th><th class="end">Received</th><td /></tr></thead>
       <tbody>
-        {rows.map((row) => (
-          <tr key={`${row.event} ${row.key} ${row.run} ${row.came}`}>
+        {rows.map((row, index) => (
+          <tr key={`${row.event} ${row.key} ${row.run} ${row.came} ${rows.slice(0, index).filter(({ key, came }) => key === row.key && came === row.came).length}`}>
             <td><bdi>{row.event}</bdi></td>
             <td>{row.run ? <a href={to("run", { id: row.run })}><bdi>{row.run}</bdi></a> : <>key <bdi>{row.key}</bdi></>}</td>
             <td class="spare"><Short of={row.content} /></td>
             <td class="end"><Ago at={row.came} /></td>
             <td class="end">{!row.run && (
-              <Action ask={`Delete event ${row.event} with key ${row.key}, and all earlier ones of this key?`}
+              <Action ask={`Delete all events ${row.event} with key ${row.key}?`}
                 act={() => write("DeleteCorrelatedEvent", { id: { key: row.key, externalEventDefId: { name: row.event } } })}>Delete</Action>
             )}</td>
           </tr>

@@ -49,7 +49,7 @@ export function Causes({ of, hasCards, ...context }: Context & { of: Incident[];
   );
 }
 
-function filterOf({ workflow, status, step, cause, causeId }: Failures) {
+export function filterOf({ workflow, status, step, cause, causeId }: Failures) {
   return { workflow, status, step, cause: causeId || cause };
 }
 
@@ -105,16 +105,18 @@ function Parents({ of }: { of: Failures[] }) {
   );
 }
 
+/** Marks a cause as known, or withdraws that. */
+export function acknowledge({ workflow, status, step, failure, cause }: Failures, withdraw: boolean): Promise<unknown> {
+  return write("AcknowledgeCause", { wf_spec: workflow, status, step, failure_name: failure, cause, withdraw });
+}
+
 function Buttons({ cause }: { cause: Incident }) {
   if (cause.wrapsError) return <a class="button" href={to("repair", { ...filterOf(cause), does: "rescue" })}>Repair them</a>;
   if (cause.status !== "ERROR") return null;
-  const acknowledge = () => write("AcknowledgeCause", {
-    wf_spec: cause.workflow, status: cause.status, step: cause.step, failure_name: cause.failure, cause: cause.cause, withdraw: Boolean(cause.acknowledged),
-  });
   return (
     <>
       {cause.count > 1 && <a class="button" href={to("repair", filterOf(cause))}>Repair them</a>}
-      <Action act={acknowledge}>{cause.acknowledged ? "Undo" : "Acknowledge"}</Action>
+      <Action act={() => acknowledge(cause, Boolean(cause.acknowledged))}>{cause.acknowledged ? "Undo" : "Acknowledge"}</Action>
     </>
   );
 }

@@ -10,9 +10,9 @@ import { useListView } from "../steady";
 import { FirstSteps } from "./first";
 import { FailedHandlersCard } from "./handlers";
 import { Causes, incidentSentence } from "./incidents";
-import type { Now, Queue, Repair, Row } from "../shapes";
+import type { Incident, Now, Queue, Repair, Row } from "../shapes";
 import { progress, subject } from "./repair";
-import { FailingTasks, retryingCalls } from "./retries";
+import { Outages, retryingCalls } from "./retries";
 import { AdviceList } from "./servers";
 import { PauseButton } from "./tasks";
 import { clock, count, zone } from "../text";
@@ -24,8 +24,13 @@ export function NowPage() {
   const recent = useFoldedLines(data?.recent ?? [], [], { isNewest: true, isSearch: false });
   zone.use();
   if (!data) return <Blank error={error} />;
+  const latest = newest ?? data;
+  if (latest.hasStopped || data.hasStopped) {
+    return <><h1>Work has stopped</h1><Section title="Servers that need attention" aside={<a href={to("servers")}>All servers</a>}><AdviceList of={latest.servers} /></Section></>;
+  }
+  const [failures, known] = [data.failures, data.known].map((causes) => causes.filter(({ outage }) => outage === null)) as [Incident[], Incident[]];
   // Rows keep their place under the pointer, but the headline is always up to date.
-  const { headline, others, isWell } = summary(newest ?? data);
+  const { headline, others, isWell } = summary(latest);
   const isPartial = data.leftOut > 0;
   return (
     <>
@@ -46,10 +51,10 @@ export function NowPage() {
           <ul class="waits">{data.repairs.map((repair) => <RepairRow key={repair.id} repair={repair} />)}</ul>
         </Section>
       )}
-      <FailingTasks of={data.failing} />
-      {data.failures.length > 0 && (
+      <Outages of={data.failing} failures={[...data.failures, ...data.known]} />
+      {failures.length > 0 && (
         <Section title="What failed" aside={<span class="soft">last {data.days} days, current causes first</span>}>
-          <Causes history={history} of={data.failures} isPartial={isPartial} hasCards />
+          <Causes history={history} of={failures} isPartial={isPartial} hasCards />
         </Section>
       )}
       {data.failed + data.failedEarlier > 0 && (
@@ -73,9 +78,9 @@ export function NowPage() {
           <ul class="cards">{data.paused.map((queue) => <PausedQueue key={queue.name} queue={queue} />)}</ul>
         </Section>
       )}
-      {data.known.length > 0 && (
+      {known.length > 0 && (
         <Section title="Known failures" aside={<span class="soft">acknowledged, so they are not counted above, and their retention applies</span>}>
-          <Causes history={history} of={data.known} isPartial={isPartial} />
+          <Causes history={history} of={known} isPartial={isPartial} />
         </Section>
       )}
       {data.exceptions.length > 0 && (
@@ -111,11 +116,13 @@ function summary(data: Now): { headline: string; others: string[]; isWell?: bool
   const events = data.handlers.reduce((sum, one) => sum + one.count, 0);
   const handlers = events ? `${count(events, "event")} not handled` : "";
   const rest = (...parts: (string | false)[]) => parts.filter((part) => part !== false && part !== "") as string[];
-  const [task] = data.failing;
-  const failing = task ? count(data.failing.length, "task keeps failing", "tasks keep failing") : "";
-  if (task && task.calls > Math.max(main?.isCurrent ? main.count : 0, queue?.waiting ?? 0)) {
-    const others = rest(retryingCalls(task), data.failing.length > 1 && failing, failures, queues, handlers, servers);
-    return { headline: `${task.title} has been failing since ${clock(task.first)}`, others };
+  const outages = data.failing.filter(({ acknowledged }) => !acknowledged);
+  const [outage] = outages;
+  const failing = outage ? count(outages.flatMap(({ tasks }) => tasks).length, "task keeps failing", "tasks keep failing") : "";
+  if (outage && outage.calls > Math.max(main?.isCurrent ? main.count : 0, queue?.waiting ?? 0)) {
+    const others = rest(retryingCalls(outage), outages.length > 1 && failing, failures, queues, handlers, servers);
+    const titles = outage.tasks.map(({ title }) => title);
+    return { headline: `${titles.join(" and ")} ${titles.length > 1 ? "have" : "has"} been failing since ${clock(outage.first)}`, others };
   }
   if (main?.isCurrent && main.count >= (queue?.waiting ?? 0)) {
     const causes = (data.failures.length > 1 || parents > 0) && failures;
@@ -135,6 +142,8 @@ function summary(data: Now): { headline: string; others: string[]; isWell?: bool
   if (paused) return { headline: otherPaused.length ? `${data.paused.length} tasks are paused` : `${paused.title} is paused`, others: rest(failures) };
   if (failures) return { headline: data.leftOut ? "Examining failed runs" : "No new failure in the last hour", others: [failures] };
   if (data.failedEarlier) return { headline: `No failure in the last ${data.days} days`, others: [] };
+  if (data.failing.length) return { headline: "No new problem", others: ["an acknowledged outage continues"] };
+  if (data.needsPerson) return { headline: data.halted.length ? "Stopped runs wait to be resumed" : "A repair waits for you", others: [] };
   return data.gaps ? { headline: "No problem found so far", others: [] } : { headline: "Everything is fine", others: [], isWell: true };
 }
 

@@ -1,6 +1,6 @@
 // The page "Repairs": changes of many runs. The server changes one run as a trial, then the others; this page shows the progress.
 
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { change, go, to } from "../address";
 import { maskedNames, ValueChanges } from "../correction";
 import { isPoint } from "../diagram/shapes";
@@ -146,26 +146,38 @@ function All() {
   );
 }
 
+/** `runs` has the ids of all runs if the server cannot select them by these filters. It then changes them without a trial. */
+interface RepairPlan { count: number; isMore: boolean; rows: Row[]; runs: string[] | null; wereRerun: number; refusal: string; canForce: boolean; isOutdated: boolean }
+
 /** Previews a repair and the runs that it would change. */
 function Plan({ filter, suggested }: { filter: Record<string, string>; suggested: string }) {
-  const { data, error } = useView<{ count: number; isMore: boolean; rows: Row[]; refusal: string; canForce: boolean; isOutdated: boolean }>("repair-plan", filter, 10);
+  const matches = useView<RepairPlan>("repair-plan", filter, 10);
   const choices = CHOICES[filter.status ?? ""] ?? CHOICES.ERROR!;
   const [chosen, choose] = useState(suggested);
   const [migrates, setMigrates] = useState(false);
   const [force, setForce] = useState(false);
   const task = useDraft(`repair task ${filter.workflow}`);
-  const choice = choices.includes(chosen) ? chosen : data?.refusal && !data.canForce && !data.rows[0]?.id.includes("_") ? "rerun" : choices[0]!;
-  if (!data) return <Blank error={error} />;
+  const choice = choices.includes(chosen) ? chosen : matches.data?.refusal && !matches.data.canForce && !matches.data.rows[0]?.id.includes("_") ? "rerun" : choices[0]!;
   const does = choice === "skip" ? "rescue" : choice;
+  const [repeats, setRepeats] = useState(false);
+  // A rerun leaves out some of the runs that match.
+  const reruns = useView<RepairPlan>(does === "rerun" ? "repair-plan" : "", { ...filter, does, force: repeats ? "1" : "" }, 10);
+  // The form stays while the plan of another choice loads.
+  const latestReruns = useRef(reruns.data);
+  latestReruns.current = reruns.data ?? latestReruns.current;
+  const { data, error } = does === "rerun" ? { data: latestReruns.current, error: reruns.error } : matches;
+  const isFailed = hasFailed(filter);
+  if (!data) return <Blank error={error} />;
   const { act } = wordsOf(does);
   const number = data.isMore ? `more than ${count(data.count, "run")}` : count(data.count, "run");
   const errors = new Map(data.rows.map(({ stands }) => [`${stands?.subject} ${stands?.cause}`, stands]));
   const [first] = errors.values();
-  const hasTask = Boolean(task.texts.name);
-  const button = hasTask ? "Find these runs" : data.count > 1 ? "Try it with one" : `${act} it`;
+  const hasTask = Boolean(task.texts.name) && !data.runs;
+  const button = hasTask ? "Find these runs" : data.count === 1 ? `${act} it` : data.runs ? `${act} all ${data.count}` : "Try it with one";
+  const question = data.runs && ASKS[does] ? { ask: `${ASKS[does]} ${number}?` } : {};
   const options = does === "rescue" ? { migrates, force } : does === "rerun" ? { migrates } : {};
   const begin = async (more: object = {}) => {
-    const selection = hasTask ? { task: { texts: task.texts, zone: zoneName(), mark: decimalMark() } } : {};
+    const selection = hasTask ? { task: { texts: task.texts, zone: zoneName(), mark: decimalMark() } } : data.runs ? { runs: data.runs } : {};
     const { id } = await write<{ id: string }>("CreateRepair", { does, skips: choice === "skip", filter, ...options, ...selection, ...more });
     task.discard();
     go("repair", { id, of: data.isMore || hasTask ? undefined : String(data.count) });
@@ -177,11 +189,17 @@ function Plan({ filter, suggested }: { filter: Record<string, string>; suggested
       {does === "rescue" && first && (
         <p class="error large"><bdi>{errors.size === 1 ? `${first.subject}: ${sentence(first)}` : `${errors.size} different errors`}</bdi></p>
       )}
+      {does === "rerun" && (data.wereRerun > 0 || (repeats && !isFailed)) && (
+        <p class="gaps" role="note">
+          {data.wereRerun > 0 && `${count(data.wereRerun, "run has", "runs have")} been rerun already, so this leaves ${data.wereRerun > 1 ? "them" : "it"} out. `}
+          {!isFailed && <Choice isOn={repeats} set={setRepeats}>Force it: repeat earlier reruns with all their effects, also for signed runs</Choice>}
+        </p>
+      )}
       {data.count > 0 ? (
         <section class="repair" aria-label={act}>
           {data.refusal && <p>The newest run {data.canForce ? "has reacted to its failure" : "cannot be rescued"}. <bdi>{data.refusal}</bdi></p>}
-          {data.count > 1 && <p>The server begins with one run. The others follow only after you have seen the result.</p>}
-          <TaskSelection draft={task} />
+          {data.count > 1 && !data.runs && <p>The server begins with one run. The others follow only after you have seen the result.</p>}
+          {!data.runs && <TaskSelection draft={task} />}
           <div class="actions">
             {choices.length > 1 && (
               <label>What to do <select value={choice} onChange={(event) => choose(event.currentTarget.value)}>
@@ -190,9 +208,9 @@ function Plan({ filter, suggested }: { filter: Record<string, string>; suggested
             )}
             {(does === "rerun" || (does === "rescue" && data.isOutdated)) && <Choice isOn={migrates} set={setMigrates}>with the latest version</Choice>}
             {does === "rescue" && <Choice isOn={force} set={setForce}>even if they have reacted to their failure</Choice>}
-            {does !== "rerun" && (force || filter.status !== "EXCEPTION") && <Action isMain act={() => begin()}>{button}</Action>}
+            {does !== "rerun" && (force || filter.status !== "EXCEPTION") && <Action isMain act={() => begin()} {...question}>{button}</Action>}
           </div>
-          {does === "rerun" && <RerunPlan filter={filter} button={button} begin={begin} hasTask={hasTask} />}
+          {does === "rerun" && <RerunPlan filter={filter} button={button} begin={begin} hasTask={hasTask} isForced={repeats} force={setRepeats} />}
         </section>
       ) : <p class="empty">They may have been repaired already. <a href={to("repair")}>All repairs</a></p>}
       {data.rows.length > 0 && <RunRows lines={flatLines(data.rows)} label="Runs, newest first" />}
@@ -200,19 +218,24 @@ function Plan({ filter, suggested }: { filter: Record<string, string>; suggested
   );
 }
 
+function hasFailed({ status }: Record<string, string>): boolean {
+  return status === "ERROR" || status === "EXCEPTION";
+}
+
 /** Asks from which step the runs are rerun, and with which other values. */
-function RerunPlan({ filter, button, begin, hasTask }: { filter: Record<string, string>; button: string; hasTask: boolean; begin: (more: object) => Promise<void> }) {
+function RerunPlan({ filter, button, begin, hasTask, isForced, force }: {
+  filter: Record<string, string>; button: string; hasTask: boolean; begin: (more: object) => Promise<void>; isForced: boolean; force: (isOn: boolean) => void;
+}) {
   const { data, error } = useView<{ workflow: Workflow }>("workflow", { name: filter.workflow, version: filter.version }, 60);
   const declared = data?.workflow.threads[0]?.variables.filter(({ isInherited }) => !isInherited) ?? [];
   const draft = useDraft(`rerun-all ${filter.workflow}`, maskedNames(declared));
   const [chosen, choose] = useState("");
-  const [isForced, force] = useState(false);
   if (!data) return <Waiting error={error} />;
   const steps = data.workflow.threads.flatMap((thread) => thread.nodes).filter((node) => !isPoint(node));
   const step = chosen || (steps.find(({ title }) => title === filter.step)?.name ?? "");
   const hasValues = Object.keys(draft.texts).length > 0;
   const act = async () => {
-    await begin({ step, force: hasValues && isForced, texts: draft.texts, zone: zoneName(), mark: decimalMark() });
+    await begin({ step, force: isForced && (hasValues || !hasFailed(filter)), texts: draft.texts, zone: zoneName(), mark: decimalMark() });
     draft.discard();
   };
   return (
@@ -232,7 +255,7 @@ function RerunPlan({ filter, button, begin, hasTask }: { filter: Record<string, 
 /** A repair in progress. Every user sees the same state. */
 function RepairDetails({ id, all, hasAllResults }: { id: string; all: number; hasAllResults: boolean }) {
   const [seconds, ask] = useState(1);
-  const { data, error } = useView<Repair & { told: RunResult[] }>("repair", { id, all: hasAllResults ? "1" : undefined }, hasAllResults ? 10 * seconds : seconds);
+  const { data, error } = useView<Repair & { told: RunResult[]; canMigrate: boolean }>("repair", { id, all: hasAllResults ? "1" : undefined }, hasAllResults ? 10 * seconds : seconds);
   if (!data) return <Blank error={error} />;
   const pause = data.open || data.state === "tries" || data.state === "works" ? 1 : 10;
   if (pause !== seconds) ask(pause);
@@ -253,7 +276,7 @@ function RepairDetails({ id, all, hasAllResults }: { id: string; all: number; ha
       </p>
       <Trouble error={error} />
       <Preview repair={data} />
-      <Controls repair={data} all={all || (data.preview?.runs ?? 0)} over={over} />
+      <Controls repair={data} all={all || (data.preview?.runs ?? 0)} over={over} canMigrate={data.canMigrate} />
       {data.told.length > 0 && (
         <Section title="Results" aside={over > data.told.length && !hasAllResults && (
           <span class="soft">the last {data.told.length} of {over.toLocaleString("en")}, <button type="button" onClick={() => change({ all: "1" })}>Show all</button></span>
@@ -271,7 +294,7 @@ function RepairDetails({ id, all, hasAllResults }: { id: string; all: number; ha
   );
 }
 
-function Controls({ repair, all, over }: { repair: Repair; all: number; over: number }) {
+function Controls({ repair, all, over, canMigrate }: { repair: Repair; all: number; over: number; canMigrate: boolean }) {
   const { act, trial } = wordsOf(repair.does);
   const [rate, choose] = useState(repair.rate);
   const order = (state: string) => () => write("ChangeRepair", { id: repair.id, state, rate });
@@ -301,7 +324,8 @@ function Controls({ repair, all, over }: { repair: Repair; all: number; over: nu
               <Action isMain act={order("works")}>{others}</Action>
             </>
           )}
-          {repair.state === "stopped" && <Action isMain act={order("tries")}>Try one again</Action>}
+          {canMigrate && <Action isMain act={() => write("ChangeRepair", { id: repair.id, state: "tries", migrates: true })}>Try one with the latest version</Action>}
+          {repair.state === "stopped" && <Action isMain={!canMigrate} act={order("tries")}>Try one again</Action>}
           {repair.state === "stopped" && <Action act={order("works")}>Continue anyway</Action>}
           {repair.state === "works" && <Action isMain act={order("paused")}>Pause</Action>}
           {repair.state !== "works" && repair.state !== "tries" && <Action act={order("done")}>End the repair</Action>}

@@ -46,7 +46,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
         <p class="path">
           {data.parent && <><a href={to("run", { id: data.parent })}><bdi>{data.parent}</bdi></a> started </>}
           <a href={to("workflow", { name: data.workflow.name, version: data.workflow.version })}><bdi>{data.workflow.name}</bdi></a>
-          {" "}<bdi class="id">{data.id}</bdi> <Status of={shownStatus(data.status, first)} />
+          {" "}<bdi class="id">{data.id}</bdi> <Status of={data.isCancelling && data.status === "RUNNING" ? "CANCELLING" : shownStatus(data.status, first)} />
         </p>
         {data.ended !== null && data.workflow.threads.length > 0 && !data.workflow.parent && <a href={to("workflow", { name: data.workflow.name, like: data.id })}>Start another run with the same input</a>}
         {data.ended !== null && <a href={to("compare", { one: data.id })}>Compare with the last good run</a>}
@@ -56,6 +56,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       {first?.kind === "failure" && <p class="error large"><bdi>{sentence(first)}</bdi></p>}
       {data.traceback && <details class="problem traceback" open><summary>Traceback</summary><pre tabIndex={0} aria-label="Traceback"><bdi>{data.traceback}</bdi></pre></details>}
       {data.status === "COMPLETED" && data.result && data.result.type !== "null" && <Values of={[{ name: "Result", value: data.result }]} />}
+      {data.isCancelling && <p>The run was cancelled, and ends when it has cleaned up.</p>}
       <OtherReasons run={data} />
       <Reruns run={data} />
       {data.rescue?.refusal && <p><bdi>{data.rescue.refusal}</bdi></p>}
@@ -152,7 +153,7 @@ function Actions({ run }: { run: Run }) {
       {rerun && <a class="button" href={to("run", { id: rerun })}>Open the rerun</a>}
       {run.stands[0]?.child && <a class="button" href={to("run", { id: run.stands[0].child })}>Open the failed run</a>}
       <RescueActions key={`rescue ${run.id}`} run={run} />
-      {causes.some(({ kind }) => kind === "retry") && <RetryNow key={`retry ${run.id}`} rpc="RetryWfRunNow" request={{ wfRunId }} />}
+      {causes.some(({ kind }) => kind === "retry") && <RetryNow key={`retry ${run.id}`} rpc="RetryWfRunNow" requests={[{ wfRunId }]} />}
       {below && <a class="button" href={to("run", { id: below.run })}>Open the waiting run</a>}
       {awaited.map((stands) => <SendEvent key={waitName(stands)} run={run} stands={stands} isAwaited isAlone={awaited.length === 1} />)}
       {run.handlers.map((stands) => <SendEvent key={`on ${stands.subject}`} run={run} stands={stands} />)}
@@ -160,7 +161,7 @@ function Actions({ run }: { run: Run }) {
       {causes.some(({ kind }) => kind === "person") && <a class="button" href={to("inbox")}>Open the inbox</a>}
       {run.status === "HALTED" && <Action isMain act={() => write("ResumeWfRun", { wfRunId })}>Resume</Action>}
       {run.status === "RUNNING" && <Action act={() => write("StopWfRun", { wfRunId })} ask={`Stop ${run.id}? It can be resumed.`}>Stop</Action>}
-      {["STARTING", "RUNNING", "HALTED", "ERROR"].includes(run.status) && <CancelRun key={run.id} run={run} />}
+      {["STARTING", "RUNNING", "HALTED", "ERROR"].includes(run.status) && !run.isCancelling && <CancelRun key={run.id} run={run} />}
     </div>
   );
 }

@@ -51,7 +51,7 @@ export function RunsPage({ fields }: { fields: URLSearchParams }) {
       <header class={chosen.length ? "row selected" : "row"}>
         <h1>Runs{total != null && <span class="total"> {total.toLocaleString("en")}</span>}</h1>
         <SelectionActions rows={chosen} clear={() => selection.select(chosen, false)} />
-        {!chosen.length && act && data && data.rows.length > 1 && !parameters.error && (parameters.workflow
+        {!chosen.length && act && data && data.rows.length > 1 && (parameters.workflow
           ? <a class="button" href={to("repair", filters)}>{act} all that match</a>
           : <span class="soft">Choose a workflow to {act.toLowerCase()} many at once</span>)}
         {!chosen.length && data && data.rows.length > 0 && <a class="button" href={apiAddress("download/runs", filters)} download><Icon name="download" />Save as CSV</a>}

@@ -5,22 +5,22 @@ import { change, to } from "../address";
 import { Action, Ago, Blank, Section, Trouble } from "../parts";
 import { write } from "../server";
 import { useListView } from "../steady";
-import type { FailingTask, Queue } from "../shapes";
+import type { Outage, Queue } from "../shapes";
 import { count, duration } from "../text";
 import { ApplicationFilter } from "./applications";
-import { FailingTasks, RetryTaskNow } from "./retries";
+import { Outages, RetryTasksNow } from "./retries";
 
 interface Task {
   name: string; description: string; created: number; inputs: { name: string; type: string }[]; workflows: string[]; hasRetries: boolean;
 }
 /** Attempts of the last hour, with their average waiting and execution times. */
 interface RecentResults { done: number; failed: number; waited: number | null; worked: number | null }
-type QueueWithResults = Queue & { application: string; lately: RecentResults; isPaused: boolean };
+type QueueWithResults = Queue & { application: string; lately: RecentResults; isPaused: boolean; heldBy: { limit: string; tasks: number }[] };
 /** Tasks or runs that count for a limit, or for one of its values. */
 interface LimitUse { running: number; started: number; waiting: number }
 interface Limit extends LimitUse { name: string; task: string; workflow: string; by: string; runningMax: number | null; startsMax: string }
 type ValueUse = LimitUse & { value: string };
-interface Tasks { queues: QueueWithResults[]; failing: FailingTask[]; task: Task | null; limits: Limit[]; values: ValueUse[] }
+interface Tasks { queues: QueueWithResults[]; failing: Outage[]; task: Task | null; limits: Limit[]; values: ValueUse[] }
 
 export function TasksPage({ fields }: { fields: URLSearchParams }) {
   const name = fields.get("name") ?? undefined;
@@ -33,7 +33,7 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
   const queues = owned.sort((one, other) => Number(isAbandoned(other)) - Number(isAbandoned(one)) || other.waiting - one.waiting || Number(one.isOfWorkflow) - Number(other.isOfWorkflow));
   const chosen = data.queues.find((queue) => queue.name === name);
   const chosenLimit = data.limits.find((one) => one.name === limit);
-  const failing = data.failing.filter((task) => (name ? task.name === name : owned.some((queue) => queue.name === task.name)));
+  const failing = data.failing.filter(({ tasks }) => tasks.some((task) => (name ? task.name === name : owned.some((queue) => queue.name === task.name))));
   return (
     <>
       <h1>Tasks and workers</h1>
@@ -42,7 +42,7 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
         <div class="filters"><ApplicationFilter of={data.queues} chosen={application} choose={(chosen) => change({ application: chosen })} /></div>
       )}
       {!queues.length && <p class="empty">No task is registered yet. A worker registers its tasks when it starts.</p>}
-      <FailingTasks of={failing} />
+      <Outages of={failing} />
       {data.task && chosen && <One key={name} task={data.task} queue={chosen} isFailing={failing.length > 0} />}
       {queues.length > 0 && (
         <table aria-label="Tasks">
@@ -50,7 +50,9 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
           <tbody>
             {queues.map((queue) => (
               <tr key={queue.name} class={queue.name === name ? "chosen" : ""}>
-                <td><div class="run-title"><a class="run" href={to("tasks", { name: queue.name, application: application || undefined })} data-row><bdi class="name">{queue.title}</bdi></a>{queue.isPaused && <> <span class="status wait">paused</span></>}</div></td>
+                <td><div class="run-title"><a class="run" href={to("tasks", { name: queue.name, application: application || undefined })} data-row><bdi class="name">{queue.title}</bdi></a>{queue.isPaused && <> <span class="status wait">paused</span></>}</div>
+                  {queue.heldBy.map(({ limit, tasks }) => <div key={limit} class="soft">{tasks.toLocaleString("en")} behind the limit <a href={to("tasks", { limit })}><bdi>{limit}</bdi></a></div>)}
+                </td>
                 <td class="end">{queue.waiting.toLocaleString("en")}</td>
                 <td class="end spare">{queue.oldest !== null && <Ago at={queue.oldest} />}</td>
                 <td class="end spare">{queue.isOfWorkflow ? <span class="soft" title="A worker continues a run many times, so see the list of runs.">–</span> : queue.lately.done.toLocaleString("en")}</td>
@@ -164,7 +166,7 @@ function One({ task, queue, isFailing }: { task: Task; queue: QueueWithResults; 
           {queue.workers.length
             ? <ul class="plain-list">{queue.workers.map((worker) => <li key={worker.id}><bdi>{worker.id}</bdi> <span class="soft">last seen <Ago at={worker.heardOf} /></span></li>)}</ul>
             : <p class={queue.waiting ? "bad" : "soft"}>No worker is polling this queue. Its tasks wait until you start one.</p>}
-          <p>{task.hasRetries && !isFailing && <RetryTaskNow task={task.name} />} <PauseButton task={task.name} isPaused={queue.isPaused} /> {task.workflows.includes(`task-${task.name}`) && <PurgeButton task={task.name} />}</p>
+          <p>{task.hasRetries && !isFailing && <RetryTasksNow tasks={[task.name]} />} <PauseButton task={task.name} isPaused={queue.isPaused} /> {task.workflows.includes(`task-${task.name}`) && <PurgeButton task={task.name} />}</p>
         </div>
       </div>
     </Section>

@@ -25,7 +25,7 @@ interface One { application: string; deployedBy: string; inUse: VersionUse[]; wo
 const FILTERED_MIN = 20;
 
 export function WorkflowsPage({ fields }: { fields: URLSearchParams }) {
-  const { data, error } = useListView<{ days: number; workflows: WorkflowSummary[]; schedules: Schedule[] }>("workflows", {}, 10);
+  const { data, error } = useListView<{ days: number; workflows: WorkflowSummary[]; schedules: Schedule[]; hasMoreSchedules: boolean }>("workflows", {}, 10);
   if (!data) return <Blank error={error} />;
   const part = fields.get("part") ?? "";
   const application = fields.get("application") ?? "";
@@ -64,7 +64,7 @@ export function WorkflowsPage({ fields }: { fields: URLSearchParams }) {
         </table>
       )}
       {schedules.length > 0 && (
-        <Section title="Upcoming scheduled runs">
+        <Section title="Upcoming scheduled runs" aside={data.hasMoreSchedules && <span class="soft">only the next {data.schedules.length}; the page of a workflow has all of its schedules</span>}>
           <ul class="waits">
             {schedules.map((one) => (
               <li key={one.id}>

@@ -1,4 +1,4 @@
-"""Names the rights of ACLs for the command line, e.g. `workflow:run`, and describes them in words."""
+"""Names the rights of ACLs, e.g. `workflow:run`, and describes them in words, for `lh` and the dashboard."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ INBOX_NAME = "inbox/"
 
 def describe(acls: ServerACLs) -> str:
     """Describes what ACLs allow, e.g. "read everything; run workflows named order-*"."""
-    return "; ".join(map(_in_words, acls.acls)) or "none"
+    return "; ".join(map(in_words, acls.acls)) or "none"
 
 
 def inbox_acl(group: str) -> ServerACL:
@@ -115,7 +115,8 @@ def right_name(resource: str, action: str) -> str:
     return f"{resources[ACLResource.Value(resource)]}:{actions[ACLAction.Value(action)]}"
 
 
-def _in_words(acl: ServerACL) -> str:
+def in_words(acl: ServerACL) -> str:
+    """Describes what one ACL allows."""
     if acl == inbox_acl(group := acl.name.removeprefix(INBOX_NAME)):
         return f"work in the inbox of {f'the group {group}' if group else 'their own groups'}"
     if acl == auditor_acl():
