@@ -44,6 +44,12 @@ def test_a_requester_starts_a_run(page: Any, tmp_path: Path) -> None:
             page.get_by_label("euros").fill("12")
             page.get_by_role("button", name="Start", exact=True).click()
             page.get_by_text("has started.").wait_for()
+            page.get_by_label("euros").fill("many")
+            page.get_by_role("button", name="Start", exact=True).click()
+            page.locator("form.start").get_by_role("alert").wait_for()
+            assert page.get_by_text("has started.").count() == 0
+            # No link leads to a page that a requester may not open.
+            assert page.locator("a[href^='#/run']").count() == 0
     finally:
         server.kill()
 

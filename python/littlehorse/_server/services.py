@@ -6,7 +6,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from littlehorse._connection.admin.admin_pb2 import SERVER_REMOVED
 from littlehorse._server.backup.archive_service import ArchiveService
 from littlehorse._server.backup.backup_list import BackupList
 from littlehorse._server.backup.bucket_copy import UploadedBackup
@@ -14,6 +13,7 @@ from littlehorse._server.cluster.local_member import Membership
 from littlehorse._server.data_services import DataServices
 from littlehorse._server.engine_port import RunStore
 from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.cluster_pb2 import SERVER_REMOVED
 from littlehorse._server.search.child_workflows import ChildWorkflows
 from littlehorse._server.search.failing_tasks import FailingTasks
 from littlehorse._server.search.failure_counts import FailureCounts

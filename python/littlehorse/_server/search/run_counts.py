@@ -51,7 +51,7 @@ def counts_in(
     wf_spec: str | None,
     has_deleted: Callable[[str], bool] = lambda _name: False,
 ) -> Iterator[DailyCounts]:
-    """Like `counts_of`, for stores that are already open. `has_deleted` selects the WfSpecs whose deleted runs count."""
+    """Like `counts_of`, for open stores. `has_deleted` selects the WfSpecs whose deleted runs count."""
     prefix = keys.counts_prefix(tenant, wf_spec)
     for view in views:
         # Names are text without the byte 0xFF, and keys of a single WfSpec continue with twelve bytes.

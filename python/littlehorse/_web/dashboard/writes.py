@@ -97,7 +97,7 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
             for name, value in _rerun_values(client, MessageToDict(_parse(body, Struct()))).items():
                 message.variables[name].CopyFrom(value)
         execute = repairs.create if rpc == "CreateRepair" else repairs.change
-        return as_json(MessageToDict(to_struct(execute(client.call_admin, message))))
+        return as_json(MessageToDict(to_struct(execute(client.call, message))))
     if rpc not in RPCS:
         raise RequestError(404, "not found", f"The dashboard cannot call {rpc[:50]!r}.")
     if rpc == "RescueThreadRun":

@@ -69,14 +69,16 @@ def test_deleted_runs_count_for_a_month(lh_server: Server, pages: Pages, client:
 
     lh_server.skip(days=32)  # the server still counts the runs of earlier tests
     with lh_server.workers(buy):
-        client.start(buy, Basket("ann", Decimal(1)), Decimal(1)).wait(DEADLINE_SECONDS)
+        client.workflow(buy, key="one shard")(Basket("ann", Decimal(1)), Decimal(1)).wait(DEADLINE_SECONDS)
         lh_server.skip(days=2)
         [counted] = pages.view("numbers")["workflows"]
         assert (pages.view("runs")["total"], counted["started"], counted["completed"]) == (0, 1, 1)
         lh_server.skip(days=27)
         assert started() == ["1"]
         lh_server.skip(days=3)
-        assert started() == []
+        # A shard notices the new day with its next command.
+        client.workflow(buy, key="one shard")(Basket("ann", Decimal(1)), Decimal(1)).wait(DEADLINE_SECONDS)
+        assert started() == ["1"]
 
 
 def test_all_unreceived_events_can_be_found(pages: Pages, client: Client) -> None:

@@ -136,6 +136,113 @@ def test_the_workflow_gets_what_was_on_the_screen(open_page: OpenPage, client: C
     assert run.result(timeout=DEADLINE_SECONDS).split() == shown
 
 
+def save_badly(clerk: Clerk, chance: random.Random) -> None:
+    """Saves with a lost request, a lost response, or a delay during which the person keeps typing."""
+    mishap = chance.choice(["request", "response", "delay"])
+    if mishap == "response":
+        lose_response(clerk.page, SAVE, lambda: clerk.press("Save for later"))
+        return
+    held: list[Any] = []
+    clerk.page.route(SAVE, lambda route: held.append(route), times=1)
+    clerk.press("Save for later")
+    eventually(lambda: clerk.page.evaluate("true") and held, "the request is on its way")
+    clerk.enter(chance.randrange(len(clerk.lines())), chance.randint(50, 90))
+    held[0].abort() if mishap == "request" else held[0].continue_()
+    clerk.form.locator("button:enabled", has_text="Save for later").wait_for()
+
+
+def press_until_accepted(clerk: Clerk, chance: random.Random, button: str, rpc: str) -> list[str]:
+    """Presses a button, and decides at random if the page shows a conflict. Returns the lines that it has shown."""
+    for _ in range(2):
+        shown = clerk.lines()
+        with clerk.page.expect_response(f"**/api/form/{rpc}*") as sent:
+            clerk.press(button)
+        if sent.value.ok:
+            return shown
+        clerk.press(chance.choice(["Keep mine", "Use the saved answer"]))
+        clerk.page.get_by_role("region", name="The saved answer").wait_for(state="detached")
+    raise AssertionError("the page refuses the answer again")
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 5))])
+def test_two_people_hand_in_what_they_see(open_page: OpenPage, client: Client, seed: int) -> None:
+    """Both have begun to edit. They hand the form to each other, while requests and responses are delayed and lost."""
+    chance = random.Random(seed)
+    run = client.start(workflows.count_delivery, f"handed over {seed}")
+    clerks = {name: Clerk(open_page, run, name) for name in ("ann", "bob")}
+    clerks["bob"].enter(chance.randrange(4), 42)
+    holder, colleague = "ann", "bob"
+    for turn in range(chance.randint(2, 3)):
+        clerk = clerks[holder]
+        clerk.enter(chance.randrange(len(clerk.lines())), 10 + turn)
+        if len(clerk.lines()) > 2 and chance.random() < 0.7:
+            clerk.remove(chance.randrange(len(clerk.lines())))
+        save_badly(clerk, chance)
+        clerk.enter(0, 20 + turn)
+        press_until_accepted(clerk, chance, "Save for later", "SaveUserTaskRunProgress")
+        clerk.form.get_by_text("Saved.").wait_for()
+        clerk.press("Hand over")
+        clerk.page.get_by_label("Colleague").fill(colleague)
+        clerk.press("Hand it over")
+        clerk.page.get_by_text("You have handed it to").wait_for()
+        clerks[colleague].page.evaluate("dispatchEvent(new Event('online'))")  # refreshes the page's views
+        clerks[colleague].page.get_by_text(f"{holder} has handed this task to you.").wait_for()
+        holder, colleague = colleague, holder
+    clerks[holder].enter(0, 99)
+    shown = press_until_accepted(clerks[holder], chance, "Done", "CompleteUserTaskRun")
+    assert run.result(timeout=DEADLINE_SECONDS).split() == shown
+
+
+def test_a_refusal_of_an_earlier_queued_answer_is_shown(open_page: OpenPage, client: Client) -> None:
+    """The page has moved on by the time that the workflow refuses it."""
+    run = client.start(workflows.review, "queued refusal")
+    page = open_page("inbox?run={}&task={}".format(*open_task(run).id.split("/")), user="ann")
+    page.get_by_label("reject").check()
+    page.route("**/api/**", lambda route: route.abort())
+    page.get_by_role("button", name="Done", exact=True).last.click()
+    page.get_by_text("waits for the connection").wait_for()
+    page.evaluate("location.hash = '#/workflows'")
+    page.get_by_role("heading", name="Your tasks").wait_for(state="detached")
+    page.unroute("**/api/**")
+    page.evaluate("location.hash = '#/inbox'")
+    page.get_by_role("alert").filter(has_text="was not accepted").get_by_role("link", name="Open it").click()
+    page.get_by_text("Your answer was not accepted.").wait_for()
+    run.cancel()
+
+
+def test_a_name_for_the_inbox_ends_with_its_login(open_page: OpenPage, client: Client) -> None:
+    page = open_page("inbox", user="fay")
+    page.get_by_role("button", name="fay").wait_for()
+    page.evaluate("localStorage.setItem('who-chosen-by', 'another login')")
+    page.reload()
+    page.locator("main form").wait_for()
+    assert page.get_by_role("button", name="fay").count() == 0
+
+
+def test_either_of_two_awaited_events_can_be_sent(open_page: OpenPage, client: Client) -> None:
+    run = client.start(workflows.await_both)
+    eventually(lambda: run.waits_for("opinion") and run.waits_for("verdict"), "both waits")
+    page = open_page(f"run?id={run.id}")
+    page.get_by_role("button", name="Send verdict").click()
+    page.get_by_label("Content of verdict").fill("second")
+    page.get_by_role("button", name="Send it").click()
+    run.send_event("opinion", "first")
+    assert run.result(timeout=DEADLINE_SECONDS) == ["first", "second"]
+
+
+def test_the_form_of_a_schedule_takes_enter_and_has_its_dates(open_page: OpenPage, client: Client) -> None:
+    schedule = client.schedule(workflows.approve_twice, cron="0 0 1 1 *", key="entered")
+    page = open_page("workflow?name=approve-twice")
+    card = page.get_by_role("listitem").filter(has_text="entered")
+    card.get_by_role("button", name="Change").click()
+    card.get_by_role("button", name="Cancel").click()
+    card.get_by_role("button", name="Change").click()
+    card.get_by_label("Last date").fill("2020-01-31")
+    card.get_by_label("Last date").press("Enter")
+    card.get_by_text("It has ended. It applied until 2020-01-31.").wait_for()
+    schedule.delete()
+
+
 def test_a_draft_that_the_browser_cannot_store_says_so(open_page: OpenPage, client: Client) -> None:
     ann = Clerk(open_page, client.start(workflows.count_delivery, "full storage"), "ann")
     ann.page.evaluate(

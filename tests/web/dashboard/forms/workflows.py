@@ -1,5 +1,6 @@
 """Python workflows whose inputs, events and forms have every kind of field."""
 
+import asyncio
 from dataclasses import dataclass, field
 from datetime import date, time, timedelta
 from decimal import Decimal
@@ -139,6 +140,11 @@ async def approve_twice() -> list[str]:
 
 
 @workflow
+async def await_both() -> list[str]:
+    return list(await asyncio.gather(receive("opinion", str), receive("verdict", str)))
+
+
+@workflow
 async def release(group: str, number: int) -> None:
     await ask(Release, group=group, notes=f"Payment {number}")
 
@@ -172,4 +178,4 @@ async def visit() -> str:
     return (await ask(Visit, group="visitors")).day.isoformat()
 
 
-ALL = [ship, amend, review, release, sign, remind, visit, count_delivery, approve_twice]
+ALL = [ship, amend, review, release, sign, remind, visit, count_delivery, approve_twice, await_both]

@@ -243,7 +243,7 @@ def change_repair(connection: Connection, arguments: argparse.Namespace) -> Comm
     request = ChangeRepairRequest(
         id=arguments.id, state=arguments.state, rate=arguments.rate, migrates=arguments.migrate
     )
-    reply = repairs.change(connection.call_admin, request)
+    reply = repairs.change(connection.call, request)
     if arguments.wait:
         while reply.state == "works":
             time.sleep(POLL_SECONDS)

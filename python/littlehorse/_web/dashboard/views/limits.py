@@ -65,8 +65,8 @@ def name_limits(client: ServerClient, rows: list[dict[str, Any]]) -> None:
         words = f"waits for limit {' or '.join(names)}" if names else "waits for a limit"
         row["stands"] = {"kind": "turn", "subject": "", "words": words, "moment": None, "since": None}
     for wait in queued:
-        names = {wait["subject"], wait["taskDef"]}
-        if own := [limit for limit in full if names.intersection(limit["task"].split(", "))]:
+        tasks = {wait["subject"], wait["taskDef"]}
+        if own := [limit for limit in full if tasks.intersection(limit["task"].split(", "))]:
             state = wait["words"] if wait["kind"] == "no worker" else f"{wait['subject']} is queued"
             wait.update(words=f"{state}; {', '.join(map(_held_back, own))}", moment=None)
 
