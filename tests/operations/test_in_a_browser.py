@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse._connection.rights import requester_acl
+from littlehorse._definitions.rights import requester_acl
 from littlehorse._web.dashboard import ServerTarget
 from littlehorse._web.in_process import serve_with
 from littlehorse._web.settings.process import WebSettings

@@ -94,15 +94,15 @@ LAYERS: dict[str, Sequence[str]] = {
         "settings",
     ),
     "_operations.": (
-        "rescue",
+        "rescue repairs",
         "rerun",
         "migrate replays",
-        "cancel correct delete events forms queues repairs schedules stop",
+        "cancel correct delete events forms queues schedules stop",
         "refusal",
     ),
     "_runs.": (
         "ignored_fields",
-        "display failed_handlers replays versions titles search signatures form_json field_names",
+        "display failed_handlers outages replays versions titles search signatures form_json field_names",
         "calls declared",
         "story",
         "step_order",

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 import grpc
 
 from littlehorse._connection.refusals import too_old
-from littlehorse._connection.rights import right_name
 from littlehorse._connection.trouble import explained, has_no_leader, is_connection_failure
+from littlehorse._definitions.rights import right_name
 from littlehorse._runs.display.statuses import status_word
 from littlehorse._runs.fallback.refusals import in_current_words, refusal_reason
 

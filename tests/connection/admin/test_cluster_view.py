@@ -105,7 +105,7 @@ def test_a_silent_server_is_no_problem_of_the_others() -> None:
     """Although each of them reports it."""
     silence = "server 3 (host-3:2023) does not respond: start it or check the network"
     health = {1: ServerHealth(reached=[2], problems=[silence]), 2: ServerHealth(reached=[1], problems=[silence, "own"])}
-    cluster = view({1: group(1, progress=peers(3)), 2: group(1)}, health=health)
+    cluster = view({1: group(1, others=peers(3)), 2: group(1)}, health=health)
     assert [server_state(cluster, server).text for server in (1, 2, 3)] == ["works", "has problems", "silent"]
 
 

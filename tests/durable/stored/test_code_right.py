@@ -9,7 +9,7 @@ import pytest
 from littlehorse._cli.commands.identity import _acls
 from littlehorse._connection.admin.workflow_activation_pb2 import ReadRowsRequest, StageRowsRequest
 from littlehorse._connection.admin.workflow_code_pb2 import PutWfSpecWithCodeRequest
-from littlehorse._connection.rights import describe
+from littlehorse._definitions.rights import describe
 from littlehorse.durable import workflow
 from littlehorse.durable.serving.versions import Versions
 from littlehorse.model import ListTaskRunsRequest, RunWfRequest, ServerACLs, WfSpecId

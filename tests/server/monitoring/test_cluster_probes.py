@@ -101,9 +101,11 @@ def test_missing_servers_are_reported(tmp_path: Path) -> None:
             f"Server {number} does not answer: start it again",
         )
         eventually(lambda: warning in servers.command(last, "status"), "the status warns")
-        eventually(lambda: [it["text"][: len(advice)] for it in urgent(client)] == [advice], "the dashboard advises")
+        eventually(
+            lambda: [it["text"][: len(advice)] for it in urgent(fetch(client))] == [advice], "the dashboard advises"
+        )
         servers.servers[2].kill()
         eventually(lambda: fetch_probe(health, "readiness")[0] == 500, "it serves nobody")
         eventually(lambda: "\nWORK HAS STOPPED" in servers.command(last, "status"), "the status says so")
-        assert "WORK HAS STOPPED" in urgent(client)[0]["text"], "the dashboard says so, too"
+        assert "WORK HAS STOPPED" in urgent(fetch(client))[0]["text"], "the dashboard says so, too"
         client.close()

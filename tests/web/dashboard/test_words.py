@@ -9,7 +9,7 @@ from itertools import islice, pairwise
 import pytest
 from cronsim import CronSim
 
-from littlehorse._connection.rights import ACTIONS, RESOURCES
+from littlehorse._definitions.rights import ACTIONS, RESOURCES
 from littlehorse._values.converter.json_schema import record_schema
 from littlehorse._web.dashboard.cron_words import cron_words
 from littlehorse._web.dashboard.forms.fields import fields_of

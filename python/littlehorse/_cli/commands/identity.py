@@ -12,7 +12,8 @@ from littlehorse._cli.display.output import Block, CommandResult, FieldList
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.lookup import find
 from littlehorse._cli.parser import whole_number
-from littlehorse._connection.rights import (
+from littlehorse._connection.rpc_table import RPC
+from littlehorse._definitions.rights import (
     ACTIONS,
     EVERYTHING,
     RESOURCES,
@@ -24,7 +25,6 @@ from littlehorse._connection.rights import (
     requester_acl,
     struct_reader_acl,
 )
-from littlehorse._connection.rpc_table import RPC
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
     ALL_ACTIONS,

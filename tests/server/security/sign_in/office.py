@@ -14,7 +14,7 @@ from littlehorse._connection.admin.admin_pb2 import (
     SearchInboxRequest,
     SearchInboxResponse,
 )
-from littlehorse._connection.rights import inbox_acl
+from littlehorse._definitions.rights import inbox_acl
 from littlehorse.model import (
     PutUserTaskDefRequest,
     RunWfRequest,

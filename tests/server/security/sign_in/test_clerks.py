@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from littlehorse._connection.admin.client import SERVICE
-from littlehorse._connection.rights import inbox_acl
+from littlehorse._definitions.rights import inbox_acl
 from littlehorse.model import (
     ASSIGNED,
     COMPLETED,

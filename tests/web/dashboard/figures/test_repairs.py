@@ -52,7 +52,7 @@ def ended(pages: Pages, id: str) -> Any:
     return pages.view("repair", id=id)
 
 
-def test_a_second_rerun_bills_nobody_again(pages: Pages, client: Client) -> None:
+def test_a_second_rerun_repeats_no_bill(pages: Pages, client: Client) -> None:
     """07/E-1459, E-8250: the plan counts what the server then does."""
     for customer in "abc":
         client.start(order, customer).wait(DEADLINE_SECONDS)

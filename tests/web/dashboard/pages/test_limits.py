@@ -50,7 +50,7 @@ def test_a_limit_shows_what_runs_and_waits(open_page: Callable[..., Any], browse
     assert (limit["runningMax"], limit["startsMax"], limit["by"]) == (2, "9/1m", "customer")
 
     page = open_page("tasks")
-    page.get_by_role("link", name="printer").click()
+    page.get_by_role("table", name="Limits").get_by_role("link", name="printer").click()
     table = page.get_by_role("table", name="printer by customer")
     table.get_by_role("row", name="<b>ann</b> 2 0 3", exact=True).wait_for()
     table.get_by_role("row", name="bob 1 0 0", exact=True).wait_for()

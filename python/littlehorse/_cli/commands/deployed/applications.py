@@ -18,8 +18,8 @@ from littlehorse._cli.owners import callers_by_definition, owners_with
 from littlehorse._connection.admin.definition_owners_pb2 import CloseApplicationRequest, Ownership
 from littlehorse._connection.admin.owners import APPLICATION_PREFIX, OwnedKind, stray_advice
 from littlehorse._connection.reads import PERMISSION_DENIED, ignoring
-from littlehorse._connection.rights import additive_acl, deployer_acl, on_call_acl, worker_acl
 from littlehorse._connection.rpc_table import RPC
+from littlehorse._definitions.rights import additive_acl, deployer_acl, on_call_acl, worker_acl
 from littlehorse.durable.applications import require_valid_name
 from littlehorse.model import Principal, PrincipalId, PutPrincipalRequest, ServerACL, TaskDefId
 

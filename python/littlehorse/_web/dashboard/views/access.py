@@ -7,8 +7,8 @@ from typing import Any
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse._connection.reads import if_permitted
-from littlehorse._connection.rights import in_words
 from littlehorse._connection.rpc_table import RPC
+from littlehorse._definitions.rights import in_words
 from littlehorse._web.dashboard.gaps import first_results
 from littlehorse._web.dashboard.json_view import to_milliseconds
 from littlehorse._web.dashboard.query import Query
