@@ -13,7 +13,9 @@ from pathlib import Path
 import pytest
 
 from littlehorse._connection.admin.cluster_advice import summary
+from littlehorse._web.dashboard.query import Query
 from littlehorse._web.dashboard.server_client import ServerClient
+from littlehorse._web.dashboard.views import overview
 from littlehorse._web.dashboard.views.servers import fetch, urgent
 from littlehorse._web.settings.address import ServerTarget
 from tests.server.cluster.live.servers import JOIN_SECONDS, cluster, fetch_probe
@@ -108,4 +110,5 @@ def test_missing_servers_are_reported(tmp_path: Path) -> None:
         eventually(lambda: fetch_probe(health, "readiness")[0] == 500, "it serves nobody")
         eventually(lambda: "\nWORK HAS STOPPED" in servers.command(last, "status"), "the status says so")
         assert "WORK HAS STOPPED" in urgent(fetch(client))[0]["text"], "the dashboard says so, too"
+        assert overview.view(client, Query({}))["hasStopped"]
         client.close()

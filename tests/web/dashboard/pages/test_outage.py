@@ -51,6 +51,8 @@ def test_the_outage_is_noticed_and_each_order_is_paid_once(lh_server: Server, pa
         until(lambda: messages, seconds=SECONDS)
         assert [problem["title"] for problem in messages[0]["problems"]] == ["charge keeps failing (200 calls)"]
         assert CARD not in page.content() + str(messages)
+        page.get_by_role("button", name="Acknowledge").click()
+        page.get_by_role("heading", name="No new problem").wait_for()
         bank.refused.clear()
         page.get_by_role("button", name="Retry now").click()
         page.get_by_role("group", name="Retry all waiting calls").get_by_role("button", name="Retry now").click()
