@@ -13,6 +13,7 @@ from littlehorse._server.cluster.local_member import Membership
 from littlehorse._server.data_services import DataServices
 from littlehorse._server.engine_port import RunStore
 from littlehorse._server.errors import Code, RpcError
+from littlehorse._server.internal.cluster_pb2 import SERVER_REMOVED
 from littlehorse._server.search.child_workflows import ChildWorkflows
 from littlehorse._server.search.failing_tasks import FailingTasks
 from littlehorse._server.search.failure_counts import FailureCounts
@@ -55,3 +56,12 @@ class Services(DataServices):
             return []
         unknown = [group.shard for group in self.cluster.replicas.all_groups() if not group.members]
         return [shard for shard in unknown if shard < self.cluster.slot_table().shards]
+
+    def earlier_members(self, machine_version: int) -> list[int]:
+        """Returns the servers that have an earlier machine version."""
+        members = {} if self.cluster is None else self.cluster.members.all()
+        return [
+            number
+            for number, entry in members.items()
+            if entry.state != SERVER_REMOVED and entry.machine_version < machine_version
+        ]
