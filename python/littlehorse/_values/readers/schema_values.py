@@ -171,19 +171,20 @@ def means_null(text: str, schema: Schema, root: Schema) -> bool:
 def typed_content(text: str, schema: Schema, root: Schema) -> Any:
     """Parses what a person has typed: JSON, or text without its quotes where that is allowed. Raises ValueError.
 
-    Where text is declared beside other types, it becomes one of those only if nothing is lost: `007` stays a text.
+    Where text is allowed beside other types, it becomes one of those only if nothing is lost: `007` stays a text.
     """
     if is_text(schema, root):
         return None if means_null(text, schema, root) else text
     if text in _PYTHON_CONSTANTS and "any" in json_types(schema, root):  # as a text, "False" would be true
         return _PYTHON_CONSTANTS[text]
     accepted = json_types(schema, root)
-    takes_text = "string" in accepted and "any" not in accepted
+    accepted |= {*_JSON_TYPES.values(), "object", "array"} if "any" in accepted else set()
+    takes_text = "string" in accepted
     opened = {"{": "object", "[": "array"}.get(text.lstrip()[:1])
     try:
         content = read_json(text)
     except ValueError:
-        if opened in accepted or (not takes_text and (opened or "any" not in accepted)):
+        if opened in accepted or not takes_text:
             raise
         return text
     if not takes_text or isinstance(content, str):
@@ -195,6 +196,8 @@ def _is_exact(content: object, text: str, accepted: set[str]) -> bool:
     """Returns whether a number, a boolean or null has an accepted type, and would be written as it was typed."""
     if isinstance(content, float):
         return "number" in accepted and repr(float(content)) == text.strip()
+    if type(content) is int and not -(2**63) <= content < 2**63:
+        return False
     kinds = {"integer", "number"} if type(content) is int else {_JSON_TYPES[type(content)]}
     return bool(kinds & accepted) and write_json(content) == text.strip()
 

@@ -40,12 +40,13 @@ def read_searched(text: str, declared: TypeDefinition, struct_defs: StructDefs |
 
 
 def _untyped(text: str) -> VariableValue:
-    """Parses text as the first type that it fits. The server checks an untyped variable as JSON_OBJ (01/TYP-2)."""
+    """Parses text as the first type that loses nothing of it (03/E-7602). The server expects JSON_OBJ (01/TYP-2)."""
     if kind := {"{": "JSON_OBJ", "[": "JSON_ARR"}.get(trimmed(text)[:1]):
         return _primitive(text, getattr(VariableType, kind))
     for each in (VariableType.BOOL, VariableType.INT, VariableType.DOUBLE):
         with contextlib.suppress(ValueError):
-            return _primitive(text, each)
+            if value_text(value := _primitive(text, each)) == trimmed(text):
+                return value
     return _primitive(text, VariableType.STR)
 
 
