@@ -13,6 +13,8 @@ from typing import Any
 
 import pytest
 
+from littlehorse.config import LHConfig
+from littlehorse.model import ListTaskRunsRequest
 from tests.agents.libraries import DENIAL, PROMPT
 from tests.agents.patterns.pattern import approves
 from tests.agents.provider import Call, Provider
@@ -149,16 +151,21 @@ async def test_an_agent_equals_its_library_alone(
     case: str, provider: Provider, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """11/E-6622: with an odd seed, the worker also crashes after each step."""
-    monkeypatch.setattr("littlehorse.agents.agent_workflow.CRASH_RETRIES", 100)  # a graph has up to nine steps per turn
+    # A graph has up to 60 steps between two approvals. The last assertion shows that only crashes use these retries.
+    monkeypatch.setattr("littlehorse.agents.agent_workflow.CRASH_RETRIES", 100)
     library, seed = case.split()
     provider.script = script_of(random.Random(int(seed)))
     plain, effects = list[str](), list[str]()
     expected = await LIBRARIES[library](plain)[1]()
     create = partial(LIBRARIES[library](effects)[0], model=PATIENT, deps=lambda _: Till(effects))
-    async with started(create, Crashes() if int(seed) % 2 else None) as run:
+    crashes = Crashes()
+    async with started(create, crashes if int(seed) % 2 else None) as run:
         while await run.status() == "RUNNING":
             for form in [each async for each in run.user_tasks() if each.is_open]:
                 await form.complete("ada", {"approved": approves(form.notes), "reason": "too much"})
             await asyncio.sleep(0.05)
         assert (await run.result(), sorted(effects)) == (expected, sorted(plain))
     assert len(plain) >= 4
+    with LHConfig() as config:
+        tasks = config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id={"id": run.id})).results
+    assert sum(len(task.attempts) - 1 for task in tasks) <= crashes.count

@@ -14,11 +14,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
 from functools import cached_property
 from types import BuiltinFunctionType, MethodType, SimpleNamespace
-from typing import Any, NamedTuple
+from typing import Any
 
 from pydantic import BaseModel
 
 from littlehorse._values.classes import is_installed
+from littlehorse.agents import run_data
 from littlehorse.agents.earlier_runs.client_settings import (
     SETTINGS,
     has_settings,
@@ -51,7 +52,8 @@ from littlehorse.agents.earlier_runs.library_data import (
 )
 from littlehorse.agents.earlier_runs.memory_state import encode_position, trace_of
 from littlehorse.agents.recorded_values import SECRETS, attributes_of, encode_exactly
-from littlehorse.agents.same_objects import Link, Names, join, links_in
+from littlehorse.agents.run_data import names_in
+from littlehorse.agents.same_objects import Link, join, links_in
 
 DEPTH_MAX = 4
 """Levels of objects whose fields are compared one by one. A deeper object is compared as a whole."""
@@ -91,34 +93,17 @@ _DOT = "\0"
 Snapshot = dict[str, object]
 
 
-class Part(NamedTuple):
-    """A field of the dependencies, or of an object in them."""
-
-    holder: Any
-    name: str
-    value: object
-
-    def assign(self, value: object) -> None:
-        """Replaces the value."""
-        if (fields := self._dict()) is not None:
-            fields[self.name] = value
-        else:
-            object.__setattr__(self.holder, self.name, value)  # a frozen dataclass can have a list that grows
+class Part(run_data.Part):
+    """A field of the dependencies, or of an object in them. It may be a column of a database row."""
 
     def delete(self) -> None:
         """Removes the field, if it exists."""
-        if (fields := self._dict()) is not None:
-            fields.pop(self.name, None)
+        if self._dict() is not None:
+            super().delete()
         elif is_mapped(self.holder, self.name):
             discard_change(self.holder, self.name)
         elif self.name in _fields_of(self.holder):
             object.__delattr__(self.holder, self.name)
-
-    def _dict(self) -> dict[str, object] | None:
-        if isinstance(self.holder, BaseModel) and self.name not in type(self.holder).model_fields:
-            is_private = self.name in self.holder.__private_attributes__
-            return self.holder.__pydantic_private__ if is_private else self.holder.__pydantic_extra__
-        return self.holder if isinstance(self.holder, dict) else None
 
 
 class BuiltDeps:
@@ -301,11 +286,6 @@ class BuiltDeps:
         has_attributes = hasattr(value, "__dict__") or (not is_installed(kind) and hasattr(kind, "__slots__"))
         is_open = kind is type(self.value) or not is_installed(kind) or is_row(value)
         return has_declared_fields(kind) or (is_open and has_attributes)
-
-
-def names_in(path: str) -> Names:
-    """Returns the names of a path."""
-    return tuple(name.replace(_DOT, ".") for name in path.split("."))
 
 
 def data_below(snapshot: Mapping[str, object], path: str) -> Snapshot:
