@@ -17,7 +17,6 @@ from pydantic import PydanticUserError, TypeAdapter
 
 from littlehorse._values.notes.files import FILES, Base64Text, note_of_files
 from littlehorse._values.notes.format import Kind, encode_notes, notes_of, with_notes
-from littlehorse._values.notes.secrets import without_secrets
 from littlehorse.model import VariableValue
 from littlehorse.worker import WorkerContext
 
@@ -47,7 +46,7 @@ def input_task(deps_type: Any) -> Callable[..., Any]:
         value = context._scheduled_task.variables[0].value
         notes = notes_of(value)
         if notes.startswith(Kind.SECRET.value):  # every reader of the run sees this result
-            notes = notes_of(without_secrets(value))
+            notes = b""
         if b'"bytes"' not in notes:
             data = json.loads(value.json_obj or "null")
             for schema in schemas:

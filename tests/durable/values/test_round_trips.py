@@ -18,10 +18,12 @@ from pydantic import TypeAdapter
 
 from littlehorse._values.compiled import converter_for
 from littlehorse._values.notes.annotations import has_secrets
+from littlehorse._values.notes.secrets import without_secrets
 from littlehorse._values.passing.losses import Unstorable
 from littlehorse.client import AsyncClient, InvalidRequest, RunFailed
+from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
-from littlehorse.model import VariableValue
+from littlehorse.model import ListTaskRunsRequest, VariableValue
 from littlehorse.testing import Server
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
@@ -104,7 +106,7 @@ def test_generated_values_arrive_as_they_were_sent(seed: int, tmp_path: Path) ->
 
 
 JOURNEY = """
-VALUES_{n} = [{values}]
+VALUES_{n} = list(zip([{values}], [{seen}]))
 @task
 async def echo_{n}(value: {annotation}) -> {annotation}: return value
 @workflow
@@ -118,8 +120,9 @@ async def main_{n}(value: {annotation}) -> {annotation}:
 """
 
 
-UNSERIALIZED = re.compile(r"Hiddenlist  \[.*?'_count': \d+}\]|dict  {}")
-"""A model whose content only workers get (03/E-7165), and what a client reads in its place under `Any`."""
+def seen_by_clients(source: str) -> str:
+    """Returns the source of a value without the excluded fields and private attributes in it (03/E-7165)."""
+    return source.replace("Hidden(code=7).counted()", "Hidden()")
 
 
 @contextmanager
@@ -142,7 +145,9 @@ async def test_generated_values_outlast_the_restart_of_a_worker(seed: int, lh_se
     for number in range(30):
         shape = shapes.shape()
         values = ", ".join(shape.value() for _ in range(3))
-        source += JOURNEY.format(n=f"{seed}_{number}", annotation=shape.annotation, values=values)
+        source += JOURNEY.format(
+            n=f"{seed}_{number}", annotation=shape.annotation, values=values, seen=seen_by_clients(values)
+        )
     names = vars(module_of(DEFINITIONS + "".join(shapes.classes) + source, tmp_path))
     workflows = {names[f"main_{seed}_{number}"]: names[f"VALUES_{seed}_{number}"] for number in range(30)}
     await asyncio.to_thread(deploy, *workflows)
@@ -151,9 +156,9 @@ async def test_generated_values_outlast_the_restart_of_a_worker(seed: int, lh_se
         run_types = {}
         refused = []
         for main, values in workflows.items():
-            for value in values:
+            for value, seen in values:
                 try:
-                    runs.append((run := await client.start(main, value), value))
+                    runs.append((run := await client.start(main, value), seen))
                     run_types[run.id] = main.result_type
                 except InvalidRequest:
                     refused.append(value)
@@ -169,7 +174,41 @@ async def test_generated_values_outlast_the_restart_of_a_worker(seed: int, lh_se
                     assert await run.wait(timeout=5 * SECONDS) == "COMPLETED"  # its result may be masked
                 else:
                     result = await run.result(timeout=5 * SECONDS)
-                    assert UNSERIALIZED.sub("", names["shown"](result)) == UNSERIALIZED.sub("", names["shown"](value))
+                    assert names["shown"](result) == names["shown"](value)
+
+
+BESIDE_SECRET = """
+class Pinned(BaseModel):
+    pin: int = Field(exclude=True)
+    limit: Decimal
+@task
+async def make(n: int) -> dict[str, Any]: return {"key": SecretStr("hunter2"), "state": VALUES[n]}
+"""
+
+
+@pytest.mark.usefixtures("lh_server")
+async def test_a_secret_takes_nothing_from_the_values_beside_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-2205, E-7165. Progress and a `World` lose the same notes without a server."""
+    shapes = Shapes(1)
+    drawn = [text for text in (shapes.shape().value() for _ in range(60)) if "SecretStr" not in text]
+    sent = ", ".join([*drawn, "[SecretStr('hunter2'), Decimal(1)]", "Pinned(pin=47114711, limit=2)"])
+    seen = ", ".join([*map(seen_by_clients, drawn), "['*' * 10, Decimal(1)]", "{'limit': Decimal(2)}"])
+    source = f"{DEFINITIONS}{''.join(shapes.classes)}{BESIDE_SECRET}VALUES = [{sent}]\nSEEN = [{seen}]"
+    monkeypatch.setitem(sys.modules, "flows", module := module_of(source, tmp_path))
+    converter = converter_for(dict[str, Any])
+    async with serving(module.make) as client:
+        for n, value in enumerate(module.SEEN):
+            job = await client.run_task(module.make, n)
+            expected = module.shown({"key": "*" * 10, "state": value})
+            assert module.shown(await job.result(timeout=SECONDS)) == expected
+            written = converter.write({"key": module.SecretStr("hunter2"), "state": module.VALUES[n]})
+            public = without_secrets(VariableValue.FromString(written))
+            assert module.shown(converter.read_in_client(public)) == expected
+            with LHConfig() as config:
+                stored = config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id={"id": job.id}))
+            assert not re.search(b"hunter2|47114711", stored.SerializeToString() + public.SerializeToString())
 
 
 @pytest.mark.parametrize(

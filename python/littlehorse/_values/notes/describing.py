@@ -42,6 +42,7 @@ from littlehorse._values.classes import (
     validated_fields,
 )
 from littlehorse._values.converter import TypeCodec, UnsupportedAnnotation
+from littlehorse._values.converter.as_sent import collecting, has_code
 from littlehorse._values.converter.codec_builder import ANYTHING
 from littlehorse._values.notes import records, stand_ins
 from littlehorse._values.notes.annotations import EncodingCodec, full_codec_for
@@ -115,6 +116,15 @@ def _is_same_scalar(value: object, other: object) -> bool:
 def _is_number_outside_json(value: object) -> bool:
     """Returns whether a value is NaN, an infinity or an integer beyond 64 bits, which are written as null or text."""
     return type(value) in (int, float) and json_data(value) != value
+
+
+def _is_json(value: Any) -> bool:
+    """Returns whether JSON loses nothing of a value."""
+    if type(value) is dict:
+        return all(type(key) is str and _is_json(item) for key, item in value.items())
+    if type(value) is list:
+        return all(map(_is_json, value))
+    return type(value) in _SCALARS and not _is_number_outside_json(value)
 
 
 def _is_same_when_encoded(encoding: TypeEncoding, value: Any, other: Any) -> bool:
@@ -521,12 +531,21 @@ class Describer:
     def _mapping_as_record(self, value: abc.Mapping[object, object], part: Part) -> Note:
         """Describes a dict that the receiver converts to the annotated record.
 
-        The record's validators decide about plain values. Only other values, such as times with zones, can get notes.
+        A note must not undo what the record's validators do. So it only says what the JSON has lost before they get
+        it, such as the zone of a time.
         """
         cls = type(part.current)
+        if has_code(cls) and part.data is MISSING:  # it is only being compared
+            return None
         whole = part.as_record(cls)
-        read_fields = records.fields_of(part.current)
+        if has_code(cls):
+            with collecting(set()):
+                parsed = Part(whole.data, whole.codec).read()
+            whole = parsed if type(parsed.current) is cls else whole
+        read_fields = records.fields_of(whole.current)
         typed = {name: item for name, item in value.items() if name in read_fields and type(item) not in _SCALARS}
+        if has_code(cls) or is_validated(cls):
+            typed = {name: item for name, item in typed.items() if not _is_json(item)}
         notes = {name: self._part(item, whole.field(cls, name, read_fields), name) for name, item in typed.items()}
         aliases = getattr(whole.codec, "aliases", {})
         for key, item in value.items():
@@ -590,9 +609,10 @@ class Describer:
         return _shortest(note)
 
     def _fields(self, record: object, whole: Part, read_fields: dict[str, object] | None) -> dict[str, Any]:
-        """Returns the keys `parts` and `own` of a record's note. `own` embeds the fields that the JSON lacks."""
+        """Returns the keys `parts`, `own` and `public` of a record's note. `own` has the fields that the JSON lacks."""
         notes: dict[str, Note] = {}
         own: dict[str, list[Any]] = {}
+        public: list[str] = []
         for name, value in records.fields_of(record).items():
             part = whole.field(type(record), name, read_fields)
             key = name
@@ -605,13 +625,15 @@ class Describer:
                     if whole.data is MISSING:
                         raise
                     field = validated_fields(type(record)).get(name)
-                    self._depends(Kind.SECRET if field and field.is_excluded else Kind.REQUIRED)
+                    is_excluded = field is not None and field.is_excluded
+                    self._depends(Kind.SECRET if is_excluded else Kind.REQUIRED)
+                    public += [] if is_excluded else [name]
                     own[name] = self._embedded(value, part.codec)
             except _NotInJson:
                 raise
             except Unpassable as error:
                 raise error.in_field(name) from None
-        return {"parts": {name: note for name, note in notes.items() if note}, "own": own}
+        return {"parts": {name: note for name, note in notes.items() if note}, "own": own, "public": public}
 
     def _attributes(
         self, attributes_of: abc.Callable[[Any], dict[str, Any]], record: object, arrived: object, kind: Kind

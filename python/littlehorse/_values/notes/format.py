@@ -12,6 +12,7 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `raw` | the record's fields are taken from the JSON, because its class cannot or must not read that |
 | `unset`, `extra` | the fields of a model that were not set, and its extra fields |
 | `own`, `attributes`, `private` | embedded values by name: fields that the JSON lacks, and what is no field |
+| `public` | the fields in `own` that are not excluded, so that clients may read them |
 | `parts` | the notes of fields, entries or items, by name, key or index |
 | `each`, `at` | the distinct notes of all items, and for each item the index of its note, unless all have the first |
 | `key`, `keys` | the note of all keys of a dict, or the embedded keys by their texts |

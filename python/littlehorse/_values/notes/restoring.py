@@ -35,6 +35,7 @@ from littlehorse._values.classes import (
     is_row_class,
     origin_of,
     record_fields,
+    validated_fields,
 )
 from littlehorse._values.converter import TypeCodec, ValueMismatch
 from littlehorse._values.converter.codec_builder import ANYTHING
@@ -298,6 +299,8 @@ class _Restorer:
             # The notes of its parts may make a container readable. A record that has refused the data stays refused.
             is_repaired = isinstance(part.current, Failed) and not note.get("raw") and _may_be_container(part)
             cls = type(part.data if is_repaired else _as_read(part))
+        if self._rules.is_lenient and part.is_any and note.get("raw") and _lacks_fields(cls, note, part.data):
+            cls = dict  # only workers get its excluded fields (03/E-7165)
         if records.is_record_class(cls):
             outer = self._checks_floats
             # An instance of the same class stays as its sender had it, because Pydantic does not check an assignment.
@@ -425,6 +428,12 @@ class _Restorer:
                 record.__dict__[name] = self._embedded(embedded)
         if is_raw:
             records.add_missing_defaults(record)
+
+
+def _lacks_fields(cls: type, note: dict[str, Any], data: object) -> bool:
+    """Returns whether neither the JSON of a model nor its note has a field that is excluded and required."""
+    needed = (name for name, field in validated_fields(cls).items() if field.is_excluded and field.is_required)
+    return type(data) is dict and any(name not in data and name not in note.get("own", ()) for name in needed)
 
 
 def _may_be_container(part: Part) -> bool:

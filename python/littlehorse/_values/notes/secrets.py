@@ -9,8 +9,18 @@ path in the notes, by which the server hides it from clients. A path continues i
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
+from typing import Any
 
-from littlehorse._values.notes.format import MASKED, Kind, compact, decode_notes, encode_notes, notes_of, with_notes
+from littlehorse._values.notes.format import (
+    MASKED,
+    Kind,
+    Note,
+    compact,
+    decode_notes,
+    encode_notes,
+    notes_of,
+    with_notes,
+)
 from littlehorse._values.notes.messages import data_of_message, json_message
 from littlehorse.model.type_definition_pb2 import VariableValue
 
@@ -23,6 +33,12 @@ STARS = "*" * 10
 _OUTSIDE_JSON = ("own", "attributes", "private", "with", "keys", "key", "rows", "state")
 """The keys under which a note stores data that the value's JSON lacks, such as private attributes. A secret in such
 data leaves no stars in the JSON, so its position cannot be found there."""
+
+_DESCRIPTIVE = (
+    "type", "class", "member", "constant", "raw", "unset", "extra", "at", "as", "factory", "files", "as_sent",
+    "original",
+)  # fmt: skip
+"""The keys whose contents name only types and fields."""
 
 
 def has_secret_notes(message: VariableValue) -> bool:
@@ -65,11 +81,36 @@ def with_masked_columns(message: VariableValue, columns: Collection[str]) -> Var
 
 
 def without_secrets(message: VariableValue) -> VariableValue:
-    """Returns a value without its notes, and with stars in its masked fields."""
+    """Returns a value as the server shows it to clients: with stars in its masked fields, or with its public notes."""
     if paths := _masked_paths(message):
         return json_message(with_stars(data_of_message(message), paths))
+    lines = [compact(shown) for note in decode_notes(notes_of(message)) if (shown := _public_note(note))]
     message.DiscardUnknownFields()
-    return message
+    return with_notes(message, Kind.OPTIONAL.value + "\n".join(lines).encode() if lines else b"")
+
+
+def _public_note(note: Any) -> Note:
+    """Returns a note without secrets, private parts and related rows, like the server's `mask/unserialized.rs`."""
+    if not isinstance(note, dict) or "secret" in note:
+        return note if isinstance(note, str) else None
+    own = {name: note["own"][name] for name in note.get("public", ())}
+    kept = {key: _public_content(key, content) for key, content in (note | {"own": own}).items()}
+    return {key: content for key, content in kept.items() if content} or None
+
+
+def _public_content(key: str, content: Any) -> object:
+    match key:
+        case "of" | "key" | "hints":
+            return _public_note(content)
+        case "each":
+            return list(map(_public_note, content))
+        case "parts" | "times":
+            return {name: shown for name, note in content.items() if (shown := _public_note(note))}
+        case "with":
+            return [content[0], *map(_public_note, content[1:])]
+        case "keys" | "own" | "attributes" | "state":
+            return {name: _public_content("with", embedded) for name, embedded in content.items()}
+    return content if key in _DESCRIPTIVE else None
 
 
 def parts_at(data: object, path: Sequence[str]) -> Iterator[object]:

@@ -51,6 +51,25 @@ fn a_secret_in_notes_is_masked() {
 
 /// Proves 03/E-2205.
 #[test]
+fn the_notes_beside_a_secret_stay() {
+    let shown = |notes: &str| {
+        let mut value = noted(obj(r#"{"key":"**********","state":"1.5"}"#), notes);
+        mask::apply(&mut value, false);
+        String::from_utf8(value.type_notes).unwrap()
+    };
+    let key = r#"{"type":"pydantic.SecretStr","secret":["hunter2"]}"#;
+    assert_eq!(
+        shown(&format!(r#"s{{"parts":{{"key":{key},"state":"decimal"}}}}"#)),
+        r#"o{"parts":{"state":"decimal"}}"#
+    );
+    assert_eq!(shown(&format!(r#"s{{"attributes":{{"a":["*",{key}]}}}}"#)), r#"o{"attributes":{"a":["*",null]}}"#);
+    assert_eq!(shown(r#"s{"own":{"a":[1],"b":[2]},"public":["b"]}"#), r#"o{"own":{"b":[2]}}"#);
+    assert_eq!(shown(r#"s{"rows":[{"pin":1}],"later":"hunter2","unset":["a"]}"#), r#"o{"unset":["a"]}"#);
+    assert_eq!(shown("s{\"with\":[{\"pin\":1}],\"attributes\":{\"pin\":[1]}}\n{\"masked\":[[\"pin\"]]}"), "");
+}
+
+/// Proves 03/E-2205.
+#[test]
 fn a_masked_value_is_shown_without_its_notes() {
     let mut shown = noted(text("2030-01-01T00:00:00Z"), r#"r{"zone":"Europe/Berlin"}"#);
     mask::apply(&mut shown, true);
