@@ -13,7 +13,7 @@ use protox::prost_reflect::prost_types::{
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
 /// The field 1163 is an `lhadmin.ScheduledTime`, and the field 1260 an `lhadmin.RunTitle`.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 48] = [
+const ADDED_FIELDS: [(&str, &str, i32, Type); 49] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
@@ -35,6 +35,7 @@ const ADDED_FIELDS: [(&str, &str, i32, Type); 48] = [
     ("ScheduledTask", "has_retry_left", 1390, Type::Bool), // 04/E-4610
     ("ScheduledTask", "awaits_timeout_report", 1700, Type::Bool), // 04/E-7030
     ("ScheduledTask", "attempt_options", 1900, Type::Bytes), // 04/E-7610
+    ("ScheduledTask", "is_entrance", 2050, Type::Bool),  // 03/E-8050
     ("TaskNode", "attempt_options", 1900, Type::Bytes),
     ("ReportTaskRun", "has_not_begun", 1280, Type::Bool), // 04/E-2810
     ("PollTaskRequest", "fit", 1095, Type::Bytes),

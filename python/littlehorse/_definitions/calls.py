@@ -85,6 +85,7 @@ class StoredCallRules(TypedDict):
     is_masked: bool
     positions: int
     owner_defaults: NotRequired[list[str]]
+    unvalidated_defaults: NotRequired[list[str]]
 
 
 class Arguments(NamedTuple):
@@ -117,6 +118,8 @@ class CallRules:
     """The number of inputs to which the first positional arguments of a call with a binding belong."""
     owner_defaults: tuple[str, ...] = ()
     """The parameters whose defaults a caller leaves to another application, of which it has only a copy."""
+    unvalidated_defaults: tuple[str, ...] = ()
+    """The parameters whose validators get a given argument, but not the default, even if the two are equal."""
 
     def to_stored(self) -> StoredCallRules:
         """Returns the rules as JSON."""
@@ -129,6 +132,8 @@ class CallRules:
         )
         if self.owner_defaults:
             stored["owner_defaults"] = list(self.owner_defaults)
+        if self.unvalidated_defaults:
+            stored["unvalidated_defaults"] = list(self.unvalidated_defaults)
         return stored
 
     @classmethod
@@ -136,15 +141,19 @@ class CallRules:
         """Reverses `to_stored`. Nothing is stored for PLAIN_CALLS."""
         if stored is None:
             return PLAIN_CALLS
-        defaults = tuple(stored["worker_defaults"])
-        of_owner = tuple(stored.get("owner_defaults", ()))
         return cls(
-            defaults, stored["is_spelled"], stored["is_wrapped"], stored["is_masked"], stored["positions"], of_owner
+            worker_defaults=tuple(stored["worker_defaults"]),
+            needs_binding=stored["is_spelled"],
+            is_wrapped=stored["is_wrapped"],
+            is_masked=stored["is_masked"],
+            positions=stored["positions"],
+            owner_defaults=tuple(stored.get("owner_defaults", ())),
+            unvalidated_defaults=tuple(stored.get("unvalidated_defaults", ())),
         )
 
     def marks_omission(self, name: str) -> bool:
         """Returns False if the function cannot tell an omitted argument from the default that a caller sends."""
-        return self.is_wrapped or name in self.worker_defaults or name in self.owner_defaults
+        return self.is_wrapped or name in (*self.worker_defaults, *self.owner_defaults, *self.unvalidated_defaults)
 
     def has_stored_default(self, parameter: Parameter) -> bool:
         """Returns whether an input shows the default of its parameter while the argument is omitted."""

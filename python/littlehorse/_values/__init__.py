@@ -11,7 +11,7 @@ The argument of `await charge(order)` takes this path:
 4. The server stores both, and the worker (`worker/task_arguments.py`) asks `compiled/converters.py` for the reader.
    `converter/` reads the JSON by the annotation, and `notes/restoring.py` applies the notes.
 
-Results, events, checkpoints and progress take the same path. The answers to a form have no notes (`client/forms.py`).
+Results, events, checkpoints and progress take the same path. The sender of an answer to a form writes no notes.
 
 | Also here | Contents |
 |---|---|

@@ -6,7 +6,7 @@ import pkgutil
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial, update_wrapper
-from inspect import Signature
+from inspect import Parameter, Signature
 from types import MethodType
 from typing import (
     TYPE_CHECKING,
@@ -17,6 +17,8 @@ from typing import (
 
 from littlehorse._definitions.calls import CallRules
 from littlehorse._text.definition_names import definition_name
+from littlehorse._values.passing.conditions import has_validators
+from littlehorse._values.passing.entrances import validates_itself
 from littlehorse._values.passing.masked_fields import masked_paths
 from littlehorse.durable.analysis.objects import DecoratedFunction
 from littlehorse.durable.applications import application_of
@@ -175,3 +177,11 @@ class _Definition(NeedsCall, DecoratedFunction):
         """The annotation of the result; Any if there is none."""
         annotation = self.signature.return_annotation
         return Any if annotation in (Signature.empty, None, type(None)) else annotation
+
+
+def validated_inputs(definition: _Definition) -> list[Parameter]:
+    """Returns the inputs whose validators a worker applies where they enter (03/E-8050)."""
+    found = [
+        parameter for parameter in definition.signature.parameters.values() if has_validators(parameter.annotation)
+    ]
+    return [] if found and validates_itself(definition.function) else found

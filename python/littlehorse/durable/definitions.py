@@ -31,6 +31,7 @@ from littlehorse._text.keys import Key, key_text
 from littlehorse._values.compiled.direct_calls import (
     as_one_run,
     as_task,
+    is_inside_run,
     passed_task_result,
     passed_workflow_result,
     with_passed_arguments,
@@ -41,11 +42,12 @@ from littlehorse._values.schemas import definitions_with_defaults, function_sche
 from littlehorse.durable.awaited_calls import require_await
 from littlehorse.durable.declarations import CallOfTask, call_in_world
 from littlehorse.durable.declared_keys import declare_key
-from littlehorse.durable.decorated import _Definition
+from littlehorse.durable.decorated import _Definition, validated_inputs
 from littlehorse.durable.decorator_arguments import TaskArguments, WorkflowArguments
 from littlehorse.durable.direct import (
     UNFINISHED_HANDLER,
     Continued,
+    calling_task,
     check_inline_call,
     current_call,
     current_mailbox,
@@ -105,6 +107,11 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 R = TypeVar("R", covariant=True)
 T = TypeVar("T")
+
+
+def _is_entrance(callee: AnyDefinition) -> bool:
+    """Returns whether a direct call must apply validators, because it stands for a start or a job."""
+    return bool(validated_inputs(callee)) and not is_inside_run() and calling_task() is None
 
 
 def _check_call(definition: Any, caller: FrameType) -> None:
@@ -254,8 +261,8 @@ class TaskDefinition[**P, R](_Definition, DeclaredTask):
     async def _call_in_scope(self, call: partial[Any]) -> R:
         await asyncio.sleep(0)  # as in a run, other branches continue during every task
         call = with_direct_context(self._with_sent_defaults(call), self.__signature__, self.name)
-        is_wrapped = self.call_rules.is_wrapped
-        with inside_task(self.name), as_task(call, self._passed_signature, self.__name__, is_wrapped) as call:
+        passing = as_task(call, self._passed_signature, self.__name__, self.call_rules.is_wrapped, _is_entrance(self))
+        with inside_task(self.name), passing as call:
             result: Any = call() if is_coroutine_function(self.function) else await asyncio.to_thread(call)
             result = await result if inspect.isawaitable(result) else result
         return cast(R, passed_task_result(result, self.signature.return_annotation, self.__name__))
@@ -452,7 +459,8 @@ class WorkflowDefinition[**P, R](_Definition):
 
     def _checked(self, call: partial[Any]) -> partial[Any]:
         call = self._with_sent_defaults(call)
-        return with_passed_arguments(call, self._passed_signature, self.__name__, self.call_rules.is_wrapped)
+        is_wrapped = self.call_rules.is_wrapped
+        return with_passed_arguments(call, self._passed_signature, self.__name__, is_wrapped, _is_entrance(self))
 
     def with_options(self, *, key: Key | None = None, join: bool = False) -> Self:
         """Returns the workflow with a key for its run: `await ship.with_options(key=order.number)(order)`.

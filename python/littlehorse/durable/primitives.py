@@ -18,8 +18,8 @@ from typing import Any, TypeVar, cast, overload
 
 from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse._text.keys import Key, optional_key_text
-from littlehorse._values.passing.conditions import require_validators
-from littlehorse._values.passing.contents import NotedContent, as_sent, read_data, recipient
+from littlehorse._values.passing.contents import NotedContent, as_sent, recipient
+from littlehorse._values.passing.entrances import read_entering_content
 from littlehorse.durable.declarations import stray_handlers
 from littlehorse.durable.direct import (
     POLL_SECONDS,
@@ -66,10 +66,7 @@ def _read_event(name: str, content: Any, annotation: Any) -> Any:
         if type(content) is not NotedContent:
             return content
         annotation = Any
-    what = f"The event {name}".capitalize()
-    value = read_data(as_sent(content), annotation, what)
-    require_validators(value, annotation, what)
-    return value
+    return read_entering_content(as_sent(content), annotation, f"The event {name}".capitalize())
 
 
 @overload
@@ -410,9 +407,7 @@ async def _take_answer(form: type, prefill: object, remind: object, remind_after
             reminding.cancel()
     kept = kept_values(form, omitted_keys(given.form), results) if results else {}
     content = with_files(to_json_value(writable_answer(given.form)) | kept, form) if kept else as_sent(given.form)
-    answer = read_data(content, form, f"The form {form.__name__}")
-    require_validators(answer, form, f"The form {form.__name__}")
-    return given._replace(form=answer)
+    return given._replace(form=read_entering_content(content, form, f"The form {form.__name__}"))
 
 
 async def emit(name: str, content: object = None, /) -> None:

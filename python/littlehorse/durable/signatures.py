@@ -22,6 +22,7 @@ from littlehorse._definitions.spec_schemas import PLAIN_CLASSES
 from littlehorse._values.converter.as_sent import is_plain, name_as_sent
 from littlehorse._values.notes.annotations import AnyArgument, accepts_anything, is_passable, record_classes_in
 from littlehorse._values.notes.secrets import Path
+from littlehorse._values.passing.conditions import has_validators
 from littlehorse._values.passing.masked_fields import masked_paths
 from littlehorse.durable.wrappers import changes_positions
 from littlehorse.worker.compatibility.written_calls import VARIADIC, is_wrapped, outermost_signature
@@ -178,10 +179,13 @@ def inputs_of(
     leading = sum(parameter.kind is not Parameter.KEYWORD_ONLY for parameter in takewhile(is_input, parameters))
     given = [parameter for parameter in kept if parameter.annotation is not WorkerContext]
     defaults = find_defaults(function, given)
+    optional = (it for it in given if it.default is not None and it.default is not Parameter.empty)
+    unvalidated = tuple(it.name for it in optional if has_validators(it.annotation))
     if not has_wrapper and len(kept) == len(parameters):
-        return Inputs(signature, CallRules(defaults), leading)
+        return Inputs(signature, CallRules(defaults, unvalidated_defaults=unvalidated), leading)
     rules = CallRules(
         defaults,
+        unvalidated_defaults=unvalidated,
         needs_binding=True,
         is_wrapped=has_wrapper,
         is_masked=has_masks or any(map(_has_mask, parameters)),

@@ -48,6 +48,7 @@ from littlehorse.worker.compatibility.unknown_members import lacks_member, requi
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.reports import ReportTooLarge, new_report, set_error, text_limit
 from littlehorse.worker.task import LHTask
+from littlehorse.worker.task_arguments import TaskArguments
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
@@ -84,8 +85,9 @@ async def run_task(
         caller.adapt_inputs(attempt.task)
         variables = attempt.task.variables[:]
         call_admin = None if caller.renames_inputs else call_admin  # the stored inputs must keep the caller's names
-    if len(variables) > task.inputs.checked_count and task.inputs.may_need_newer_function(variables):
-        await task.inputs.require_parameters(attempt.task, client)
+    inputs = task.inputs.of_entrances if task.inputs.of_entrances and delivered.is_entrance else task.inputs
+    if len(variables) > inputs.checked_count and inputs.may_need_newer_function(variables):
+        await inputs.require_parameters(attempt.task, client)
     context = WorkerContext(attempt.task, client, attempt, task.resources) if task.takes_context else None
     log = TaskLog(variables) if context is None else context._log
     if task.follows_masks:
@@ -95,9 +97,9 @@ async def run_task(
         current_log.set(log)
     if delivered.traceparent:
         with continue_trace(task_headers(attempt.task)):
-            attempt.report = await _execute(task, attempt, variables, context, call_admin)
+            attempt.report = await _execute(task, inputs, attempt, variables, context, call_admin)
     else:
-        attempt.report = await _execute(task, attempt, variables, context, call_admin)
+        attempt.report = await _execute(task, inputs, attempt, variables, context, call_admin)
     if caller is not None and attempt.output is not None:
         output = VariableValue.FromString(attempt.output)
         caller.adapt_result(output)
@@ -160,6 +162,7 @@ async def await_preview(attempt: RunningAttempt, preview: ActivationPreview) -> 
 
 async def _execute(
     task: LHTask,
+    inputs: TaskArguments,
     attempt: RunningAttempt,
     variables: Sequence[VarNameAndVal],
     context: WorkerContext | None,
@@ -171,15 +174,15 @@ async def _execute(
         rows = ReceivedRows(any(map(has_secret, variables)), is_retry=attempt.task.attempt_number > 0)
         current_rows.set(rows)
     try:
-        arguments = task.inputs.read(variables) if rows is None else rows.read(task.inputs.read, variables)
+        arguments = inputs.read(variables) if rows is None else rows.read(inputs.read, variables)
     except Exception as error:  # conversions can raise anything, and every error must be reported
         if task.schemas is not None and call_admin and lacks_member(error):
             await require_deployed_function(attempt.task, task.schemas.id, call_admin)
         return _failure(attempt, TaskStatus.TASK_INPUT_VAR_SUB_ERROR, LHErrorType.VAR_SUB_ERROR)
     if context is not None:
         arguments.append(context)
-    if task.inputs.with_factories and call_admin:
-        await _store_defaults(task, attempt.task, arguments, call_admin)
+    if inputs.with_factories and call_admin:
+        await _store_defaults(inputs, attempt.task, arguments, call_admin)
 
     try:
         result = await task.call_for(attempt, arguments)
@@ -213,11 +216,13 @@ async def _execute(
     return None
 
 
-async def _store_defaults(task: LHTask, scheduled: ScheduledTask, arguments: list[Any], call_admin: CallAdmin) -> None:
+async def _store_defaults(
+    inputs: TaskArguments, scheduled: ScheduledTask, arguments: list[Any], call_admin: CallAdmin
+) -> None:
     """Stores the computed defaults in the arguments for later attempts (03/E-1762). Raises CallFailed."""
     warning = "another attempt would get other defaults for the omitted fields of its inputs: %s"
     try:
-        values = task.inputs.completed(scheduled.variables, arguments)
+        values = inputs.completed(scheduled.variables, arguments)
     except Exception as error:  # the code of a class may raise anything, and its message may quote a masked value
         _log.about(scheduled).warning(warning, f"they cannot be stored unchanged ({type(error).__name__})")
         return

@@ -13,6 +13,8 @@ from littlehorse._definitions.calls import BINDING_ANNOTATION, ArgumentBinding, 
 from littlehorse._values.compiled import Writer, converter_for
 from littlehorse._values.notes.annotations import accepts_anything
 from littlehorse._values.notes.lazy_imports import allow_lazy_imports
+from littlehorse._values.passing.conditions import has_validators
+from littlehorse._values.passing.entrances import validates_itself
 from littlehorse._values.passing.saved_rows import may_have_rows
 from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.lh_struct import is_lh_struct
@@ -97,6 +99,9 @@ class LHTask:
         _check_inputs(task_def, in_order_of(task_def, inputs), is_decorated, converts_numbers=is_decorated)
         _check_result(task_def, signature.return_annotation, is_decorated)
         self.inputs = TaskArguments(inputs, task_def, is_decorated)
+        is_validated = is_decorated and any(has_validators(parameter.annotation) for parameter in inputs)
+        if is_validated and not validates_itself(callable):
+            self.inputs.of_entrances = TaskArguments(inputs, task_def, is_decorated, is_entrance=True)
         annotations = [parameter.annotation for parameter in inputs]
         if traits.call_rules.needs_binding:
             annotations.append(BINDING_ANNOTATION)
@@ -174,7 +179,9 @@ class LHTask:
         argument_binding = values.argument_binding if isinstance(values, BoundValues) else ArgumentBinding()
         if self._leading is not None:
             argument_binding.setdefault("positional", self._leading)
-        return written_call(self._outermost, self._parameters, values, argument_binding)
+        is_entrance = isinstance(values, BoundValues) and values.is_entrance
+        validated = self._parameters if is_entrance else ()
+        return written_call(self._outermost, self._parameters, values, argument_binding, validated)
 
 
 def _without_quoting(write: Writer) -> Writer:

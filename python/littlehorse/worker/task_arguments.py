@@ -23,7 +23,8 @@ from littlehorse._text.definition_names import folded_name
 from littlehorse._values.compiled import converter_for
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.notes.annotations import full_codec_for
-from littlehorse._values.passing.conditions import has_conditions, require_conditions
+from littlehorse._values.passing.conditions import has_only_bounds, has_validators, require_bounds
+from littlehorse._values.passing.entrances import read_entering
 from littlehorse._values.passing.factories import with_varying_defaults
 from littlehorse._values.schemas.builder import is_completed_by_reader
 from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
@@ -77,22 +78,29 @@ def in_order_of(task_def: TaskDef, parameters: Sequence[Parameter]) -> list[Para
 class BoundValues(list[Any]):
     """The value of each parameter, or OMITTED, in a task that says how its call was written."""
 
-    def __init__(self, values: list[Any], argument_binding: ArgumentBinding) -> None:
+    def __init__(self, values: list[Any], argument_binding: ArgumentBinding, is_entrance: bool) -> None:
         super().__init__(values)
         self.argument_binding = argument_binding
+        self.is_entrance = is_entrance
 
 
 class TaskArguments:
     """The parameters of a function, without its context, for the tasks of a TaskDef that matches them (PY-33a).
 
-    `is_decorated` says whether the function has `@task`, so that the bounds of its parameters are checked.
+    `is_decorated` says whether the function has `@task`, so that the bounds of its parameters are checked. With
+    `is_entrance`, their validators are applied too (03/E-8050).
     """
 
-    def __init__(self, parameters: Sequence[Parameter], task_def: TaskDef, is_decorated: bool = False) -> None:
+    def __init__(
+        self, parameters: Sequence[Parameter], task_def: TaskDef, is_decorated: bool = False, is_entrance: bool = False
+    ) -> None:
+        self._is_entrance = is_entrance
+        self.of_entrances: TaskArguments | None = None
+        """What reads the inputs of a job or of another program's call instead, if they have validators."""
         self._parameters = ordered = in_order_of(task_def, parameters)
         self._positions = None if ordered == list(parameters) else [ordered.index(each) for each in parameters]
         """For each parameter of the function, its index in `_parameters`; None if the two orders are the same."""
-        self._readers = [_reader(parameter, is_decorated) for parameter in ordered]
+        self._readers = [_reader(parameter, is_decorated, is_entrance) for parameter in ordered]
         self.names = {input_name(each): it.name for each, it in zip(ordered, task_def.input_vars, strict=False)}
         """The TaskDef's names of the inputs, by those of the function."""
         self.with_factories = [at for at, each in enumerate(ordered) if is_completed_by_reader(each.annotation)]
@@ -130,12 +138,11 @@ class TaskArguments:
             arguments.append(OMITTED if is_optional else self._default(position))
         if self._positions is not None:
             arguments = [arguments[position] for position in self._positions]
+        if argument_binding is None:
+            return arguments
         try:
-            return (
-                arguments if argument_binding is None else BoundValues(arguments, read_binding(argument_binding.value))
-            )
+            return BoundValues(arguments, read_binding(argument_binding.value), self._is_entrance)
         except Exception as error:
-            assert argument_binding is not None
             _raise_unreadable(argument_binding, error)
 
     def by_name(self, arguments: Sequence[Any], variables: Sequence[VarNameAndVal]) -> dict[str, Any]:
@@ -230,18 +237,21 @@ def _raise_unreadable(variable: VarNameAndVal, error: Exception) -> NoReturn:
     raise SerdeException(f"The masked input {variable.var_name} cannot be converted ({kind})") from None
 
 
-def _reader(parameter: Parameter, is_decorated: bool) -> Callable[[VariableValue], Any]:
+def _reader(parameter: Parameter, is_decorated: bool, is_entrance: bool) -> Callable[[VariableValue], Any]:
     converter = converter_for(parameter.annotation)
     read = converter.read if is_decorated else converter.read_plain
+    is_validated = is_entrance and has_validators(parameter.annotation)
 
     def read_checked(value: VariableValue) -> Any:
         try:
-            require_conditions(argument := read(value), parameter)
+            if is_validated and not is_omitted(value):
+                return read_entering(value, parameter, read)
+            require_bounds(argument := read(value), parameter)
         except ValueMismatch as mismatch:
             raise SerdeException(f"Invalid value of {mismatch}") from mismatch
         return argument
 
-    return read_checked if is_decorated and has_conditions(parameter) else read
+    return read_checked if is_validated or (is_decorated and has_only_bounds(parameter.annotation)) else read
 
 
 def _is_default(variable: VarNameAndVal, declared: VariableDef) -> bool:

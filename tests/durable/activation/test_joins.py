@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from littlehorse.client import Run
+from littlehorse.client import Run, RunFailed
 from littlehorse.durable import WorkflowDefinition
 from littlehorse.durable.activation.plan import VersionPlan
 from littlehorse.durable.deploying.deployment import Deployment
@@ -177,11 +177,12 @@ def test_a_call_gets_its_arguments_as_they_are_when_it_begins(site: Site) -> Non
     assert run.result(timeout=SECONDS) == [3] * (COUNT - GATE - LANES)
 
 
-@pytest.mark.parametrize(("is_repeated", "error"), [(False, "TypeError"), (True, "RuntimeError")])
-def test_a_wrong_call_fails_in_its_turn(site: Site, is_repeated: bool, error: str) -> None:
-    """03/E-2703"""
-    assert site.client.start(programs.with_wrong_call, 40, is_repeated).result(timeout=SECONDS) == error
+def test_a_wrong_call_fails_in_its_turn(site: Site) -> None:
+    """03/E-2703, E-7601: wrong arguments fail the run, whatever it catches."""
+    assert site.client.start(programs.with_wrong_call, 40, True).result(timeout=SECONDS) == "RuntimeError"
     assert sorted(BEGUN) == list(range(40))
+    with pytest.raises(RunFailed, match=r"is invalid: square\(\) too many positional arguments"):
+        site.client.start(programs.with_wrong_call, 40, False).result(timeout=SECONDS)
 
 
 @pytest.mark.parametrize("name", ["pooled", "gathered"])

@@ -63,6 +63,9 @@ MISUSES = {
     "until(<True>)": "is a function",
 }
 ONLY_IN_RUNS = {
+    "read(*hidden([1]))": r"is invalid: read\(\) too many positional arguments",
+    "child(**hidden({'size': 1}))": r"is invalid: child\(\) got an unexpected keyword argument 'size'",
+    "child.start(*hidden([1]))": r"is invalid: child\(\) too many positional arguments",
     "ask(Form, user='ann', prefill={'agred': True})": "has no field 'agred'",
     "ask(Form, user='ann', reassign_after=5)": "needs a new owner",
     "send_event('paid', True, run_key='')": "The key is empty",

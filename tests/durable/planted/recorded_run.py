@@ -205,7 +205,7 @@ class RecordedRun(MemoryRun):
         choices.causes.extend(self.blocked_operations)
         if self.failure is not None:
             choices.causes.extend([*self.failure.operations, *self.failure.further_operations])
-        script = Script(Record(history.steps, choices), request, self.program, release.program, (), None, ())
+        script = Script(Record(history.steps, choices), request, self.program, release.program, None, ())
         yield self, release, replay(script, lambda step: history.states[step.arrival])
         for arrival, child in history.children.items():
             if child.failure is not None:

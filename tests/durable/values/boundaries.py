@@ -6,7 +6,7 @@ from typing import Any
 
 from littlehorse._values.compiled import converter_for
 from littlehorse._values.notes.annotations import AnyArgument, accepts_anything, declared_type
-from littlehorse._values.passing.conditions import require_conditions
+from littlehorse._values.passing.conditions import validated_argument
 from littlehorse.model import VariableValue
 
 
@@ -31,7 +31,7 @@ def arrivals(annotation: Any, value: Any) -> Iterator[Any]:
     converter = converter_for(annotation)
     parameter = converter_for(parameter_type(annotation))
     argument = parameter.read(as_argument(annotation, value))
-    require_conditions(argument, Parameter("value", Parameter.KEYWORD_ONLY, annotation=annotation))
+    validated_argument(argument, Parameter("value", Parameter.KEYWORD_ONLY, annotation=annotation))
     yield argument
     yield parameter.read_input(as_argument(annotation, value))
     yield converter.read_in_workflow(as_result(annotation, value))

@@ -112,13 +112,12 @@ async def test_annotations_hold_on_every_way_into_a_function(tmp_path: Path) -> 
     """03/E-1355, 03/E-1356, 03/E-1357, 03/E-1358, 03/E-1359."""
     module = module_of(SOURCE, tmp_path)
     async with serving(module.main) as client:
-        ways = {
-            "field": "lines.0.n: ",
-            "validator": "odd",
-            "child": "n: it must be at least 1",
-            "validated child": "odd",
-        }
+        ways = {"field": "lines.0.n: ", "child": "n: it must be at least 1"}
         await asyncio.gather(*(check_call(client, module, *each) for each in ways.items()))
+        for way in ("validator", "validated child"):  # a validator runs only at an entrance (03/E-8050)
+            assert await result(client, module.main, way, -5) == await module.main(way, -5) == "paid"
+        with pytest.raises(RunFailed, match="odd"):
+            await result(client, "validated", inputs={"n": -5})
 
         sent = '{"at": "2026-01-01T00:00:00+00:00", "ids": ["5"], "amount": 1.5}'
         chosen = await result(client, "choosing", inputs={"it": json.loads(sent)})

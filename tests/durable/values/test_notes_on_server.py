@@ -49,6 +49,7 @@ async def foreign(moment: datetime, data: dict[str, Any]) -> str:
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
     workflows = [getattr(programs, name) for name in NAMES.split()]
+    lh_server_of_session.forget_everything()  # other tests have tasks of the same names
     with lh_server_of_session.redirect_clients(), start_blocking_portal() as portal, Client() as client:
         create_task_def(foreign, "foreign", LHConfig())
         deploy(*workflows)

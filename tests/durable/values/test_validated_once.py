@@ -6,12 +6,14 @@ import random
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from decimal import Decimal
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
 import attrs
 import pytest
 from pydantic import (
+    AfterValidator,
     BaseModel,
     Field,
     PrivateAttr,
@@ -33,7 +35,7 @@ from littlehorse.client import RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import task, workflow
 from littlehorse.exceptions import SerdeException
-from littlehorse.model import RunWfRequest, VariableValue
+from littlehorse.model import ListTaskRunsRequest, RunWfRequest, VariableValue
 from tests.durable.values.modules import SECONDS, module_of, result_of, serving
 
 pytestmark = pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
@@ -203,6 +205,18 @@ def test_a_dict_that_becomes_a_model_is_validated() -> None:
         converter.step_argument_writer("it")({"euros": -1})
 
 
+class Basket(BaseModel):
+    tags: list[Annotated[str, AfterValidator(str.lower)]]
+    price: Annotated[Decimal, AfterValidator(lambda it: round(it, 2))]
+    extra: dict[str, Any]
+
+
+def test_no_note_undoes_the_validators_of_a_dict_that_becomes_a_model() -> None:
+    converter, given = converter_for(Basket), {"tags": ["A"], "price": Decimal("9.999"), "extra": {"fee": Decimal(1)}}
+    for write in (converter.write, converter.step_argument_writer("it")):
+        assert repr(converter.read(VariableValue.FromString(write(given)))) == repr(Basket.model_validate(given))
+
+
 def test_another_class_validates_for_itself() -> None:
     """Another application declares its own copy of a model."""
 
@@ -290,6 +304,48 @@ async def lend(offer: Offer) -> str:
 async def test_an_exception_keeps_its_attributes_as_an_argument() -> None:
     """03/E-2216: the workflow never names their classes."""
     assert await result_of(lend, Offer(euros=5)) == f"{Reason.STOLEN!r} {Bank('North', [Reason.STOLEN])!r}"
+
+
+@task(retries=0)
+def wire() -> None:
+    try:
+        raise KeyError("iban") from TimeoutError("slow")
+    except KeyError as error:
+        raise ValueError("no account") from error
+
+
+@task(reveals=True)
+def causes_of(error: Exception) -> str:
+    assert error.__cause__ is not None
+    return f"{error!r} {error.__cause__!r} {error.__cause__.__cause__!r}"
+
+
+@workflow(masked="pin")
+async def trace(pin: str) -> list[str]:
+    try:
+        await wire()
+    except ValueError as error:
+        first = await causes_of(error)
+    own = RuntimeError("refused")
+    own.__cause__ = ValueError(pin)
+    own.__cause__.__cause__ = own
+    return [first, await causes_of(own)]
+
+
+@pytest.mark.anyio
+@pytest.mark.usefixtures("lh_server")
+async def test_an_exception_keeps_its_causes_as_an_argument() -> None:
+    """03/E-2216: a masked value in a cause masks the argument."""
+    async with serving(trace) as client:
+        run = await client.start(trace, "pin-4711")
+        assert await run.result(timeout=SECONDS) == [
+            "ValueError('no account') KeyError('iban') TimeoutError('slow')",
+            "RuntimeError('refused') ValueError('pin-4711') None",
+        ]
+    with LHConfig() as config:
+        tasks = config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id={"id": run.id})).results
+    inputs = [it.SerializeToString() for task_run in tasks for it in task_run.input_variables]
+    assert [b"TimeoutError" in it or b"pin-4711" in it for it in inputs].count(True) == 1
 
 
 @pytest.mark.anyio

@@ -19,8 +19,9 @@ from littlehorse._values.compiled.converters import converter_for
 from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.converter.json_values import is_record
 from littlehorse._values.notes.annotations import AnyArgument, declared_type, is_passable
-from littlehorse._values.passing.conditions import has_conditions, require_conditions
+from littlehorse._values.passing.conditions import has_validators, require_bounds
 from littlehorse._values.passing.differences import SEQUENCES, SETS, field_names
+from littlehorse._values.passing.entrances import read_entering
 from littlehorse._values.passing.losses import Unstorable
 from littlehorse._values.passing.saved_rows import ReceivedRows, SentRows
 from littlehorse.model.type_definition_pb2 import VariableValue
@@ -59,6 +60,11 @@ def as_one_run() -> Iterator[None]:
             raise rejections[0]
 
 
+def is_inside_run() -> bool:
+    """Returns whether a directly called workflow is executing."""
+    return _rejections.get() is not None
+
+
 @contextlib.contextmanager
 def _ending_the_run() -> Iterator[None]:
     try:
@@ -80,14 +86,16 @@ def _is_passed(value: Any, annotation: Any) -> bool:
 
 
 @contextlib.contextmanager
-def as_task(call: partial[Any], signature: Signature, name: str, is_wrapped: bool) -> Iterator[partial[Any]]:
+def as_task(
+    call: partial[Any], signature: Signature, name: str, is_wrapped: bool, is_entrance: bool
+) -> Iterator[partial[Any]]:
     """Surrounds the direct call of a task, and yields that call `with_passed_arguments`.
 
     Afterwards, the caller's database rows are updated with what the task has saved, as in a run (03/E-2215).
     """
     sent = SentRows()
     received = ReceivedRows()
-    call = sent.write(with_passed_arguments, call, signature, name, is_wrapped, received)
+    call = sent.write(with_passed_arguments, call, signature, name, is_wrapped, is_entrance, received)
     changes = sent.changes()
     try:
         yield call
@@ -98,12 +106,18 @@ def as_task(call: partial[Any], signature: Signature, name: str, is_wrapped: boo
 
 
 def with_passed_arguments(
-    call: partial[Any], signature: Signature, name: str, is_wrapped: bool, rows_of_task: ReceivedRows | None = None
+    call: partial[Any],
+    signature: Signature,
+    name: str,
+    is_wrapped: bool,
+    is_entrance: bool,
+    rows_of_task: ReceivedRows | None = None,
 ) -> partial[Any]:
     """Returns a call whose arguments are replaced by the copies that the function would receive in a run.
 
     Positional arguments stay positional and keywords stay keywords, because a decorator can see the difference.
     `is_wrapped` says that the function has such a decorator, which may accept other arguments than the signature.
+    With `is_entrance`, the arguments pass the validators in their annotations.
 
     Raises Unstorable for a value that a run could not pass, and TypeError if the arguments do not fit the signature.
     """
@@ -119,10 +133,7 @@ def with_passed_arguments(
         if is_wrapped and parameter is not _ANY_PARAMETER and not _fits(write, value):
             return passed(value, None)
         read = converter.read_input if rows_of_task is None else partial(rows_of_task.read, converter.read)
-        argument = _passed(value, write, read)
-        with _ending_the_run():
-            _require_conditions(argument, parameter, name)
-        return argument
+        return _passed(value, write, partial(_read_argument, read, parameter, name, is_entrance))
 
     parameters = signature.parameters
     try:
@@ -145,12 +156,18 @@ def _fits(write: Callable[[Any], bytes], value: Any) -> bool:
     return True
 
 
-def _require_conditions(value: Any, parameter: Parameter, name: str) -> None:
+def _read_argument(
+    read: Callable[[VariableValue], Any], parameter: Parameter, name: str, is_entrance: bool, message: VariableValue
+) -> Any:
+    is_validated = is_entrance and has_validators(parameter.annotation)
+    argument = None if is_validated else read(message)
     try:
-        if has_conditions(parameter):
-            require_conditions(value, parameter)
+        if is_validated:
+            return read_entering(message, parameter, read)
+        require_bounds(argument, parameter)
     except ValueMismatch as mismatch:
         raise Unstorable(f"Invalid argument of {name}: {mismatch}") from mismatch
+    return argument
 
 
 def passed_task_result(value: Any, annotation: Any, name: str) -> Any:

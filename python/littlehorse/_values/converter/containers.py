@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from typing import Any
 
 from littlehorse._values.converter.codec import TypeCodec, UnsupportedAnnotation, ValueMismatch, item_from_json
@@ -61,10 +62,8 @@ class TupleCodec(TypeCodec):
         self.elements = elements
         self.kind = kind
         self._required = required
-
-    def make(self, items: list[Any]) -> Any:
+        self.make: Callable[[list[Any]], Any] = tuple if kind is tuple else lambda items: kind(*items)
         """Returns the tuple with these items."""
-        return tuple(items) if self.kind is tuple else self.kind(*items)
 
     def from_json(self, data: object) -> object:
         if not isinstance(data, list):

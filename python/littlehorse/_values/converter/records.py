@@ -85,7 +85,7 @@ class RecordCodec(ObjectCodec):
 
     def __init__(self, kind: type, make: Callable[[dict[str, Any]], Any], keeps_unknown: bool = False) -> None:
         super().__init__(kind)
-        self._make = make
+        self.make = make
         self._keeps_unknown = keeps_unknown
 
     def from_json(self, data: object) -> object:
@@ -102,8 +102,12 @@ class RecordCodec(ObjectCodec):
             )
         if is_skipped(self.kind):
             return record_as_sent(self.kind, values)
+        return self.constructed(self.make, values)
+
+    def constructed(self, make: Callable[[dict[str, Any]], Any], values: dict[str, Any]) -> object:
+        """Returns the instance that `make` creates. Raises ValueMismatch if the class refuses the values."""
         try:
-            return self._make(values)
+            return make(values)
         except (TypeError, ValueError) as error:  # checks of the class itself
             raise ValueMismatch(f"not a valid {self.kind.__qualname__}: {error}") from error
 

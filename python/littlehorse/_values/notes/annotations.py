@@ -152,7 +152,7 @@ def _in_utc(value: object) -> object:
     return value
 
 
-class _Builder(CodecBuilder):
+class FullCodecBuilder(CodecBuilder):
     """Extends the builder for plain JSON with codecs for the annotations that need type notes."""
 
     _struct_codec = _ZonedStructCodec
@@ -401,7 +401,7 @@ def _plain_object(cls: type, attributes: dict[str, object]) -> object:
 
 @functools.lru_cache(maxsize=4096)
 def _cached_codec(annotation: object, spelling: str) -> TypeCodec:
-    return _Builder().build(annotation)
+    return FullCodecBuilder().build(annotation)
 
 
 def full_codec_for(annotation: object) -> TypeCodec:
@@ -409,7 +409,7 @@ def full_codec_for(annotation: object) -> TypeCodec:
     try:
         hash(annotation)
     except TypeError:  # the metadata of Annotated is not hashable
-        return _Builder().build(annotation)
+        return FullCodecBuilder().build(annotation)
     # `A | B` equals `B | A`, but the order of the members matters for reading. So the text is a part of the cache key.
     return _cached_codec(annotation, "" if isinstance(annotation, type) else repr(annotation))
 

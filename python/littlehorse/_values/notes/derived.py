@@ -20,6 +20,7 @@ _BY_SCHEMA_TYPE = {"string": str, "integer": int, "number": float, "boolean": bo
 _BASES = (str, int, float, list, dict, set, frozenset, tuple)
 
 _derived: dict[type, TypeEncoding] = {}
+_described: set[type] = set()
 
 
 def require_pydantic(model: Any) -> None:
@@ -121,7 +122,13 @@ def remember_metadata(cls: type, annotation: object) -> TypeEncoding | None:
         encoding := _adapter_encoding(cls, annotated)
     ):
         _derived[cls] = encoding
+        _described.add(cls)
     return _derived.get(cls)
+
+
+def is_described_by_metadata(cls: object) -> bool:
+    """Returns whether `remember_metadata` has made the encoding of a class."""
+    return isinstance(cls, type) and cls in _described
 
 
 def derived_encoding_named(name: str) -> TypeEncoding | None:

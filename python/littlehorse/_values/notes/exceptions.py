@@ -30,6 +30,10 @@ exception_builders: list[Callable[[list[str], str, dict[str, Any]], BaseExceptio
 _DEPTH_MAX = 8
 """Nesting from which an attribute is not passed. It also ends the walk through an attribute that contains itself."""
 
+_CAUSES = "__causes__"
+"""Among the attributes, the data and details of each exception in the chain of `__cause__`. Releases up to 0.5.0 ignore
+it, like any private name."""
+
 
 def _is_data(value: Any, depth: int = 0) -> bool:
     """Returns whether an attribute is passed with its exception.
@@ -81,13 +85,26 @@ def _data(error: BaseException) -> dict[str, object]:
 
 
 def _details(error: BaseException) -> list[object]:
+    bases, attributes = _bases_and_attributes(error)
+    # The chain is a flat list, because it may be very long, or lead back to the exception.
+    causes: list[BaseException] = []
+    while (cause := (causes[-1] if causes else error).__cause__) is not None and len(causes) < _DEPTH_MAX:
+        if any(cause is earlier for earlier in (error, *causes)):
+            break
+        causes.append(cause)
+    if causes:
+        attributes[_CAUSES] = [[_data(cause), list(_bases_and_attributes(cause))] for cause in causes]
+    return [bases, attributes]
+
+
+def _bases_and_attributes(error: BaseException) -> tuple[list[str], dict[str, object]]:
     own = {name: _original(value) for name, value in errors.state_of(error).items() if not name.startswith("_")}
     attributes = {name: value for name, value in own.items() if _is_data(value)}
     if isinstance(error, BaseExceptionGroup):
         attributes |= {"message": error.message, "exceptions": list(error.exceptions)}
     else:
         attributes["args"] = args if _is_data(args := _original(error.args)) else (errors.shown_text(error),)
-    return [errors.original_classes(error)[1:], attributes]
+    return errors.original_classes(error)[1:], attributes
 
 
 _stand_in_class = functools.lru_cache(maxsize=1024)(errors.stand_in_class)
@@ -120,10 +137,13 @@ def _exception(data: dict[str, Any], details: list[Any] | None = None) -> BaseEx
     bases, given = details or (["Exception"], {"args": (data["message"],)})
     names = [data["type"], *bases]
     attributes = {name: value for name, value in given.items() if not name.startswith("_")}
-    for build in exception_builders:
-        if (error := build(names, data["message"], attributes)) is not None:
-            return error
-    return _rebuild(names, data["message"], attributes)
+    built = (build(names, data["message"], attributes) for build in exception_builders)
+    error = next((it for it in built if it is not None), None)
+    last = error = _rebuild(names, data["message"], attributes) if error is None else error
+    for cause in given.get(_CAUSES, ())[:_DEPTH_MAX]:
+        last.__cause__ = last.__context__ = _exception(*cause)
+        last = last.__cause__
+    return error
 
 
 EXCEPTION_ENCODING = TypeEncoding(

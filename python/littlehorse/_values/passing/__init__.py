@@ -8,7 +8,8 @@
 | `masked_fields.py` | finds the paths of the fields that the server must mask |
 | `saved_rows.py` | tells a caller which of its database rows a task has saved |
 | `arguments.py` | converts a value to its annotation |
-| `conditions.py` | checks bounds and validators outside a model |
+| `conditions.py` | applies bounds and validators outside a model |
+| `entrances.py` | reads the values that these validators get |
 | `booleans.py` | sends `True` as a number where one is declared |
 | `factories.py` | stores the defaults that vary |
 | `passage.py` | which annotations need no notes, and the error for a result |

@@ -25,7 +25,7 @@ from littlehorse._values.converter import UnsupportedAnnotation, codec_for
 from littlehorse._values.converter.json_values import TEXT_WRITERS
 from littlehorse._values.converter.reflection import container_of, hints_of, is_alias, is_union, row_of, unqualified
 from littlehorse._values.notes.annotations import AnyArgument
-from littlehorse._values.passing.conditions import storable_bounds
+from littlehorse._values.passing.conditions import has_validators, storable_conditions
 from littlehorse._values.passing.types import (
     ANY,
     BOOL,
@@ -223,21 +223,33 @@ def class_of(type: Type) -> Any:
     return type.cls or _CLASSES.get(type.kind)
 
 
+def _contains_itself(alias: Any) -> bool:
+    parts, seen = [alias.__value__], set()
+    for part in parts:  # the list grows
+        parts += get_args(part)
+        if is_alias(part) and part not in seen:
+            seen.add(part)
+            parts.append(part.__value__)
+    return alias in seen
+
+
 def plain_annotation(annotation: Any, known: dict[Any, Any], keeps_bounds: bool = False) -> Any:
     """Returns an annotation without the metadata, NewTypes and aliases that conversions ignore.
 
-    These parts may hold objects that a run cannot store. With `keeps_bounds`, the bounds in `Annotated` are kept as
-    plain data. `known` collects the results, so that equal annotations become the same object on every version of
-    Python. Only some versions share them by themselves.
+    These parts may hold objects that a run cannot store. With `keeps_bounds`, the conditions in `Annotated` are kept as
+    plain data and functions. `known` collects the results, so that equal annotations become the same object on every
+    version of Python. Only some versions share them by themselves.
     """
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is typing.Annotated:
         inner = plain_annotation(arguments[0], known, keeps_bounds)
-        bounds = storable_bounds(arguments[1:]) if keeps_bounds else ()
+        bounds = storable_conditions(annotation) if keeps_bounds else ()
         return typing.Annotated[inner, bounds] if bounds else inner
     if isinstance(annotation, typing.NewType):
         return plain_annotation(annotation.__supertype__, known, keeps_bounds)
     if is_alias(annotation):
+        if keeps_bounds and has_validators(annotation) and _contains_itself(annotation):
+            return annotation  # no copy could have its validators at every depth
         if annotation not in known:
             known[annotation] = Any  # where it contains itself
             known[annotation] = plain_annotation(annotation.__value__, known, keeps_bounds)

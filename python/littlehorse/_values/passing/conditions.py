@@ -1,40 +1,62 @@
-"""Checks the bounds and validators in `Annotated` outside a model, with Pydantic. No value is changed (03/E-1355).
+"""Applies the bounds and validators in `Annotated` outside a model, with Pydantic (03/E-1355, E-8050).
 
-    async def charge(cents: Annotated[int, Field(gt=0)]) -> str: ...
+    async def invite(email: Annotated[str, AfterValidator(str.lower)], seats: Annotated[int, Field(gt=0)]) -> str: ...
 
-Pydantic applies such a *condition* only to the fields of its own models. This module finds the conditions in a
-parameter's annotation, at any depth, and builds one function that checks them all.
+Pydantic applies such a *condition* only to the fields of its own models. This module finds the conditions in an
+annotation, at any depth, and builds one function that applies them all. A *validator* is a condition that runs code or
+changes its value, so that only a worker can apply it, and only once. `entrances.py` reads the values for it.
 """
 
 from __future__ import annotations
 
+import collections
+import copy
 import dataclasses
 import functools
 import importlib.util
 import types
 import typing
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
 from inspect import Parameter
-from typing import Any, get_args, get_origin
+from typing import Any, ClassVar, get_args, get_origin
+from uuid import UUID
 
 from littlehorse._values.classes import NO_DEFAULT, is_named_tuple, is_typeddict, record_fields
 from littlehorse._values.converter import UnsupportedAnnotation, ValueMismatch
-from littlehorse._values.converter.reflection import container_of, hints_of, is_alias, is_union, unqualified, unwrapped
-from littlehorse.exceptions import SerdeException
+from littlehorse._values.converter.codec_builder import substitute, type_arguments_of
+from littlehorse._values.converter.reflection import (
+    Container,
+    container_of,
+    hints_of,
+    is_alias,
+    is_union,
+    members_of,
+    unqualified,
+)
+from littlehorse._values.notes.annotations import is_passable
+from littlehorse._values.notes.derived import is_described_by_metadata
 
-Check = Callable[[Any], None]
+Step = Callable[[Any], Any]
+"""Returns a value after some conditions, without changing the original. Raises ValueMismatch."""
 
-_CODE = ("AfterValidator", "Not", "Predicate")
-"""The names of the conditions that run the user's code, which the server cannot do."""
-_OF_PYDANTIC = ("AfterValidator", "AllowInfNan", "UuidVersion", "_PydanticGeneralMetadata")
-_CONVERTING = ("BeforeValidator", "PlainValidator", "SkipValidation", "WrapValidator")
-"""The names of the validators that expect the raw input instead of the converted value.
-
-The conditions beside such a validator are not checked, because they apply to what the validator returns.
-"""
+_OF_RAW_INPUT = ("BeforeValidator", "PlainValidator", "WrapValidator")
+"""The names of the validators that expect the input before its conversion."""
+_FUNCTIONS = ("AfterValidator", "Not", "Predicate", *_OF_RAW_INPUT)
+_OF_PYDANTIC = ("AllowInfNan", "UuidVersion", "_PydanticGeneralMetadata", *_FUNCTIONS)
+_TEXT_CHANGES = ("strip_whitespace", "to_upper", "to_lower")
 _BOUNDS = ("ge", "gt", "le", "lt", "multiple_of", "min_length", "max_length", "pattern", "max_digits", "decimal_places")
-# The first item of the tuple in which `storable_bounds` stores bounds as plain data.
+_BOUNDED_CLASSES = (bytes, date, datetime, Decimal, float, int, str, time, timedelta, UUID, types.NoneType)
+# The first item of the tuple in which `storable_conditions` stores conditions as plain data and functions.
 _STORED = "littlehorse bounds"
+
+
+class Unbuilt:
+    """The given fields of a record, as a dict or a list. Its constructor must wait for their validators."""
+
+    cls: ClassVar[type]
+    build: ClassVar[Step]
 
 
 def flattened(metadata: Iterable[Any]) -> Iterator[Any]:
@@ -42,30 +64,35 @@ def flattened(metadata: Iterable[Any]) -> Iterator[Any]:
     for each in metadata:
         if getattr(each, "__is_annotated_types_grouped_metadata__", False):
             yield from flattened(each)
-        elif type(each) is tuple and each[:1] == (_STORED,):
-            yield from (it for name, bound in each[1:] for it in _restored(name, bound))
+        elif _is_stored(each):
+            yield from flattened(_restored(name, stored) for name, stored in each[1:])
         else:
             yield each
             yield from flattened(each.metadata if is_field_info(each) else ())
 
 
-def _restored(name: str, stored: Any) -> list[Any]:
-    from annotated_types import Predicate
-    from pydantic import AfterValidator, Field
-
-    of_code = {"AfterValidator": AfterValidator, "Predicate": Predicate}.get(name)
-    return [of_code(stored)] if of_code else Field(**{name: stored}).metadata
+def _is_stored(metadata: object) -> bool:
+    return type(metadata) is tuple and metadata[:1] == (_STORED,)
 
 
-def storable_bounds(metadata: Iterable[object]) -> tuple[Any, ...]:
-    """Returns the conditions among metadata as one item that a run can store; empty if there are none."""
-    own = [it for it in flattened(metadata) if type(it).__module__.startswith(("annotated_types", "pydantic"))]
-    found = [(name, bound) for it in own for name in _BOUNDS if (bound := getattr(it, name, None)) is not None]
-    found += [(type(it).__name__, it.func) for it in own if type(it).__name__ in ("AfterValidator", "Predicate")]
-    is_checked = (
-        found and importlib.util.find_spec("pydantic") and not any(type(it).__name__ in _CONVERTING for it in own)
-    )
-    return (_STORED, *found) if is_checked else ()
+def _restored(name: str, stored: Any) -> Any:
+    import annotated_types
+    import pydantic
+
+    if name in _FUNCTIONS:
+        return getattr(pydantic if name.endswith("Validator") else annotated_types, name)(stored)
+    marker: Any = pydantic.StringConstraints if name in _TEXT_CHANGES else pydantic.Field
+    return marker(**{name: stored})
+
+
+def storable_conditions(annotated: object) -> tuple[Any, ...]:
+    """Returns the conditions of an `Annotated`, in their order, as one item that a run can store; empty for none."""
+    found: list[tuple[str, object]] = []
+    for it in _own_conditions(annotated):
+        found += [(type(it).__name__, it.func)] if type(it).__name__ in _FUNCTIONS else []
+        bounds = ((name, getattr(it, name, None)) for name in (*_TEXT_CHANGES, *_BOUNDS, "allow_inf_nan"))
+        found += [(name, bound) for name, bound in bounds if bound is not None]
+    return (_STORED, *found) if found else ()
 
 
 def is_field_info(value: object) -> bool:
@@ -73,65 +100,18 @@ def is_field_info(value: object) -> bool:
     return any(cls.__name__ == "FieldInfo" for cls in type(value).__mro__)
 
 
-class _Conditions:
-    """The conditions at any depth of an annotation."""
-
-    def __init__(self, annotation: object) -> None:
-        self.names: set[str] = set()
-        self._known: dict[Any, Check] = {}
-        self.check = self._of(annotation)
-
-    def _of(self, annotation: Any) -> Check:
-        annotation = unqualified(annotation)
-        origin, arguments = get_origin(annotation), get_args(annotation)
-        if origin is typing.Annotated:
-            return self._annotated(arguments[0], list(flattened(arguments[1:])))
-        if is_union(annotation):
-            return functools.partial(_check_union, [(_class_of(each), self._of(each)) for each in arguments])
-        if found := container_of(annotation):
-            checks = [self._of(each) for each in found.parts]
-            if found.is_row:
-                return functools.partial(_check_fields, dict(enumerate(checks)))
-            return functools.partial(_check_items, checks)
-        named = origin or annotation
-        if not (isinstance(named, type) or is_alias(named)):
-            return _accept
-        if named not in self._known:
-            self._known[named] = lambda value: self._known[named](value)  # it may contain itself
-            self._known[named] = self._record(named) if isinstance(named, type) else self._of(named.__value__)
-        return self._known[named]
-
-    def _record(self, cls: type) -> Check:
-        is_record = dataclasses.is_dataclass(cls) or is_typeddict(cls) or is_named_tuple(cls)
-        try:
-            hints = hints_of(cls) if is_record and not hasattr(cls, "__pydantic_validator__") else {}
-        except UnsupportedAnnotation:  # the converter reports it
-            hints = {}
-        return functools.partial(_check_fields, {name: self._of(each) for name, each in hints.items()})
-
-    def _annotated(self, plain: object, metadata: list[Any]) -> Check:
-        inner = self._of(plain)
-        own = list(filter(_is_condition, metadata))
-        if not own or any(type(it).__name__ in _CONVERTING for it in metadata):
-            return inner
-        if importlib.util.find_spec("pydantic") is None:  # `annotated_types` works without it, for the server's check
-            return inner
-        from pydantic import ValidationError
-
-        self.names |= {type(it).__name__ for it in own}
-        adapter = functools.cache(lambda: _adapter_of_row(plain, own))
-
-        def check(value: object) -> None:
-            inner(value)
-            try:
-                if value is not None:
-                    adapter().validate_python((value,))
-            except ValidationError as error:
-                raise ValueMismatch(error.errors()[0]["msg"]) from None
-            except Exception as error:  # a validator may raise anything
-                raise ValueMismatch(f"its check has raised {error!r}") from error
-
-        return check
+def _own_conditions(annotated: object) -> list[Any]:
+    """Returns the conditions in the metadata of an `Annotated`, without those of its parts."""
+    plain, *metadata = get_args(annotated)
+    names = {type(it).__name__ for it in flattened(metadata)}
+    # `annotated_types` works without Pydantic, for the server's check.
+    if "SkipValidation" in names or importlib.util.find_spec("pydantic") is None:
+        return []
+    if not names.isdisjoint(_OF_RAW_INPUT) and is_passable(annotated):
+        classes = (get_origin(member) or member for member in members_of(plain))
+        if any(map(is_described_by_metadata, classes)):  # every reader needs these validators to get a value at all
+            return []
+    return list(filter(_is_condition, flattened(metadata)))
 
 
 def _is_condition(metadata: object) -> bool:
@@ -142,115 +122,290 @@ def _is_condition(metadata: object) -> bool:
     return cls.__module__ == "annotated_types" or cls.__name__ in _OF_PYDANTIC
 
 
-def _adapter_of_row(plain: object, conditions: list[object]) -> Any:
-    """Returns a TypeAdapter that checks the conditions on a tuple with one value.
+def _is_validator(condition: object) -> bool:
+    return type(condition).__name__ in _FUNCTIONS or any(getattr(condition, name, None) for name in _TEXT_CHANGES)
 
-    The tuple is needed because TypeAdapter refuses a `config` for a dataclass or a model.
-    """
+
+def _resolved(annotation: object) -> Any:
+    """Returns the annotation behind a qualifier, a NewType or an alias."""
+    annotation = unqualified(annotation)
+    if not is_alias(alias := get_origin(annotation) or annotation):
+        return annotation
+    return _resolved(substitute(alias.__value__, dict(zip(alias.__type_params__, get_args(annotation), strict=False))))
+
+
+def takes_raw_input(annotation: object) -> bool:
+    """Returns whether a validator gets the whole value before its conversion."""
+    annotation = _resolved(annotation)
+    if get_origin(annotation) is typing.Annotated:
+        is_raw = any(type(it).__name__ in _OF_RAW_INPUT for it in _own_conditions(annotation))
+        return is_raw or takes_raw_input(get_args(annotation)[0])
+    return is_union(annotation) and any(map(takes_raw_input, get_args(annotation)))
+
+
+class _Conditions:
+    """The conditions at any depth of an annotation."""
+
+    def __init__(self, annotation: object) -> None:
+        self.found: list[Any] = []
+        self.needs_unconverted_parts = False
+        self._known: dict[Any, Step] = {}
+        self.apply = self._of(annotation)
+        self.has_validators = any(map(_is_validator, self.found))
+
+    def _of(self, annotation: Any) -> Step:
+        named = get_origin(annotation := unqualified(annotation)) or annotation
+        if not (is_alias(named) or _is_record(named)):
+            return self._of_type(annotation)
+        key = named, repr(get_args(annotation))
+        if key not in self._known:
+            self._known[key] = lambda value: self._known[key](value)  # it may contain itself
+            self._known[key] = self._of(_resolved(annotation)) if is_alias(named) else self._record(annotation)
+        return self._known[key]
+
+    def _of_type(self, annotation: Any) -> Step:
+        parts = get_args(annotation)
+        if get_origin(annotation) is typing.Annotated:
+            inner, own = self._of(parts[0]), _own_conditions(annotation)
+            self.found += own
+            step = _in_turn(inner, _by_pydantic(_bounded_classes(parts[0]), own)) if own else inner
+        elif is_union(annotation):
+            step = functools.partial(_apply_to_union, [(each, self._of(each)) for each in parts])
+        elif found := container_of(annotation) or _collection_of(annotation):
+            steps = [self._of(each) for each in found.parts]
+            if found.is_row:
+                return functools.partial(_apply_to_fields, dict(enumerate(steps)))
+            return functools.partial(_apply_to_items, steps)
+        else:
+            return _keep
+        if not takes_raw_input(annotation):
+            return step
+        self.needs_unconverted_parts = True
+        return _by_pydantic(_with_markers(annotation), [])
+
+    def _record(self, annotation: Any) -> Step:
+        cls = get_origin(annotation) or annotation
+        try:
+            hints = hints_of(cls)
+        except UnsupportedAnnotation:  # the converter reports it
+            hints = {}
+        known = type_arguments_of(cls, get_args(annotation))
+        steps: dict[Any, Step] = {name: self._of(substitute(each, known)) for name, each in hints.items()}
+        self.needs_unconverted_parts |= not is_typeddict(cls)
+        if is_named_tuple(cls):
+            steps = {at: steps[name] for at, name in enumerate(record_fields(cls)) if name in steps}
+        return functools.partial(_apply_to_fields, steps)
+
+
+def _is_record(cls: object) -> bool:
+    """Returns whether this is a class with fields that Pydantic does not validate by itself."""
+    is_record = isinstance(cls, type) and (dataclasses.is_dataclass(cls) or is_typeddict(cls) or is_named_tuple(cls))
+    return is_record and not hasattr(cls, "__pydantic_validator__")
+
+
+def _collection_of(annotation: object) -> Container | None:
+    origin, parts = get_origin(annotation), get_args(annotation)
+    is_known = origin in (collections.OrderedDict, collections.defaultdict, collections.deque)
+    return Container(origin, parts) if origin and is_known and parts else None
+
+
+def _bounded_classes(plain: object) -> Any:
+    """Returns an annotation that tells Pydantic what the bounds mean, but has no part that it would validate again."""
+    classes = [found.cls if (found := container_of(it)) else it for it in members_of(plain)]
+    if not all(it in (*_BOUNDED_CLASSES, dict, frozenset, list, set, tuple) for it in classes):
+        return Any
+    return typing.Union[*classes, None] if _allows_none(plain) else typing.Union[*classes]
+
+
+def _allows_none(annotation: object) -> bool:
+    annotation = _resolved(annotation)
+    if get_origin(annotation) is typing.Annotated:
+        return _allows_none(get_args(annotation)[0])
+    return annotation is types.NoneType or (is_union(annotation) and any(map(_allows_none, get_args(annotation))))
+
+
+def _with_markers(annotation: Any) -> Any:
+    """Returns an annotation with Pydantic's own objects in place of stored conditions."""
+    origin, parts = get_origin(annotation), get_args(annotation)
+    if origin is typing.Annotated:
+        groups = ([_restored(*it) for it in each[1:]] if _is_stored(each) else [each] for each in parts[1:])
+        return typing.Annotated[_with_markers(parts[0]), *(it for group in groups for it in group)]
+    if origin is None or origin is typing.Literal or not parts:
+        return annotation
+    return (typing.Union if is_union(annotation) else origin)[tuple(map(_with_markers, parts))]
+
+
+def _by_pydantic(plain: Any, conditions: list[object]) -> Step:
+    """Returns the step in which Pydantic validates a value as a type with further conditions."""
+    from pydantic import ValidationError
+
+    adapter = functools.cache(lambda: _adapter_of_row(plain, conditions))
+    takes_none = plain is Any or _allows_none(plain) or not conditions
+
+    def validate(value: object) -> object:
+        if value is None and not takes_none:  # other languages send null for what they leave out
+            return None
+        try:
+            return adapter().validate_python((value,), by_alias=True, by_name=True)[0]
+        except ValidationError as error:
+            raise ValueMismatch(error.errors()[0]["msg"]) from None
+        except Exception as error:  # a validator may raise anything
+            raise ValueMismatch(f"its check has raised {error!r}") from error
+
+    return validate
+
+
+def _adapter_of_row(plain: Any, conditions: list[object]) -> Any:
+    """Returns a TypeAdapter for a tuple with one value, because it refuses a `config` for a dataclass or a model."""
     from pydantic import TypeAdapter
 
-    row: Any = types.GenericAlias(tuple, typing.Annotated[(plain, *conditions)])
-    adapter = TypeAdapter[Any](row, config={"arbitrary_types_allowed": True})
-    # The annotation may have names that only its own module knows. The conditions are then checked without it.
-    return adapter if adapter.pydantic_complete else _adapter_of_row(Any, conditions)
+    row: Any = types.GenericAlias(tuple, typing.Annotated[plain, *conditions] if conditions else plain)
+    return TypeAdapter[Any](row, config={"arbitrary_types_allowed": True})
 
 
-def _accept(value: object) -> None:
-    pass
+def _keep(value: object) -> object:
+    return value
 
 
-def _class_of(annotation: object) -> Any:
-    """Returns what `isinstance` needs to recognise a member of a union; an empty tuple, if nothing can match."""
-    plain = unwrapped(annotation)
-    cls = dict if is_typeddict(plain) else get_origin(plain) or plain
-    return (int, float) if cls is float else cls if isinstance(cls, type) and cls is not Any else ()
+def _in_turn(first: Step, second: Step) -> Step:
+    return lambda value: second(first(value))
 
 
-def _check_union(members: list[tuple[Any, Check]], value: object) -> None:
+def _distance(value: object, member: object) -> int | None:
+    """Returns 0 if a value has exactly a class of a union's member, 1 if it only fits one, and otherwise None."""
+    own = value.cls if isinstance(value, Unbuilt) else type(value)
+    distances = [0] if value is None and _allows_none(member) else []
+    for plain in members_of(member):
+        cls = object if plain is Any else dict if is_typeddict(plain) else get_origin(plain) or plain
+        if cls is typing.Literal:
+            distances += [0 for choice in get_args(plain) if type(choice) is own and choice == value]
+        elif isinstance(cls, type) and not getattr(cls, "_is_protocol", False):
+            distances += [int(own is not cls)] if issubclass(own, (int, float) if cls is float else cls) else []
+    return min(distances, default=None)
+
+
+def _apply_to_union(members: list[tuple[Any, Step]], value: object) -> object:
+    if value is None and any(member is types.NoneType for member, _ in members):
+        return None
+    fitting = [(far, step) for member, step in members if (far := _distance(value, member)) is not None]
     mismatches = []
-    for cls, check in members:
+    for _, step in sorted(fitting, key=lambda it: it[0]):
         try:
-            if isinstance(value, cls):
-                return check(value)
+            return step(value)
         except ValueMismatch as mismatch:
             mismatches.append(mismatch)
     if mismatches:
         raise mismatches[0]
-    return None
+    return value
 
 
-def _check_part(check: Check, value: object, name: object) -> None:
+def _apply_to_part(step: Step, value: object, name: object) -> Any:
     try:
-        check(value)
+        return step(value)
     except ValueMismatch as mismatch:
         raise mismatch.inside(name) from mismatch.__cause__
 
 
-def _check_items(checks: list[Check], value: object) -> None:
-    """Checks the parts of a container. `checks` has one check for its items, or two for a dict's keys and values."""
-    if isinstance(value, Collection) and not isinstance(value, (str, bytes)):
-        for position, item in enumerate(value):
-            _check_part(checks[0], item, position)
-            if isinstance(value, Mapping):
-                _check_part(checks[-1], value[item], item)
+def _apply_to_items(steps: list[Step], value: Any) -> object:
+    """`steps` has one step for the items of a container, or two for a dict's keys and values."""
+    if not isinstance(value, Collection) or isinstance(value, (str, bytes)) or set(steps) == {_keep}:
+        return value
+    items = [_apply_to_part(steps[0], item, position) for position, item in enumerate(value)]
+    if isinstance(value, Mapping):
+        items = list(zip(items, [_apply_to_part(steps[-1], value[key], key) for key in value], strict=True))
+    if not isinstance(value, (dict, collections.deque)):
+        cls = next((it for it in (tuple, set, frozenset) if isinstance(value, it)), list)
+        return dict(items) if isinstance(value, Mapping) else cls(items)
+    changed = copy.copy(value)  # with its class, its factory or its maximum length
+    changed.clear()
+    if isinstance(changed, dict):
+        for key, item in items:
+            changed[key] = item
+    else:
+        changed.extend(items)
+    return changed
 
 
-def _check_fields(checks: dict[Any, Check], value: object) -> None:
-    for name, check in checks.items():
-        if isinstance(name, int):
-            part = value[name] if isinstance(value, (list, tuple)) and name < len(value) else None
-        else:
-            part = value.get(name) if isinstance(value, dict) else getattr(value, name, None)
-        if part is not None and not _is_default(part, _default_of(value, name)):
-            _check_part(check, part, name)
+def _apply_to_fields(steps: dict[Any, Step], value: Any) -> object:
+    """`steps` has the steps of a record by the names of its fields, or those of a tuple by position."""
+    fields = record_fields(type(value)) if dataclasses.is_dataclass(value) or is_named_tuple(type(value)) else {}
+    defaults = [field.default for field in fields.values()]
+    if isinstance(value, (list, tuple)):
+        given: dict[Any, Any] = dict(enumerate(value))
+    else:
+        given = value if isinstance(value, dict) else {name: getattr(value, name, None) for name in fields}
+    # A finished record cannot tell a given field from its default, which Pydantic does not validate.
+    default_of = dict(zip(given, defaults, strict=False))
+    parts = ((name, part) for name, part in given.items() if not is_default(part, default_of.get(name, NO_DEFAULT)))
+    results = {name: _apply_to_part(steps[name], part, name) for name, part in parts if name in steps}
+    changed = {name: part for name, part in results.items() if part is not given[name]}
+    if isinstance(value, Unbuilt):
+        return type(value).build(given | changed)
+    if not changed:
+        return value
+    if isinstance(value, (list, tuple)):
+        return tuple.__new__(type(value) if isinstance(value, tuple) else tuple, (given | changed).values())
+    if isinstance(value, dict):
+        return value | changed
+    record = copy.copy(value)
+    for name, part in changed.items():
+        object.__setattr__(record, name, part)
+    return record
 
 
-def _default_of(record: object, name: object) -> object:
-    field = record_fields(type(record)).get(str(name))
-    return NO_DEFAULT if field is None else field.default
-
-
-def _is_default(value: object, default: object) -> bool:
+def is_default(value: object, default: object) -> bool:
     """Returns whether a value is a default, which Pydantic does not check either."""
     return type(value) is type(default) and bool(value == default)
 
 
-_cached = functools.lru_cache(maxsize=1024)(_Conditions)
+@functools.lru_cache(maxsize=1024)
+def _cached(annotation: object, spelling: str) -> _Conditions:
+    return _Conditions(annotation)
 
 
 def _conditions_of(annotation: object) -> _Conditions:
     try:
-        return _cached(annotation)
+        hash(annotation)
     except TypeError:  # the metadata of Annotated is not hashable
         return _Conditions(annotation)
-
-
-def has_conditions(parameter: Parameter) -> bool:
-    """Returns whether `require_conditions` can refuse a value."""
-    return bool(_conditions_of(parameter.annotation).names)
-
-
-def has_own_code(parameter: Parameter) -> bool:
-    """Returns whether a parameter has a condition that only a worker can check."""
-    return has_validators(parameter.annotation)
+    return _cached(annotation, repr(annotation) if is_union(annotation) else "")  # `A | B` equals `B | A`
 
 
 def has_validators(annotation: object) -> bool:
-    """Returns whether an annotation has a condition that runs the user's code."""
-    return not _conditions_of(annotation).names.isdisjoint(_CODE)
+    """Returns whether an annotation has a condition that runs the program's code or changes its value."""
+    return _conditions_of(annotation).has_validators
 
 
-def require_conditions(value: object, parameter: Parameter) -> None:
-    """Raises ValueMismatch if a converted argument breaks a condition. Its path begins with the parameter."""
-    conditions = _conditions_of(parameter.annotation)
-    if conditions.names and not _is_default(value, parameter.default):
-        _check_part(conditions.check, value, parameter.name)
+def has_raw_validators(annotation: object) -> bool:
+    """Returns whether any part of an annotation `takes_raw_input`."""
+    return any(type(it).__name__ in _OF_RAW_INPUT for it in _conditions_of(annotation).found)
 
 
-def require_validators(content: object, annotation: object, what: str) -> None:
-    """Runs the user's conditions on an event, a request or an answer. Raises SerdeException, beginning with `what`."""
-    if has_validators(annotation):
-        try:
-            _conditions_of(annotation).check(content)
-        except ValueMismatch as mismatch:
-            raise SerdeException(f"{what} is not valid: {mismatch}") from mismatch
+def has_only_bounds(annotation: object) -> bool:
+    """Returns whether `require_bounds` can refuse a value."""
+    return bool(_conditions_of(annotation).found) and not has_validators(annotation)
+
+
+def needs_unconverted_parts(annotation: object) -> bool:
+    """Returns whether validators may have to run before the conversion of their input, or before a constructor."""
+    return _conditions_of(annotation).needs_unconverted_parts
+
+
+def validated(value: object, annotation: object) -> Any:
+    """Returns a value after all conditions of its annotation. Raises ValueMismatch."""
+    conditions = _conditions_of(annotation)
+    result = conditions.apply(value) if conditions.found else value
+    return result if conditions.has_validators else value
+
+
+def validated_argument(value: object, parameter: Parameter) -> Any:
+    """Like `validated`, for an argument that enters. The path of a mismatch begins with the parameter."""
+    if value is None and parameter.default is None:
+        return None
+    return _apply_to_part(functools.partial(validated, annotation=parameter.annotation), value, parameter.name)
+
+
+def require_bounds(value: object, parameter: Parameter) -> None:
+    """Raises like `validated_argument` for the argument of a step. A validator's result need not keep any bound."""
+    if has_only_bounds(parameter.annotation) and not is_default(value, parameter.default):
+        validated_argument(value, parameter)

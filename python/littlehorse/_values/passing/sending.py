@@ -66,11 +66,15 @@ def is_wrapped(codec: TypeCodec) -> bool:
     return isinstance(codec, UnionCodec) and not codec.stands_alone
 
 
+def data_inside(message: VariableValue, codec: TypeCodec) -> Any:
+    """Returns the JSON data of a value, without the wrapper that its annotation may need."""
+    data = data_of_message(message)
+    return data[WRAPPER] if is_wrapped(codec) and isinstance(data, dict) and data.keys() == {WRAPPER} else data
+
+
 def whole_part(message: VariableValue, codec: TypeCodec, read_plain: Callable[[VariableValue], Any]) -> Part:
     """Returns a whole value as its receiver has it before it applies any note."""
-    data = data_of_message(message)
-    if is_wrapped(codec) and isinstance(data, dict) and data.keys() == {WRAPPER}:
-        data = data[WRAPPER]
+    data = data_inside(message, codec)
     try:
         return Part(data, codec, read_plain(message))
     except Exception as error:  # a validator may raise anything, and the notes may say how to do without it

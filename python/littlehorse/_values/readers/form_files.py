@@ -10,6 +10,7 @@ import functools
 import json
 
 from littlehorse._values.converter.json_schema import Schema
+from littlehorse._values.passing.contents import NotedContent
 from littlehorse._values.readers.schema_values import with_converted_files
 from littlehorse._values.schemas.builder import SchemaBuilder
 
@@ -22,6 +23,8 @@ def with_files(answer: object, form: type, refuses_texts: bool = False) -> objec
 
     With `refuses_texts`, it raises ValueMismatch for a file that is no base64.
     """
+    if type(answer) is NotedContent:
+        return answer._replace(data=with_files(answer.data, form, refuses_texts))
     schema = _schema_with_files(form)
     return answer if schema is None else with_converted_files(answer, [schema], schema, _FORMAT, bytes, refuses_texts)
 

@@ -77,6 +77,7 @@ from littlehorse._values.converter.reflection import (
 from littlehorse._values.notes.files import has_base64_files
 from littlehorse._values.passing.answers import writable_answer
 from littlehorse._values.passing.conditions import flattened, is_field_info
+from littlehorse._values.passing.conditions import has_validators as has_annotated_validators
 from littlehorse._values.passing.unions import has_validators, unions_in
 from littlehorse._values.schemas.constraints import constrained, notes
 from littlehorse._values.schemas.defaults import is_restored, shows_secret, with_base64
@@ -190,6 +191,8 @@ class SchemaBuilder:
             return False
         if not (self._is_stored and is_filled):
             return True
+        if not self._config and has_annotated_validators(annotation):  # they must not get the default
+            return False
         if self._text_bytes == _SINGLE[str]:
             return is_restored(annotation, default, data, self._config, info)
         # This is a form. It would take the text that a model in the default writes for its bytes for base64.

@@ -14,7 +14,7 @@ from littlehorse._values.converter import ValueMismatch
 from littlehorse._values.notes.annotations import has_aliases
 from littlehorse._values.passing.arguments import received
 from littlehorse._values.passing.booleans import written_with_numbers
-from littlehorse._values.passing.conditions import has_own_code, require_conditions
+from littlehorse._values.passing.conditions import has_raw_validators, has_validators, validated_argument
 from littlehorse._values.schemas import schema_of
 from littlehorse._values.schemas.own_classes import sent_by_python
 from littlehorse.client.errors import InvalidRequest
@@ -73,7 +73,7 @@ def _positional_inputs(workflow: WorkflowDefinition[..., Any]) -> list[_Position
     # The greater kinds are `*args`, keyword-only parameters and `**kwargs`.
     if workflow.call_rules.needs_binding or any(each.kind > Parameter.POSITIONAL_OR_KEYWORD for each in parameters):
         return None
-    return [_PositionalInput(input_name(each), each, has_own_code(each)) for each in parameters]
+    return [_PositionalInput(input_name(each), each, has_validators(each.annotation)) for each in parameters]
 
 
 def inputs_of_call(
@@ -157,8 +157,9 @@ def _valid_input(parameter: Parameter, value: object) -> VariableValue:
 def require_valid(value: Any, parameter: Parameter) -> None:
     """Raises InvalidRequest if a validator in the annotation refuses an argument. The server checks the rest."""
     try:
-        if has_own_code(parameter):
-            require_conditions(received(value, parameter.annotation), parameter)
+        # A validator of raw input expects the JSON, so only a worker can tell whether it accepts a value.
+        if has_validators(parameter.annotation) and not has_raw_validators(parameter.annotation):
+            validated_argument(received(value, parameter.annotation), parameter)
     except ValueMismatch as mismatch:
         raise InvalidRequest(f"Invalid value of {mismatch}") from mismatch
 

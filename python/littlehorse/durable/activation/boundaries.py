@@ -7,20 +7,15 @@ able to catch the error.
 from __future__ import annotations
 
 import contextlib
-import inspect
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any, NoReturn
 
-from littlehorse._connection.admin.workflow_activation_pb2 import ActivationVariable
-from littlehorse._definitions.calls import is_omitted
 from littlehorse._values.compiled import converter_for
-from littlehorse._values.passing.conditions import require_conditions
 from littlehorse._values.passing.losses import Unstorable
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
 from littlehorse.worker.calling.masked_texts import MASK
-from littlehorse.worker.task_definition import input_name
 
 CONVERSION_ERRORS = (SerdeException, TypeError, ValueError, RecursionError)
 """What the converters raise. The code of a class may raise anything else."""
@@ -58,13 +53,3 @@ def read_value(value: VariableValue, annotation: Any, what: str, is_masked: bool
         return converter_for(annotation).read_in_workflow(value)
     except Exception as error:
         raise_reading_fault(error, what, annotation, is_masked)
-
-
-def validate_inputs(variables: Iterable[ActivationVariable], parameters: Sequence[inspect.Parameter]) -> None:
-    """Raises Fault for an input that a validator in the annotation of its parameter refuses."""
-    by_name = {variable.name: variable for variable in variables if not is_omitted(variable.value)}
-    for parameter in parameters:
-        if (variable := by_name.get(input_name(parameter))) is not None:
-            value = read_value(variable.value, parameter.annotation, f"the input {parameter.name}", variable.is_masked)
-            with converting("Invalid input", variable.is_masked):
-                require_conditions(value, parameter)

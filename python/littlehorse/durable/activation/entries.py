@@ -216,6 +216,8 @@ class Entries(Table):
         self.main: Any = self.entry(self.facts["main"])
         self.signature: Definition = self._value(self.facts["signature"], "signature")
         self.types = {name: self._value(rows, f"type.{name}") for name, rows in self.facts["types"].items()}
+        validated = self.facts.get("validated", {})
+        self.validated = {name: self._value(rows, f"validated.{name}") for name, rows in validated.items()}
         self._share_defaults()
         self.has_constants = bool(self._constants or self._defaulting or self._class_attributes)
         """Whether all runs share objects that they could change."""

@@ -31,7 +31,6 @@ import json
 import logging
 import time
 from collections.abc import Callable, Sequence
-from inspect import Parameter
 
 import littlehorse.worker.settings as settings
 from littlehorse._connection.admin.workflow_activation_pb2 import (
@@ -45,7 +44,7 @@ from littlehorse._definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse._values.passing.contents import message_of
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.arguments.inputs import take_call_input
-from littlehorse.durable.activation.boundaries import raise_conversion_fault, validate_inputs
+from littlehorse.durable.activation.boundaries import raise_conversion_fault
 from littlehorse.durable.activation.call_trace import call_trace, has_failed_call
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds
 from littlehorse.durable.activation.host import RunHost
@@ -105,7 +104,6 @@ def activate_in_stages(
     state: RunState,
     request: ActivationRequest,
     pauses: bool,
-    validated: Sequence[Parameter] = (),
     logger: WorkflowLogger | None = None,
     holds: Holds = NO_HOLDS,
     has_earlier_rules: Callable[[], bool] = lambda: False,
@@ -113,9 +111,8 @@ def activate_in_stages(
     """Executes an activation, as a generator that yields between its stages if `pauses` is set.
 
     Any thread may continue the generator. The activation changes `state` in place, so the caller must discard the state
-    unless the result has a change. `validated` has the parameters whose validators the inputs must pass first. Without
-    a `logger`, the result has no log. `ScopeState` describes `has_earlier_rules`. Raises MustHold, MustReorder and
-    ProgramChanged.
+    unless the result has a change. Without a `logger`, the result has no log. `ScopeState` describes
+    `has_earlier_rules`. Raises MustHold, MustReorder and ProgramChanged.
     """
     if state.aliases is not None and not state.aliases.claim():
         raise ProgramChanged
@@ -140,7 +137,7 @@ def activate_in_stages(
             set_recording(True)
         try:
             if activation is None:
-                activation = _Activation(state, request, validated, holds)
+                activation = _Activation(state, request, holds)
             activation.context.run(_Activation.advance, activation, pauses)
         finally:
             if is_large:
@@ -168,12 +165,9 @@ def catch_up(state: RunState, request: ActivationRequest) -> None:
 class _Activation:
     """One activation in progress. It takes over the current scope, which must be empty."""
 
-    def __init__(
-        self, state: RunState, request: ActivationRequest, validated: Sequence[Parameter] = (), holds: Holds = NO_HOLDS
-    ) -> None:
+    def __init__(self, state: RunState, request: ActivationRequest, holds: Holds = NO_HOLDS) -> None:
         self._state = state
         self._request = request
-        self._validated = validated
         self._program = state.program
         self._loop = state.loop
         self._masks = Masks(state.program, state.notes)
@@ -240,8 +234,6 @@ class _Activation:
             require_own_contexts(self._state, self._request)
         if "pieced" in notes:
             self._variables.remember_pieced()
-        if self._validated:
-            validate_inputs(self._request.variables, self._validated)
         if variables := self._request.variables[:]:
             self._bind_variables(variables)
         if delivery.repairs is not None:
@@ -364,7 +356,7 @@ class _Activation:
                 continue
             variable = self._program.plan.variables[written.name]
             cell = cells.get(variable.name)
-            value = self._variables.read(variable, written, cell)
+            value = self._variables.read(variable, written, cell, is_input=inputs is not None)
             if inputs is not None:
                 mark_changed(inputs)[variable.name] = value
             elif cell is not None:

@@ -20,8 +20,9 @@ from littlehorse._values.converter.reflection import field_annotations
 from littlehorse._values.notes.classes import class_sources
 from littlehorse._values.notes.constants import VersionConstants, version_sources
 from littlehorse._values.passing.annotations import plain_annotation
-from littlehorse._values.passing.conditions import has_validators, require_conditions, require_validators
+from littlehorse._values.passing.conditions import has_validators, validated_argument
 from littlehorse._values.passing.contents import NotedContent, read_data
+from littlehorse._values.passing.entrances import read_entering_content
 from littlehorse._values.readers.form_files import with_files
 from littlehorse._values.readers.schema_values import screened
 from littlehorse._values.registry.hooks import SentChanges
@@ -121,6 +122,8 @@ class RunHost:
         except (TypeError, ValueError) as error:
             if call.kind in OWN_FUNCTIONS and self.forbids_losses:
                 raise Fault(refusal_text(OWN_FUNCTIONS[call.kind], error)) from None
+            if isinstance(call.target, Definition) and self.forbids_losses:
+                raise Fault(f"The call is invalid: {error}") from None
             raise
 
     def read_content(self, content: Any, annotation: Any, what: str) -> Any:
@@ -130,11 +133,10 @@ class RunHost:
             return content
         try:
             data = with_files(content, annotation, self.forbids_losses) if what == _ANSWER else content
-            value = read_data(data, annotation, what.capitalize())
+            is_validated = self.forbids_losses and has_validators(annotation)
+            value = (read_entering_content if is_validated else read_data)(data, annotation, what.capitalize())
             if what in self.plan.unchecked_events and annotation not in (Any, object):
-                _require_fit(content.data if is_noted else content, value, annotation, what)
-            elif self.forbids_losses:
-                require_validators(value, annotation, what.capitalize())
+                _require_fit(content.data if is_noted else content, value, annotation, what, is_validated)
         except Exception as error:  # the code of a class may raise anything
             if what not in self.plan.unchecked_events and self.program.has_worker_supplied_classes():
                 leave_to_newer_worker(error, what[0].lower() + what[1:], annotation)
@@ -229,7 +231,7 @@ class_sources.append(_classes_of_version)
 version_sources.append(_constants_of_version)
 
 
-def _require_fit(content: Any, value: Any, annotation: Any, what: str) -> None:
+def _require_fit(content: Any, value: Any, annotation: Any, what: str, is_validated: bool) -> None:
     """Checks an event for which the server has no schema, because only the run knows its type (03/E-1550).
 
     The converter is more lenient than a schema. This raises SerdeException for what the server would have refused.
@@ -238,7 +240,10 @@ def _require_fit(content: Any, value: Any, annotation: Any, what: str) -> None:
     try:
         # Of the unknown fields, only those in another spelling remain.
         screened(screened(content, [schema], schema, drops_unknown=True), [schema], schema)
-        require_conditions(value, inspect.Parameter("content", inspect.Parameter.KEYWORD_ONLY, annotation=annotation))
+        if not is_validated:
+            validated_argument(
+                value, inspect.Parameter("content", inspect.Parameter.KEYWORD_ONLY, annotation=annotation)
+            )
     except ValueMismatch as mismatch:
         raise SerdeException(f"{what} is not valid: {mismatch}") from mismatch
 

@@ -414,7 +414,8 @@ class Delivery:
             if not self.needed_repairs().has_renewed(operation):
                 self._expire_until(operation)
         elif operation.kind == kinds.ASK:
-            answers = data_of_message(outcome.value)
+            # The notes name the omitted fields of models, which earlier runs count as set.
+            answers = content_of(outcome.value) if scope.host.forbids_losses else data_of_message(outcome.value)
             if operation.detail:
                 operation.set_result(signed_result(answers, outcome.signature, signing_rules(*operation.detail)))
             else:

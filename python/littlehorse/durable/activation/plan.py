@@ -18,6 +18,7 @@ from littlehorse._connection.admin.retry_extensions_pb2 import CallExtension
 from littlehorse._definitions.calls import BINDING_ANNOTATION, PLAIN_CALLS, CallRules
 from littlehorse._values.compiled import Reader, Writer, converter_for
 from littlehorse._values.compiled.converters import Converter
+from littlehorse._values.passing.entrances import read_entering
 from littlehorse._values.passing.saved_rows import may_have_rows
 from littlehorse.durable.format.bundle import call_key
 from littlehorse.durable.machine.operations import CHILD, HANDLE, RECEIVE, TASK, Definition
@@ -124,6 +125,8 @@ class VariablePlan:
     is_searchable: bool
     is_compared: bool
     """Whether the server needs its present value after every change, for searches or for the `shows=` of a form."""
+    validated: inspect.Parameter | None
+    """The parameter with the validators of its annotation, if it has any."""
 
     @functools.cached_property
     def read(self) -> Reader:
@@ -138,10 +141,20 @@ class VariablePlan:
 
 
 class VersionPlan:
-    """The plan of a version. `types` has the annotations of its locals, as far as the source shows them."""
+    """The plan of a version. `types` has the annotations of its locals, as far as the source shows them.
 
-    def __init__(self, facts: Mapping[str, Any], signature: Definition, types: Mapping[str, Any]) -> None:
+    `validated` has those of its parameters that have validators.
+    """
+
+    def __init__(
+        self, facts: Mapping[str, Any], signature: Definition, types: Mapping[str, Any], validated: Mapping[str, Any]
+    ) -> None:
         self._signature = signature
+        self.validated = {
+            name: signature.stored_signature().parameters[name].replace(annotation=annotation)
+            for name, annotation in validated.items()
+        }
+        self._validated_results = frozenset(facts.get("validated_results", ()))
         self._external_tasks = frozenset(facts["external"])
         self._encodes_files = "encodes_files" in facts
         self._rules = {key: CallRules.from_stored(stored) for key, stored in facts.get("calls", {}).items()}
@@ -170,6 +183,7 @@ class VersionPlan:
                 is_task_result=name in facts["results"],
                 is_searchable=name in facts["searchable"],
                 is_compared=name in compared,
+                validated=self.validated.get(name),
             )
             for stored_name, name in facts["variables"].items()
         }
@@ -211,8 +225,11 @@ class VersionPlan:
         known = self._result_readers.get(key)
         if known is None or known[0] is not definition.result:
             annotation = self._rules.get(call_key(*key), PLAIN_CALLS).passed_result(definition.result)
-            known = definition.result, converter_for(annotation).read_in_workflow
-            self._result_readers[key] = known
+            read = converter_for(annotation).read_in_workflow
+            if call_key(*key) in self._validated_results:
+                result = inspect.Parameter("result", inspect.Parameter.POSITIONAL_ONLY, annotation=annotation)
+                read = functools.partial(read_entering, parameter=result, read=read)
+            known = self._result_readers[key] = definition.result, read
         return known[1]
 
     @functools.cached_property

@@ -94,7 +94,7 @@ class Program(Entries):
     @functools.cached_property
     def plan(self) -> VersionPlan:
         """What its activations have in common."""
-        return VersionPlan(self.facts, self.signature, self.types)
+        return VersionPlan(self.facts, self.signature, self.types, self.validated)
 
     @functools.cached_property
     def uses_context(self) -> bool:

@@ -19,7 +19,7 @@ from littlehorse._values.compiled.wire import VARINTS, tag
 from littlehorse._values.converter.type_hints import json_value
 from littlehorse._values.notes.format import Kind, encode_notes, with_notes
 from littlehorse._values.passing.booleans import written_with_numbers
-from littlehorse._values.passing.contents import form_name, recipient
+from littlehorse._values.passing.contents import NotedContent, form_name, recipient
 from littlehorse._values.passing.saved_rows import SentRows, write_for_other_run
 from littlehorse._values.passing.sending import send_from_workflow
 from littlehorse._values.registry.hooks import SentChanges
@@ -234,7 +234,8 @@ def _ask(call: Call, context: RequestContext) -> Request:
     if any(answers is masked for masked in context.masked_answers):  # another user may get the new task
         prefill = UserTaskPrefill(is_masked=True)
     else:
-        prefill = UserTaskPrefill(results=prefilled_results(call.target, answers))
+        data = answers.data if type(answers) is NotedContent else answers
+        prefill = UserTaskPrefill(results=prefilled_results(call.target, data))
         prefill.is_masked = bool(prefill.results) and context.masks.hides_argument(name, "prefill", answers)
     for given, author in context.answer_authors:
         if given is answers:  # only `ask` itself has this object, and passes it when a validator has refused it
@@ -283,4 +284,4 @@ REQUESTS: dict[str, Callable[[Call, RequestContext], Request]] = {
 """Each function raises what its call raises for wrong arguments, and Fault for a value that cannot be stored."""
 
 OWN_FUNCTIONS = {kinds.RECEIVE: "receive", kinds.SEND: "send_event", kinds.ASK: "ask"}
-"""The functions of this package whose wrong arguments only a request finds. Other calls raise as in plain Python."""
+"""The functions of this package whose wrong arguments only a request finds."""

@@ -30,9 +30,15 @@ from littlehorse._text.described_values import IN_PIECES, TOO_LARGE, WITHHELD, d
 from littlehorse._values.compiled import variable_encoder
 from littlehorse._values.converter import UnsupportedAnnotation
 from littlehorse._values.passing.annotations import annotation_of, type_of_value
+from littlehorse._values.passing.entrances import is_from_own_step, read_entering
 from littlehorse._values.passing.passage import is_checked
 from littlehorse.durable.activation.arguments.inputs import has_worker_default
-from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS, raise_reading_fault, read_value
+from littlehorse.durable.activation.boundaries import (
+    CONVERSION_ERRORS,
+    raise_conversion_fault,
+    raise_reading_fault,
+    read_value,
+)
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.masks.worker_objects import WorkerObjects
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
@@ -84,14 +90,21 @@ class Variables:
         self._total_bytes = 0
         self.worker_objects: WorkerObjects | None = None
 
-    def read(self, variable: VariablePlan, written: ActivationVariable, cell: CellType | None) -> Any:
+    def read(self, variable: VariablePlan, written: ActivationVariable, cell: CellType | None, is_input: bool) -> Any:
         """Converts a value that the server has written to a Python value, and records whether it is masked.
 
         The type is the one that the source shows. A correction may instead get the type of the present value in `cell`.
+        `is_input` says that the workflow function has not been called yet.
         """
         what = f"the variable {variable.name}"
         if written.is_corrected and not variable.is_parameter:
             value = read_value(written.value, _corrected_annotation(variable, cell), what, written.is_masked)
+        elif variable.validated and (written.is_corrected or (is_input and not is_from_own_step(written.value))):
+            try:
+                value = read_entering(written.value, variable.validated, variable.read)
+            except Exception as error:
+                leave_to_newer_worker(error, what, variable.annotation)
+                raise_conversion_fault(error, "Invalid input", written.is_masked)
         else:
             try:
                 value = variable.read(written.value)

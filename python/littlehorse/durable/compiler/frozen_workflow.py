@@ -13,7 +13,7 @@ import inspect
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from littlehorse._values.passing.annotations import is_optional
+from littlehorse._values.passing.annotations import is_optional, plain_annotation
 from littlehorse.durable.analysis.names import NamedFunction
 from littlehorse.durable.analysis.sources import Project
 from littlehorse.durable.compiled import FreezingChoices
@@ -26,6 +26,7 @@ from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults
 from littlehorse.durable.compiler.spec.signatures import require_signature
 from littlehorse.durable.compiler.spec.variables import assigned_results, local_annotations, shown_locals
+from littlehorse.durable.decorated import validated_inputs
 from littlehorse.durable.definitions import AnyTask, AnyWorkflow
 from littlehorse.durable.format.bundle import Interface
 from littlehorse.durable.format.rows import ConstantRows
@@ -140,10 +141,23 @@ def _interface(
         searchable=sorted({name.partition(".")[0] for name in definition.options.searchable}),
         main=freezer.entry,
     )
+    if validated_inputs(definition):
+        interface["validated"] = _validated_inputs(definition, freezer)
     # For any other parameter, the caller passes the default, since None is one of its values.
     parameters = definition.signature.parameters
     supplied = [name for name in hidden_defaults(definition) if not is_optional(parameters[name].annotation)]
     return {"hidden_defaults": supplied, **interface} if supplied else interface
+
+
+def _validated_inputs(definition: AnyWorkflow, freezer: Freezer) -> dict[str, ConstantRows]:
+    """Freezes the validators of the parameters, so that a run gets those of its version from any worker."""
+    parameters = validated_inputs(definition)
+    annotations = {it.name: plain_annotation(it.annotation, {}, keeps_bounds=True) for it in parameters}
+    stored = stored_types(freezer, annotations)
+    for name in sorted(annotations.keys() - stored.keys()):
+        reason = f"a validator of the parameter {name} cannot be stored: call it from a function of your own"
+        freezer.refusals.add(reason, location_of(definition))
+    return stored
 
 
 def stored_types(table: UnitTable, annotations: Mapping[str, Annotation]) -> dict[str, ConstantRows]:

@@ -41,14 +41,13 @@ from littlehorse._definitions.spec_schemas import set_schemas
 from littlehorse._text.class_names import class_name, other_class_names
 from littlehorse._values.converter.json_schema import Schema
 from littlehorse._values.passing.annotations import has_plain_type
-from littlehorse._values.passing.conditions import has_own_code
 from littlehorse._values.schemas import schema_of
 from littlehorse._values.schemas.files import takes_files
 from littlehorse._values.schemas.settings import stores_settings
 from littlehorse.durable.compiled import Choice, CompiledWorkflow, FreezingChoices
 from littlehorse.durable.compiler.bundling import shared_caches, shared_classes, store_code, stored_nodes, uses_context
 from littlehorse.durable.compiler.failures import optional_analysis
-from littlehorse.durable.compiler.freezing.constants import call_rules, compiled_application
+from littlehorse.durable.compiler.freezing.constants import call_rules, compiled_application, has_validated_result
 from littlehorse.durable.compiler.freezing.settings.choices import frozen_choices, settings_in_definitions
 from littlehorse.durable.compiler.freezing.settings.provenance import provenance_of, replaced_globals
 from littlehorse.durable.compiler.freezing.settings.services import find_services
@@ -101,6 +100,7 @@ from littlehorse.durable.compiler.spec.variables import (
 )
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
 from littlehorse.durable.debugging import omits_shortcuts
+from littlehorse.durable.decorated import validated_inputs
 from littlehorse.durable.definitions import (
     DEFINITION_CLASSES,
     AnyWorkflow,
@@ -377,6 +377,7 @@ def _add_shortcuts(
     # No shortcut may run before a worker has filled in its defaults, and compared the stored choices with its own.
     has_choices = bool(analysis.choices) and not stores_settings.get()
     only_corrects = has_choices or call_rules(workflow.definition) != PLAIN_CALLS
+    only_corrects |= bool(validated_inputs(workflow.definition))
     needs_worker |= only_corrects and expansion is not None
     if not needs_worker and not omits_shortcuts.get():
         with optional_analysis(workflow.location, "a worker executes all of its code", NeedsWorker):
@@ -398,11 +399,11 @@ def _add_shortcuts(
 
 
 def _starts_in_worker(definition: AnyWorkflow) -> bool:
-    """Returns whether only a worker can complete or check the inputs."""
-    parameters = definition.signature.parameters.values()
+    """Returns whether only a worker can complete or check the inputs, apart from the `validated_inputs`."""
+    validated = {parameter.name for parameter in validated_inputs(definition)}
+    parameters = [parameter for name, parameter in definition.signature.parameters.items() if name not in validated]
     is_validated = any(
-        has_own_code(parameter) or executes_code(parameter.annotation) or not has_plain_type(parameter.annotation)
-        for parameter in parameters
+        executes_code(parameter.annotation) or not has_plain_type(parameter.annotation) for parameter in parameters
     )
     return is_validated or bool(hidden_defaults(definition))
 
@@ -527,6 +528,8 @@ def _bundle(
             key = call_key(TASK if isinstance(callee, TaskDefinition) else CHILD, callee.name)
             code.setdefault("calls", {})[key] = call_rules(callee).to_stored()
             code["machine"] = 2
+    if validated := [it for it in freezer.definitions.values() if has_validated_result(it)]:
+        code["validated_results"] = sorted(call_key(TASK if it in tasks else CHILD, it.name) for it in validated)
     if freezer.revisions.services:
         code["machine"] = 2
     if any(call_site.shows for call_site in call_sites.all):

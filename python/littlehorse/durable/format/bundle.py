@@ -55,6 +55,8 @@ class Interface(TypedDict):
     """The Python names of its parameters and variables, by their names in the WfSpec."""
     types: dict[str, ConstantRows]
     """The annotations of variables by their Python names, and those of the hidden variables of shortcuts."""
+    validated: NotRequired[dict[str, ConstantRows]]
+    """The annotations of the parameters that have validators, with these, by their Python names (03/E-8050)."""
     results: list[str]
     """The variables to which a statement assigns the result of a task."""
     masked: list[str]
@@ -71,6 +73,8 @@ class Code(Interface):
     """Present if the code names exception classes of its own, and calls an `@external_workflow` that may raise them."""
     encodes_files: NotRequired[bool]
     """Present if an external task takes files, and gets them as base64 (03/E-6303). Versions of 0.4.0 send text."""
+    validated_results: NotRequired[list[str]]
+    """The `call_key` of each callee of another program whose result passes validators (03/E-8050)."""
     unchecked_events: NotRequired[list[str]]
     """The events and requests whose types only a run knows, so that its worker checks them (03/E-1550)."""
     calls: NotRequired[dict[str, StoredCallRules]]

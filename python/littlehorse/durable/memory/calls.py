@@ -7,11 +7,13 @@ does.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from littlehorse._connection.admin.workflow_activation_pb2 import ActivationVariable, BranchStep
 from littlehorse._definitions.calls import BINDING_INPUT, is_binding, is_omitted
-from littlehorse._values.notes.format import decode_notes, notes_of
+from littlehorse._values.notes.format import as_sent_line, decode_notes, notes_of, with_line
+from littlehorse._values.passing.entrances import FROM_OWN_STEP
 from littlehorse.durable.format.nodes import NodeKind
 from littlehorse.model import Node, TaskDef, VariableAssignment, VariableValue, VarNameAndVal
 
@@ -51,6 +53,15 @@ def inputs_of(node: Node) -> list[ActivationVariable]:
         ActivationVariable(name=name, value=value_of(argument), is_masked=is_masked(argument))
         for name, argument in node.run_child_wf.inputs.items()
     ]
+
+
+def own_inputs_of(node: Node, validated: Collection[str]) -> list[ActivationVariable]:
+    """Like `inputs_of`, but keeps the worker from validating these inputs again, as the server does (03/E-8050)."""
+    inputs = inputs_of(node)
+    for given in inputs:
+        if given.name in validated and given.value.WhichOneof("value") and not is_omitted(given.value):
+            with_line(given.value, as_sent_line([FROM_OWN_STEP]))
+    return inputs
 
 
 def joins(node: Node) -> bool:

@@ -20,7 +20,6 @@ A failure does not always reach the workflow at once:
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from inspect import Parameter
 from typing import Any
 
 from littlehorse._connection.admin.workflow_activation_pb2 import (
@@ -49,9 +48,6 @@ _FAILED = OperationOutcome.FAILED
 
 class MemoryRun:
     """A new run, or one that continues from the stored `changes` and waits for the operations of `steps`."""
-
-    validated: Sequence[Parameter] = ()
-    """The parameters whose validators the inputs must pass."""
 
     first_version = LOSSES_ARE_ERRORS
     """The machine version whose rules the run follows."""
@@ -169,9 +165,8 @@ class MemoryRun:
             state = self.state
             self._state = None  # the activation mutates it, so it stays valid only if the result has a change
             request.state = state.id
-            validated = () if state.id else self.validated
             try:
-                result = run_to_end(activate_in_stages(state, request, False, validated, holds=holds))
+                result = run_to_end(activate_in_stages(state, request, False, holds=holds))
             except MustHold as must:
                 holds = must.holds
                 continue

@@ -21,7 +21,6 @@ import math
 from collections import Counter, defaultdict, deque
 from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass, field
-from inspect import Parameter
 from typing import Any, cast
 
 from littlehorse._connection.admin.workflow_activation_pb2 import (
@@ -72,7 +71,6 @@ class Script:
     request: ActivationRequest
     old: Program
     new: Program
-    validated: Sequence[Parameter]
     start: RecordedStep | None
     """The activation whose state the plays begin with; None if they begin with the input."""
     changes: Sequence[StateChange]
@@ -235,7 +233,6 @@ class Play(MemoryRun):
         if self.switch == 0:
             self.is_new = True
             self.program = script.new
-            self.validated = script.validated
             inputs = inputs_for(script.old, script.new, inputs)
         self.start(inputs)
         self._react(BEGINNING, None, script.record.reaction_to(0, 0))
@@ -442,8 +439,7 @@ class Play(MemoryRun):
             self.moments[-1].draws = draws.copy()
             playing.player = self
             try:
-                validated = () if state.id else self.validated
-                result = run_to_end(activate_in_stages(state, request, False, validated, holds=holds))
+                result = run_to_end(activate_in_stages(state, request, False, holds=holds))
             except MustHold as must:
                 holds = must.holds
                 continue

@@ -6,9 +6,8 @@ does that in memory, and this module makes the calls to the server that it needs
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from functools import partial
-from inspect import Parameter
 
 from littlehorse._connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
@@ -34,7 +33,7 @@ _RECORD_BYTES_MAX = 256 << 20
 
 
 def serve_replay(
-    call: ActivationCall, request: ActivationRequest, old: Version, versions: Versions, validated: Sequence[Parameter]
+    call: ActivationCall, request: ActivationRequest, old: Version, versions: Versions
 ) -> ActivationResult:
     """Returns the result of a replay.
 
@@ -46,7 +45,7 @@ def serve_replay(
         if reason := new.refusal or parent_refusal(call.task, request.migration.destination, old.program, new.program):
             raise CannotExecute(reason)
         record = Record(_read_steps(call), request.migration.replay)
-        script = Script(record, request, old.program, new.program, validated if new.has_own_code else (), None, ())
+        script = Script(record, request, old.program, new.program, None, ())
         result: ActivationResult = call.in_hooks(replay, script, partial(_read_state, call, old))
     except CannotExecute as error:
         return refusal(str(error))

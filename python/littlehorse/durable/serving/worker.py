@@ -10,14 +10,12 @@ a thread can interleave a batch of activations.
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Sequence
-from inspect import Parameter
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from littlehorse._connection.admin.worker_views_pb2 import DeliveredTask, TaskPreview
 from littlehorse._connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse._definitions.spec_extensions import task_of_workflow
-from littlehorse._values.passing.conditions import has_own_code
 from littlehorse.durable.activation.execution import ProgramChanged, activate_in_stages
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds, MustHold
 from littlehorse.durable.activation.log import WorkflowLogger
@@ -48,16 +46,14 @@ if TYPE_CHECKING:
 class Activations:
     """Implements `ActivationFunction` for one workflow, in any of its versions.
 
-    `validated` has the workflow's parameters that have validators, which the stored code lacks. `package` is the
-    top-level package that defines the workflow.
+    `package` is the top-level package that defines the workflow.
     """
 
-    def __init__(self, own: OwnCode, validated: Sequence[Parameter] = (), package: str = "") -> None:
+    def __init__(self, own: OwnCode, package: str = "") -> None:
         self.versions = Versions(own)
         self._own = own
         if own.replaced_globals:
             VERSION_CHECKS[self.versions.workflow] = functools.partial(require_same_shortcuts, own)
-        self._validated = validated
         self._logger_for = functools.cache(functools.partial(WorkflowLogger, package))
         self._previews = Previews()
 
@@ -76,7 +72,7 @@ class Activations:
             version = self.versions.get(call, call.delivered.source.wf_spec_id, inputs[0].value.str)
             is_migration = request.HasField("migration")
             if is_migration and request.migration.HasField("replay"):
-                return report_of(call, serve_replay(call, request, version, self.versions, self._validated))
+                return report_of(call, serve_replay(call, request, version, self.versions))
             state = state_for(call, version, request)
             assert state is not None
             if is_migration:
@@ -121,16 +117,15 @@ class Activations:
         holds: Holds = NO_HOLDS,
     ) -> Stages[ActivationResult]:
         """Executes an activation, and keeps the state that it leaves. Raises MustHold and ProgramChanged."""
-        validated = self._validated if version.has_own_code and not state.id else ()
         level = call.host.log_level
         logger = None if level is None else self._logger_for(level)
         has_earlier_rules = functools.partial(version.has_earlier_rules, call)
         result: ActivationResult
         if call.host.hooks or call.delivered.traceparent:  # a hook must surround only its own activation
-            stages = activate_in_stages(state, request, False, validated, logger, holds, has_earlier_rules)
+            stages = activate_in_stages(state, request, False, logger, holds, has_earlier_rules)
             result = call.in_hooks(run_to_end, stages)
         else:
-            result = yield from activate_in_stages(state, request, pauses, validated, logger, holds, has_earlier_rules)
+            result = yield from activate_in_stages(state, request, pauses, logger, holds, has_earlier_rules)
         if state.program.is_changed:
             self.versions.forget(version)
         if pauses:
@@ -157,7 +152,6 @@ class Activations:
 def step_functions(definition: WorkflowDefinition[..., Any], own: OwnCode) -> dict[str, Callable[..., Any]]:
     """Returns the task function of a workflow by the name of its TaskDef. It also serves runs of earlier releases."""
     function = step_function(definition)
-    validated = list(filter(has_own_code, definition.signature.parameters.values()))
     package = str(definition.function.__module__).partition(".")[0]
-    set_traits(function, TaskTraits(activations=Activations(own, validated, package)))
+    set_traits(function, TaskTraits(activations=Activations(own, package)))
     return {task_of_workflow(definition.name): function}

@@ -11,8 +11,8 @@ from pathlib import PurePath
 from typing import Any
 
 from littlehorse._definitions.spec_extensions import BROADCAST
+from littlehorse._definitions.spec_schemas import schemas_of
 from littlehorse._text.class_names import class_name
-from littlehorse._values.passing.conditions import has_own_code
 from littlehorse._values.passing.sending import default_value
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.definitions import AnyTask, AnyWorkflow, TaskDefinition, WorkflowDefinition
@@ -55,8 +55,7 @@ class Version:
         self.program = Program(compiled.code.bundle, compiled.code)
         self.results = KnownResults(self.program) if shares_results and is_closed(self.program) else None
         """The results of activations that the scenarios share; None if each activation is executed."""
-        self.validated = list(filter(has_own_code, workflow.in_python.signature.parameters.values()))
-        """The parameters with validators, which a worker checks instead of the server."""
+        self.validated_inputs: list[str] = schemas_of(compiled.request).get("validated_inputs", [])
         self.schemas = Schemas(compiled.request)
         self.tasks = {task.name: task for task in compiled.tasks}
         self.children = {child.name: child for child in (workflow, *compiled.children)}

@@ -32,7 +32,7 @@ from littlehorse._values.notes.secrets import secret_contents
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format import nodes as kinds
-from littlehorse.durable.memory.calls import OpenCall, inputs_of, is_masked, joins, value_of
+from littlehorse.durable.memory.calls import OpenCall, inputs_of, is_masked, joins, own_inputs_of, value_of
 from littlehorse.model import Node, VariableValue
 from littlehorse.testing.in_memory.agenda import Agenda, Attempt, Rank, Timer
 from littlehorse.testing.in_memory.catalog import Catalog, Version
@@ -183,7 +183,7 @@ class Engine:
         run.last_step = run.savepoint = None
         run.generation += 1
         run.signed_forms.clear()
-        self._call_workflow(run, inputs_of(Node.FromString(step.arguments)))
+        self._call_workflow(run, own_inputs_of(Node.FromString(step.arguments), run.version.validated_inputs))
         for event in unread:
             self.mailboxes.post(run, event)
 
@@ -276,6 +276,11 @@ class Engine:
         run.items[number] = attempt
         self.agenda.add(attempt)
 
+    def _inputs_of_run(self, caller: ServedRun, call: OpenCall) -> list[ActivationVariable]:
+        callee = caller.version.children[call.target]
+        is_own = not callee.is_external and callee.application in (None, "", caller.version.workflow.application)
+        return own_inputs_of(call.node, self.catalog.version(callee).validated_inputs if is_own else ())
+
     def _start_child(self, run: ServedRun, call: OpenCall) -> None:
         number = call.step.operation
         key = call.node.run_child_wf.child_id.literal_value.str
@@ -294,9 +299,7 @@ class Engine:
             if run.depth + 1 >= _DEPTH_MAX:
                 run.fail(call, Failure.of_server("INTERNAL_ERROR", f"Runs can be nested {_DEPTH_MAX} deep", None))
                 return
-            run.children[number] = self.start(
-                run.version.children[call.target], inputs_of(call.node), key, run.starter, run
-            )
+            run.children[number] = self.start(child, self._inputs_of_run(run, call), key, run.starter, run)
         run.children[number].parent_calls.append(call)
         self._report_to_parent(run.children[number], call)
 
@@ -307,7 +310,7 @@ class Engine:
         ):
             run.fail(call, Failure.of_server("CHILD_FAILURE", refusal, ValueError))
             return
-        started = self.start(run.version.children[call.target], inputs_of(call.node), key, run.starter)
+        started = self.start(run.version.children[call.target], self._inputs_of_run(run, call), key, run.starter)
         if started.version.workflow.name == call.target:
             run.finish(call, _FINISHED, VariableValue(wf_run_id=run_id_of(started.id)))
         else:

@@ -73,7 +73,6 @@ class ServedRun(MemoryRun):
         super().__init__(version.program, run_id)
         self._engine = engine
         self.version = version
-        self.validated = version.validated
         self.parent = parent
         self.starter = ""
         self.first_inputs: dict[str, object] = {}

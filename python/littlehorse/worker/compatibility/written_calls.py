@@ -16,7 +16,7 @@ from littlehorse._definitions.calls import (
     joined,
 )
 from littlehorse._values.compiled import converter_for
-from littlehorse._values.passing.conditions import has_conditions, require_conditions
+from littlehorse._values.passing.conditions import has_validators, require_bounds, validated_argument
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.worker.task_definition import function_name, written_signature
 
@@ -49,15 +49,19 @@ def written_call(
     parameters: Sequence[Parameter],
     values: Sequence[object],
     argument_binding: ArgumentBinding,
+    validated: Sequence[Parameter],
 ) -> Arguments:
-    """Returns the arguments for a function. Raises TypeError and ValueMismatch for a binding that evades a check."""
+    """Returns the arguments for a function. Raises TypeError and ValueMismatch for a binding that evades a check.
+
+    `validated` has the parameters whose validators apply to the arguments in the binding, because the call enters.
+    """
     call = joined(parameters, values, argument_binding)
     is_by_name = argument_binding == {"positional": 0}
     # A sender that knows only the names of the inputs cannot pass them by position, so do that for it if necessary.
     if is_by_name and not _accepts(outermost_signature(function), call):
         return joined(parameters, values, ArgumentBinding())
     if has_arguments(argument_binding):
-        _check_arguments(function, parameters, call, argument_binding)
+        return _checked_call(function, parameters, call, argument_binding, validated)
     return call
 
 
@@ -69,19 +73,34 @@ def _accepts(signature: Signature, call: Arguments) -> bool:
     return True
 
 
-def _check_arguments(
-    function: Callable[..., object], parameters: Sequence[Parameter], call: Arguments, argument_binding: ArgumentBinding
-) -> None:
-    """Applies the bounds of parameters to the arguments in an argument binding, which no schema has checked."""
-    unchecked = dict(argument_binding.get("kwargs", {}))
-    if fixed := sorted(unchecked.keys() & _fixed_keywords(function)):
+def _checked_call(
+    function: Callable[..., object],
+    parameters: Sequence[Parameter],
+    call: Arguments,
+    argument_binding: ArgumentBinding,
+    validated: Sequence[Parameter],
+) -> Arguments:
+    """Applies the conditions of parameters to the arguments in an argument binding, which no schema has checked."""
+    keywords = argument_binding.get("kwargs", {}).keys()
+    if fixed := sorted(keywords & _fixed_keywords(function)):
         raise TypeError(f"{function_name(function)} has a fixed value for {', '.join(fixed)}")
     declared = written_signature(function)
+    bounded = {parameter.name: parameter for parameter in parameters}
+    entering = {parameter.name: parameter for parameter in validated if has_validators(parameter.annotation)}
+
+    def checked(name: str, value: object) -> object:
+        if name in entering:
+            return validated_argument(value, entering[name])
+        if name in bounded:
+            require_bounds(value, bounded[name])
+        return value
+
+    args = list(call.args)
     if "args" in argument_binding and _accepts(declared, call):
-        unchecked |= declared.bind_partial(*call.args).arguments
-    for parameter in parameters:
-        if parameter.name in unchecked and has_conditions(parameter):
-            require_conditions(unchecked[parameter.name], parameter)
+        first = len(args) - len(argument_binding["args"])
+        names = [name for name, it in declared.parameters.items() if it.kind <= Parameter.POSITIONAL_OR_KEYWORD]
+        args[first : len(names)] = map(checked, names[first:], args[first:])
+    return Arguments(args, {name: checked(name, it) if name in keywords else it for name, it in call.kwargs.items()})
 
 
 def _fixed_keywords(function: Callable[..., object]) -> set[str]:

@@ -100,6 +100,8 @@ impl CommandBehavior for internal::ClaimTask {
                 }
                 let other = |it| incompatible_tasks::other_schemas(&run, it, &fit.schemas_id, &state.definitions);
                 task.expected_schemas = run.task(task_run_ref(&entry)).and_then(other).unwrap_or_default();
+                task.is_entrance =
+                    !fit.schemas_id.is_empty() && !crate::schema::entrances::is_own_task(&run.spec, task_def);
                 if MachineVersion::from_stamp(stamp).is_at_least(METRICS) {
                     let metrics = state.metrics.task(tenant, task_def);
                     record(&mut metrics.taskattempt_scheduled_to_running, stamp.now_ms - entry.scheduled_ms);

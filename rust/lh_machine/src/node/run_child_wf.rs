@@ -83,10 +83,11 @@ fn checked_inputs(
             .and_then(|()| entrances::with_defaults(&spec, values, context.definitions, &run.tenant, version)),
         values => entrances::inputs(&spec, values, context.definitions, &run.tenant, version),
     };
-    let values = values
+    let mut values = values
         .map(|values| with_expected_result(values, &spec, run.spec_of(thread), version))
         .and_then(|values| start::initial_values(&spec, entrypoint, values, &context.definitions.of(&run.tenant)))
         .map_err(|rejected| invalid(VarSubError::new(rejected.message)))?;
+    entrances::note_own_inputs(run.spec_of(thread), &spec, &mut values, version);
     Ok(CheckedInputs { spec, values, masked: inputs.masked, shown })
 }
 

@@ -28,7 +28,7 @@ pub mod sender;
 mod unknown_fields;
 mod wire;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Json;
 
@@ -71,6 +71,12 @@ pub struct Schemas {
     plain_classes: Vec<String>,
     /// The same for its child runs, as the version knows them, by the names of their workflows.
     plain_classes_of_children: BTreeMap<String, Vec<String>>,
+    /// The inputs whose annotations have validators, which a worker applies where a value enters (03/E-8050).
+    validated_inputs: Vec<String>,
+    /// The tasks of other programs that it calls.
+    external_tasks: BTreeSet<String>,
+    /// The same for workflows.
+    external_children: BTreeSet<String>,
 }
 
 /// The number of the first compiler that knows `receive(..., broadcast=True)`.
@@ -104,6 +110,11 @@ impl Schemas {
         let of_event = |schema: Schema| Schema { checks_special_floats: has_present_rules, ..schema };
         let of_inputs = |schema: Schema| Schema { reads_special_floats: has_present_rules, ..of_event(schema) };
         let plain_classes = |of: &Json| serde_json::from_value(of["plain_classes"].clone()).unwrap_or_default();
+        let external = |part: &str| -> BTreeSet<String> {
+            // A task that is imported from another application is not declared as external, but has an owner.
+            let is_external = |callee: &Json| callee["external"] == true || callee.get("owner_options").is_some();
+            members(part).filter(|(_, callee)| is_external(callee)).map(|(name, _)| name.clone()).collect()
+        };
         let mut task_results = BTreeMap::new();
         for (name, task) in members("tasks") {
             let (schema, is_external) = (compile(&task["result"])?, task["external"] == true);
@@ -135,6 +146,9 @@ impl Schemas {
             plain_classes_of_children: members("children")
                 .map(|(name, child)| (name.clone(), plain_classes(child)))
                 .collect(),
+            validated_inputs: serde_json::from_value(json["validated_inputs"].clone()).unwrap_or_default(),
+            external_tasks: external("tasks"),
+            external_children: external("children"),
             masked_fields: MaskedFields::parse(&json),
             revealing_tasks: serde_json::from_value(json["revealing"].clone()).ok(),
             owner_options: OwnerOptions::parse(&json),

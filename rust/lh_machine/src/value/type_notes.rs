@@ -195,6 +195,13 @@ pub fn skip_validation(value: &mut VariableValue, classes: &[&String], version: 
     }
 }
 
+/// Lets the receiver of a value skip the validators in its annotation (03/E-8050).
+pub fn skip_annotated_validators(value: &mut VariableValue, version: MachineVersion) {
+    if value.value.is_some() && !is_omitted(value) && version.is_at_least(VALIDATED_OBJECTS) {
+        add_informative_line(value, r#"{"as_sent":["typing.Annotated"]}"#);
+    }
+}
+
 /// Returns the secrets in the notes of a value.
 pub fn secrets_of(value: &VariableValue) -> Vec<Json> {
     let lines = value.type_notes.get(1..).filter(|_| have_secret(value)).unwrap_or_default();

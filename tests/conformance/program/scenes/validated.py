@@ -2,12 +2,12 @@
 
 import asyncio
 from datetime import timedelta
-from typing import Self
+from typing import Annotated, Self
 
 from claims import SEARCHABLE, Claim
 from durations import TASK_SECONDS, TIMER_SECONDS
 from effects import close_claim, open_claim
-from pydantic import BaseModel, model_validator
+from pydantic import AfterValidator, BaseModel, model_validator
 from waits import amendment
 
 from littlehorse.durable import task, workflow
@@ -26,13 +26,17 @@ class Stamp(BaseModel):
         return self
 
 
+def stamped_again(stamp: Stamp) -> Stamp:
+    return stamp.model_copy(update={"count": stamp.count + 1})
+
+
 @task(timeout=TASK_SECONDS)
-async def forward(stamp: Stamp) -> Stamp:
+async def forward(stamp: Annotated[Stamp, AfterValidator(stamped_again)]) -> Stamp:
     return stamp
 
 
 @workflow(searchable=SEARCHABLE, retention=timedelta(days=1))
-async def main(claim: Claim) -> Claim:
+async def main(claim: Annotated[Claim, AfterValidator(lambda claim: claim)]) -> Claim:
     await open_claim(claim)
     stamp = await forward.with_options(retries=5, no_retry=KeyError, heartbeat_timeout=30)(Stamp())
     await asyncio.sleep(TIMER_SECONDS)

@@ -23,11 +23,15 @@ from littlehorse._definitions.calls import (
     null_selects_default,
 )
 from littlehorse._values.passing.differences import differences
+from littlehorse._values.passing.entrances import is_from_own_step
 from littlehorse.durable.activation.boundaries import converting, read_value
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.tracking import mark_changed
 from littlehorse.worker.compatibility.written_calls import written_call
+
+_IS_ENTRANCE = "call-enters"
+"""Among the inputs, it says that the arguments in the binding have yet to pass their validators."""
 
 
 def take_call_input(state: RunState, masks: Masks, written: ActivationVariable) -> bool:
@@ -43,6 +47,8 @@ def take_call_input(state: RunState, masks: Masks, written: ActivationVariable) 
                 written.value, BINDING_ANNOTATION, "the argument binding of the call", written.is_masked
             )
             mark_changed(inputs)[BINDING_INPUT] = argument_binding
+            if state.program.plan.validated and not is_from_own_step(written.value):
+                inputs[_IS_ENTRANCE] = True
             if written.is_masked and has_arguments(argument_binding):
                 masks.on_unknown_call_site()
         return True
@@ -80,7 +86,8 @@ def workflow_arguments(state: RunState, masks: Masks, inputs: dict[str, object])
         argument_binding = checked_binding(inputs.pop(BINDING_INPUT, None))
         if rules.needs_binding:
             argument_binding.setdefault("positional", rules.positions)
-        return written_call(program.main, parameters, values, argument_binding)
+        validated = list(program.plan.validated.values()) if inputs.pop(_IS_ENTRANCE, False) else []
+        return written_call(program.main, parameters, values, argument_binding, validated)
 
 
 def _omitted_value(state: RunState, masks: Masks, parameter: Parameter) -> object:

@@ -18,6 +18,7 @@ from types import BuiltinFunctionType, ModuleType
 
 from littlehorse._definitions.calls import PLAIN_CALLS, WORKER_DEFAULT, CallRules, null_selects_default
 from littlehorse._values.passing.annotations import plain_annotation
+from littlehorse._values.passing.conditions import has_validators
 from littlehorse._values.schemas.settings import stores_settings
 from littlehorse.durable.analysis.variables import CODE_CLASSES, Global, is_record_class, items_of
 from littlehorse.durable.compiler.freezing.classes import has_async_methods, is_async_function
@@ -80,11 +81,20 @@ def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
     return None
 
 
+def _is_imported(definition: AnyDefinition) -> bool:
+    return bool(definition.application) and compiled_application.get() not in (None, definition.application)
+
+
+def has_validated_result(definition: AnyDefinition) -> bool:
+    """Returns whether the result of a callee enters the version that is being compiled, and has validators."""
+    is_foreign = definition.is_external or _is_imported(definition)
+    return is_foreign and has_validators(definition.signature.return_annotation)
+
+
 def call_rules(definition: AnyDefinition) -> CallRules:
     """Returns the rules for calling a task or a workflow in the version that is being compiled."""
     rules = PLAIN_CALLS if stores_settings.get() else definition.call_rules
-    is_imported = definition.application and compiled_application.get() not in (None, definition.application)
-    if definition.is_external or not is_imported:
+    if definition.is_external or not _is_imported(definition):
         return rules
     # The owner may have deployed other defaults than this copy has (04/E-4265).
     optional = [it.name for it in definition.signature.parameters.values() if _can_be_omitted(it, definition)]
@@ -117,7 +127,9 @@ def _stand_in(definition: AnyDefinition) -> operations.Definition:
         return fields if parameter.default is parameter.empty else (*fields, parameter.default)
 
     parameters = tuple(map(described, definition.signature.parameters.values()))
-    signature = parameters, plain_annotation(definition.signature.return_annotation, plain_annotations)
+    result = definition.signature.return_annotation
+    is_validated = has_validated_result(definition)
+    signature = parameters, plain_annotation(result, {} if is_validated else plain_annotations, is_validated)
     names = definition.name, definition.__name__
     options = definition.overrides
     if isinstance(definition, TaskDefinition):

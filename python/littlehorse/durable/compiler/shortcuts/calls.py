@@ -27,7 +27,8 @@ from littlehorse._definitions.spec_extensions import NOW
 from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.converter.reflection import field_annotations
 from littlehorse._values.notes.annotations import has_aliases
-from littlehorse.durable.compiler.freezing.constants import call_rules
+from littlehorse._values.passing.conditions import has_validators
+from littlehorse.durable.compiler.freezing.constants import call_rules, has_validated_result
 from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE, is_json, plain
 from littlehorse.durable.compiler.shortcuts.conversions import Conversions
 from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
@@ -80,7 +81,8 @@ def is_plain(step: Step) -> bool:
     if call is None:
         return False
     if step.kind in (TASK, CHILD):
-        return static_value(call.func) is step.target and not step.definition.overrides
+        is_converted = step.definition.overrides or has_validated_result(step.definition)
+        return static_value(call.func) is step.target and not is_converted
     if any(isinstance(argument, ast.Starred) for argument in call.args):
         return False
     keywords = {keyword.arg for keyword in call.keywords}
@@ -117,7 +119,8 @@ def result_annotation(step: Step) -> Annotation:
         return step.target
     call_site = step.call_site
     if step.kind == RECEIVE and call_site.call and call_site.unit and len(call_site.call.args) > 1:
-        return evaluated(call_site.call.args[1], call_site.unit)
+        exact = evaluated(call_site.call.args[1], call_site.unit, with_bounds=True)
+        return exact if has_validators(exact) else evaluated(call_site.call.args[1], call_site.unit)
     return NoneType
 
 

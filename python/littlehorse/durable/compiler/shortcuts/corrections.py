@@ -89,7 +89,7 @@ def _inputs(step: Step, call: ast.Call, variables: Locals, visible: Set[str], is
     for name, (expression, operand) in given.items():
         read = _variables_in(expression)
         inputs[name] = left_to_worker(read)
-        if read and read <= visible and read.isdisjoint(variables.worker_defaults):
+        if read and read <= visible and read.isdisjoint(variables.left_to_worker):
             with contextlib.suppress(Unsupported):
                 inputs[name] = calls.from_variables(operand, variables)
     return inputs

@@ -54,8 +54,8 @@ class Locals:
     loops: dict[ast.AST, Loop] = field(default_factory=dict)
     """The `for` loops, by the expressions that they iterate over."""
     is_final: bool = False
-    worker_defaults: tuple[str, ...] = ()
-    """The parameters whose defaults a worker supplies, so that the server may lack their values."""
+    left_to_worker: tuple[str, ...] = ()
+    """The parameters whose values the server may lack, because a worker supplies their defaults or validates them."""
     embedded: set[str] = field(default_factory=set)
     """The globals whose values a shortcut may contain."""
     embeds_mutable: bool = False

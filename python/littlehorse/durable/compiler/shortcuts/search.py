@@ -48,6 +48,7 @@ from littlehorse.durable.compiler.spec.graph import Graph, Step
 from littlehorse.durable.compiler.spec.variables import local_definition
 from littlehorse.durable.compiler.syntax.resolution import static_callee
 from littlehorse.durable.compiler.syntax.templates import statements
+from littlehorse.durable.decorated import validated_inputs
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.format.nodes import ASK, CHILD, RECEIVE
 from littlehorse.durable.format.shortcuts import StoredPoint, StoredShortcuts
@@ -118,7 +119,8 @@ def add_shortcuts(
     gap = plan.first_gap() if variables.is_standalone else None
     if gap is not None:
         raise NeedsWorker(gap)
-    variables.worker_defaults = call_rules(workflow.definition).worker_defaults
+    validated = (parameter.name for parameter in validated_inputs(workflow.definition))
+    variables.left_to_worker = (*call_rules(workflow.definition).worker_defaults, *validated)
     add_corrections(graph, function, lowered, survey, variables)
     found = dict(annotations)
     found |= {

@@ -8,6 +8,7 @@ import inspect
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from littlehorse._definitions.calls import BINDING_INPUT
 from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.converter import UnsupportedAnnotation
@@ -31,6 +32,7 @@ from littlehorse.durable.compiler.spec.masked_defaults import masked_defaults
 from littlehorse.durable.compiler.spec.signatures import require_type
 from littlehorse.durable.compiler.spec.variables import SCALAR_TYPES
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
+from littlehorse.durable.decorated import validated_inputs
 from littlehorse.durable.definitions import AnyDefinition, AnyWorkflow, TaskDefinition
 from littlehorse.durable.format.nodes import HANDLE, RECEIVE
 from littlehorse.durable.primitives import on_request
@@ -179,6 +181,8 @@ class Interfaces:
         )
         if in_events := self._masked_event_fields():
             schemas["masked_fields"] = schemas.get("masked_fields", {}) | in_events
+        if validated := list(map(input_name, validated_inputs(workflow))):
+            schemas["validated_inputs"] = validated + [BINDING_INPUT] * call_rules(workflow).needs_binding
         attributes = attributes_of_structs(workflow.signature.return_annotation)
         if attributes:
             schemas["attributes"] = attributes

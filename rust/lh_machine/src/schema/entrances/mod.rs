@@ -97,6 +97,32 @@ pub(crate) fn task_of_jobs(spec: &CompiledWfSpec) -> Option<&str> {
     spec.id.name.strip_prefix(JOB_PREFIX).filter(|_| spec.variable_types.contains_key(JOB_VARIABLE))
 }
 
+/// Returns whether a workflow or an agent is Python code, which passes objects that it has already accepted.
+fn passes_objects(spec: &CompiledWfSpec) -> bool {
+    spec.has_python_rules || spec.thread(crate::extensions::INPUT_SCHEMAS).is_some()
+}
+
+/// Returns whether the call of a task is a step of the task's own application, and so no entrance (03/E-8050).
+pub(crate) fn is_own_task(caller: &CompiledWfSpec, task_def: &str) -> bool {
+    let is_external = caller.schemas().is_some_and(|it| it.external_tasks.contains(task_def));
+    passes_objects(caller) && !is_external && task_of_jobs(caller).is_none()
+}
+
+/// Keeps the worker of a run from applying validators to inputs that come from its own application (03/E-8050).
+pub(crate) fn note_own_inputs(
+    caller: &CompiledWfSpec,
+    spec: &CompiledWfSpec,
+    values: &mut Values,
+    version: MachineVersion,
+) {
+    let Some(validated) = spec.schemas().map(|it| &it.validated_inputs).filter(|it| !it.is_empty()) else { return };
+    if passes_objects(caller) && !caller.schemas().is_some_and(|it| it.external_children.contains(&spec.id.name)) {
+        for (_, value) in values.iter_mut().filter(|(name, _)| validated.contains(name)) {
+            type_notes::skip_annotated_validators(value, version);
+        }
+    }
+}
+
 /// Returns an INT as a DOUBLE if its rule has only floats, as happens when the task is called directly (03/E-1374).
 fn widened(value: VariableValue, rule: &Rule, version: MachineVersion) -> VariableValue {
     let is_float = || rule.present_members().all(|it| matches!(it.kind, RuleKind::Double(_)));
@@ -256,13 +282,13 @@ pub fn job_defaults(
 }
 
 /// Checks the inputs that a Python workflow gives to a child. Only bounds and patterns are checked, not types, because
-/// a Python call checks no types either (03/E-1355).
+/// a Python call checks no types either (03/E-1355). The result of a validator need not keep the bounds before it.
 ///
 /// # Errors
 /// As [`inputs`], for a broken bound or pattern.
 pub fn require_bounds(spec: &CompiledWfSpec, values: &Values, version: MachineVersion) -> Result<(), Rejection> {
-    let Some(schema) = spec.schemas().and_then(|it| it.inputs.as_ref()) else { return Ok(()) };
-    for field in schema.fields() {
+    let Some((schemas, schema)) = spec.schemas().and_then(|it| Some((it, it.inputs.as_ref()?))) else { return Ok(()) };
+    for field in schema.fields().iter().filter(|field| !schemas.validated_inputs.contains(&field.name)) {
         let Some(value) = values.get(&field.name).filter(|it| !type_notes::is_omitted(it)) else { continue };
         let Err(mismatch) = wire::read((schema, &field.rule), value, None, Strictness::Bounds, version) else {
             continue;
