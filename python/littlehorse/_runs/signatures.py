@@ -2,8 +2,9 @@
 
 A signed form is a user task with rules about who may answer it, and its signature records who has answered. Once such a
 form has opened, an operator can change the values of the run only by force, which leaves a `ForcedChange`.
-A change by the workflow itself leaves no such record, and is found by comparing the values. A deployed version
-on which a later run or generation begins leaves one without an operator (06/E-6514).
+A change by the workflow or by an event leaves one with the `watch_id` of the form (06/E-8120). For a form without that
+id, the values are compared instead. A deployed version on which a later run or generation begins leaves a change
+without an operator (06/E-6514).
 """
 
 from __future__ import annotations
@@ -93,11 +94,11 @@ class RunSignatures:
 
 def precedes(signature: FormSignature, change: ForcedChange) -> bool:
     """Returns whether a signer cannot have known of a change."""
-    return signature.time_ms <= change.time_ms
+    return signature.time_ms <= change.time_ms or bool(change.watch_id)
 
 
 def _is_forced(change: ForcedChange) -> bool:
-    """Returns whether an operator has changed something that a signature may cover."""
+    """Returns whether something has changed that a signature may cover."""
     return not change.is_uncovered and not change.is_deployment
 
 
@@ -124,7 +125,7 @@ def read_signatures(call: Call, ids: Iterable[UserTaskRunId]) -> Iterator[Signat
         opened_ms = form.task.scheduled_time.ToMilliseconds()
         changes = list(form.forced_changes)
         # Earlier releases accepted corrections without force. Such corrections are only in the histories of the runs.
-        forced = {(change.time_ms, change.name) for change in changes}
+        forced = {(change.time_ms, change.name) for change in changes if not change.watch_id}
         for run in _with_ancestors(id.wf_run_id):
             corrections = _corrections(run, history_of(run), opened_ms)
             changes += (change for change in corrections if (change.time_ms, change.name) not in forced)
@@ -139,7 +140,9 @@ def read_run_signatures(call: Call, tasks: Iterable[UserTaskRun], history: WfRun
         signatures += read_signatures(call, (task.id for task in answered[-SHOWN_FORMS_MAX:]))
     changes = [*history.forced_changes, *(change for signature in signatures for change in signature.changes)]
     has_more = bool(signatures) and len(answered) > SHOWN_FORMS_MAX
-    return RunSignatures(signatures, without_repetitions(changes), has_more)
+    # Several signatures may cover one value.
+    distinct = {(change.time_ms, change_text(change)): change for change in without_repetitions(changes)}
+    return RunSignatures(signatures, list(distinct.values()), has_more)
 
 
 def signer_text(signature: FormSignature) -> str:
@@ -151,16 +154,28 @@ def change_text(change: ForcedChange) -> str:
     """Describes a change in a sentence, without its time and without a full stop."""
     if change.is_deployment:
         return _deployment_text(change)
+    if change.cause == ForcedChange.REPETITION:
+        return f"{change.principal} repeated {change.name} in the rerun {run_name(change.wf_run_id)}"
+    if change.cause == ForcedChange.CONTINUATION:
+        return f"{change.principal} let the run continue with the changed {change.name}"
+    author = author_text(change)
     if not change.HasField("value"):  # the caller may not see it, or its run was deleted
         verb = "supplied the result of" if change.kind == ForcedChange.SUPPLIED_RESULT else "changed"
-        return f"{change.principal} {verb} {change.name}"
+        return f"{author} {verb} {change.name}"
     if change.kind == ForcedChange.MIGRATION:
         return f"{change.principal} moved {change.name} from version {change.before.str} to {change.value.str}"
     value = _short(change.value)
     if change.kind == ForcedChange.SUPPLIED_RESULT:
         return f"{change.principal} supplied {value} as the result of {change.name}"
-    text = f"{change.principal} changed {change.name} from {_short(change.before)} to {value}"
+    text = f"{author} changed {change.name} from {_short(change.before)} to {value}"
     return f"{text} in the rerun {run_name(change.wf_run_id)}" if change.kind == ForcedChange.RERUN else text
+
+
+def author_text(change: ForcedChange) -> str:
+    """Names the operator, the event or the code that has made a change."""
+    if change.cause == ForcedChange.STATEMENT:
+        return "the workflow"
+    return change.source if change.cause == ForcedChange.EVENT else change.principal
 
 
 def _deployment_text(change: ForcedChange) -> str:
@@ -176,6 +191,8 @@ def kind_name(change: ForcedChange) -> str:
     """Returns the kind of a change in JSON."""
     if change.is_deployment:
         return "deployment"
+    if change.cause:
+        return ForcedChange.Cause.Name(change.cause).lower()
     return "uncovered_correction" if change.is_uncovered else ForcedChange.Kind.Name(change.kind).lower()
 
 
@@ -183,6 +200,8 @@ def circumstance(change: ForcedChange) -> str:
     """Returns the words that follow the description of a change on a form."""
     if change.is_early:
         return "before the signing began"
+    if change.watch_id:
+        return "so this form no longer covers it"
     if change.is_uncovered:
         return "which no signed form shows"
     return "so other code follows the signatures" if change.kind == ForcedChange.MIGRATION else "by force"
@@ -228,7 +247,9 @@ def _corrections(id: WfRunId, history: WfRunHistory, opened_ms: int) -> Iterator
 
 def without_repetitions(changes: Iterable[ForcedChange]) -> list[ForcedChange]:
     """Orders changes by time. Of several reports of one change, it keeps the first."""
-    found: dict[tuple[int, str, str], ForcedChange] = {}
+    found: dict[tuple[object, ...], ForcedChange] = {}
     for change in changes:
-        found.setdefault((change.time_ms, change.name, run_name(change.wf_run_id)), change)
+        # One activation may change a value several times, and reports each change for each form.
+        watched = (change.watch_id, change.value.SerializeToString()) if change.watch_id else ()
+        found.setdefault((change.time_ms, change.name, run_name(change.wf_run_id), change.cause, *watched), change)
     return sorted(found.values(), key=lambda change: change.time_ms)

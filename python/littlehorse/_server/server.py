@@ -323,7 +323,7 @@ class Server:
 
     def _create_services(self, definitions: Definitions) -> Services:
         """Returns the services that exist before the engine runs."""
-        return Services(
+        services = Services(
             self._engine,
             engine.keys,
             definitions,
@@ -337,6 +337,7 @@ class Server:
             metadata_store=self._replicas.metadata_store,
             open_views=self._replicas.open_views,
         )
+        return services if self.audit is None else replace(services, on_disclosure=self.audit.add_disclosure)
 
     def _with_shard_backups(self, services: Services) -> Services:
         """Lets this server back up shards together with the others."""

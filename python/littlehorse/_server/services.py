@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -10,13 +10,14 @@ from littlehorse._server.backup.archive_service import ArchiveService
 from littlehorse._server.backup.backup_list import BackupList
 from littlehorse._server.backup.bucket_copy import UploadedBackup
 from littlehorse._server.cluster.local_member import Membership
-from littlehorse._server.data_services import DataServices
+from littlehorse._server.data_services import Call, DataServices
 from littlehorse._server.engine_port import RunStore
 from littlehorse._server.errors import Code, RpcError
 from littlehorse._server.search.child_workflows import ChildWorkflows
 from littlehorse._server.search.failing_tasks import FailingTasks
 from littlehorse._server.search.failure_counts import FailureCounts
 from littlehorse._server.search.inbox.listing import SummaryCache
+from littlehorse.model import UserTaskRunId
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +28,7 @@ class Services(DataServices):
     finished backups. `cluster` is this server's membership of its cluster, `archive` the continuous archive of its log.
     `upload_backup` writes a backup to a bucket, to be kept until a time. `wake_jobs` is called after a durable job has
     been created. `dashboard_url` gives the address for links, if any. `metadata_store` is this server's store of the
-    metadata group.
+    metadata group. `on_disclosure` is called when a signer gets the masked values of a form.
     """
 
     back_up: Callable[[Path], int] | None = None
@@ -38,6 +39,7 @@ class Services(DataServices):
     wake_jobs: Callable[[], None] = lambda: None
     dashboard_url: Callable[[], str] = field(default=lambda: "")
     metadata_store: RunStore | None = None
+    on_disclosure: Callable[[Call, UserTaskRunId, Sequence[str]], None] = lambda call, id, names: None
     failure_counts: FailureCounts = field(default_factory=FailureCounts)
     failing_tasks: FailingTasks = field(default_factory=FailingTasks)
     inbox_summaries: SummaryCache = field(default_factory=SummaryCache)

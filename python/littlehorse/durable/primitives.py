@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import inspect
 import sys
 import time
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from contextvars import Context, ContextVar, copy_context
 from datetime import timedelta
+from types import CellType
 from typing import Any, TypeVar, cast, overload
 
 from littlehorse._definitions.spec_extensions import REQUEST_PREFIX
@@ -34,7 +36,7 @@ from littlehorse.durable.direct import (
     id_of_call,
     mailboxes,
 )
-from littlehorse.durable.values.signed import Signed, checked_rules, checked_shows, signed_answer
+from littlehorse.durable.values.signed import Signed, checked_rules, checked_shows, objects_along, signed_answer
 from littlehorse.worker.task_definition import resolved_signature
 
 Handler = TypeVar("Handler", bound=Callable[[], object] | Callable[[Any], object])
@@ -327,7 +329,8 @@ async def ask[T](
     return cast(T, given.form)
 
 
-async def ask_signed[T](
+@inspect.markcoroutinefunction
+def ask_signed[T](
     form: type[T],
     /,
     *,
@@ -343,7 +346,7 @@ async def ask_signed[T](
     remind: Callable[[], object] | None = None,
     remind_after: float | timedelta | Iterable[float | timedelta] | None = None,
     timeout: float | timedelta | None = None,
-) -> Signed[T]:
+) -> Coroutine[Any, Any, Signed[T]]:
     """Works like `ask`, but also returns who answered and when, and can restrict who may answer.
 
         signed = await ask_signed(Approval, group="finance", exclude=requester, distinct="approvers")
@@ -358,8 +361,9 @@ async def ask_signed[T](
         exclude: The people who may not answer: names, or earlier results, which stand for their user and actor.
             `started_by()` is the name of the person who has started the run.
         distinct: Any name. The forms of a run that have the same name need different people.
-        shows: The values that the form shows, and that its signature covers: constant names of the workflow function's
-            variables or of their fields, such as `["invoice.amount", "invoice.pdf"]`. Default: the searchable ones.
+        shows: The values that the form shows, and that its signature covers: constant names of the variables at this
+            line or of their fields, such as `["invoice.amount", "invoice.pdf"]`. The result has them as `values`.
+            Default: the searchable variables of the workflow, or else its inputs.
         notes: As in `ask`.
         reassign_after: As in `ask`.
         reassign_to: As in `ask`.
@@ -368,26 +372,39 @@ async def ask_signed[T](
         remind_after: As in `ask`.
         timeout: As in `ask`.
     """
-    if user is None and group is None:
-        raise ValueError("ask_signed() needs a user or a group")
-    from littlehorse._definitions.signers import SignedForm  # these are slow to import
-    from littlehorse.durable.values.user_tasks import signing_rules
+    variables = dict(sys._getframe(1).f_locals)  # the caller may have moved on when the call is awaited
 
-    checked_shows(shows)
-    opened = SignedForm(signing_rules(*checked_rules(exclude, distinct)))
-    forms = _mailbox(f"the form {form.__name__}").signed_forms[id_of_call(current_call.get())]
-    if refusal := opened.assign(user or "", group or "", forms):
-        raise PermissionError(refusal)
-    forms.append(opened)
-    try:
-        async with _within(timeout):
-            given = await _take_answer(form, prefill, remind, remind_after)
-    finally:
-        opened.holder = ""
-    if refusal := opened.restriction(forms).refusal(given.user, given.actor):
-        raise PermissionError(refusal)
-    opened.sign(given.user, given.actor, time.time_ns() // 1_000_000)
-    return signed_answer(cast(T, given.form), given.user, opened.signature.actor, opened.signature.time_ms)
+    async def ask_signed() -> Signed[T]:
+        if user is None and group is None:
+            raise ValueError("ask_signed() needs a user or a group")
+        from littlehorse._definitions.signers import SignedForm  # these are slow to import
+        from littlehorse.durable.values.user_tasks import signing_rules
+
+        values = _shown_values(checked_shows(shows), variables)
+        opened = SignedForm(signing_rules(*checked_rules(exclude, distinct)))
+        forms = _mailbox(f"the form {form.__name__}").signed_forms[id_of_call(current_call.get())]
+        if refusal := opened.assign(user or "", group or "", forms):
+            raise PermissionError(refusal)
+        forms.append(opened)
+        try:
+            async with _within(timeout):
+                given = await _take_answer(form, prefill, remind, remind_after)
+        finally:
+            opened.holder = ""
+        if refusal := opened.restriction(forms).refusal(given.user, given.actor):
+            raise PermissionError(refusal)
+        opened.sign(given.user, given.actor, time.time_ns() // 1_000_000)
+        return signed_answer(cast(T, given.form), given.user, opened.signature.actor, opened.signature.time_ms, values)
+
+    return ask_signed()
+
+
+def _shown_values(paths: Iterable[str], variables: Mapping[str, object]) -> dict[str, object]:
+    """Returns copies of the values in `shows`. Plain Python hides an outer variable that the caller never mentions."""
+    known = {path: path.split(".") for path in paths if path.partition(".")[0] in variables}
+    return {
+        path: copy.deepcopy(objects_along(CellType(variables[it[0]]), it[1:], path)[-1]) for path, it in known.items()
+    }
 
 
 async def _take_answer(form: type, prefill: object, remind: object, remind_after: object) -> DirectAnswer:

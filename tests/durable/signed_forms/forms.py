@@ -19,6 +19,12 @@ def open_form(run: Run[Any], group: str) -> UserTask:
     ]
 
 
+def asked_again(run: Run[Any], form: UserTask) -> UserTask:
+    """Waits until another form of the same group has taken the place of one whose values have changed."""
+    eventually(lambda: not any(it.is_open for it in run.user_tasks() if it.id == form.id), "it is withdrawn")
+    return open_form(run, form.group or "")
+
+
 def exported(*words: str) -> list[Any]:
     """Returns the signatures that `lh signatures export` prints with these arguments, in this process."""
     with io.TextIOWrapper(io.BytesIO(), encoding="utf-8") as output, redirect_stdout(output):

@@ -79,12 +79,12 @@ def test_a_form_shows_its_values_and_its_file(client: Client, api: httpx.Client)
 
 
 def test_a_shown_value_that_the_workflow_changes_is_listed(client: Client) -> None:
-    """06/E-6501."""
+    """06/E-8120."""
     run = client.start(purchases.raised, 900)
     open_form(run, "finance").complete("ann", SignOff(True))
     run.result(timeout=DEADLINE_SECONDS)
     [change] = exported(run.id)[0]["changes"]
-    assert (change["kind"], change["before"], change["value"]) == ("present_value", 900, 901)
+    assert (change["kind"], change["before"], change["value"]) == ("statement", 900, 901)
 
 
 @pytest.mark.parametrize("adds_item", [False, True])
@@ -123,11 +123,12 @@ def test_the_values_of_a_parent_stay_covered(client: Client) -> None:
 
 
 def test_masks_apply_to_values_and_files(client: Client, api: httpx.Client) -> None:
-    """06/E-6501, E-6502."""
+    """06/E-6501, E-6502, E-8105: only a signer gets the masked file, and only while the form is open."""
     run = client.start(purchases.hidden, PDF, Login("ann", SecretStr("hunter2")))
     form = open_form(run, "finance")
-    assert download(api, form.id, SHA_256).status_code == 404
+    assert download(api, form.id, SHA_256).content == PDF
     form.complete("ann", SignOff(True))
+    assert download(api, form.id, SHA_256).status_code == 404
     values = exported(run.id)[0]["values"]
     assert values["copy"] == "*****"
     assert "hunter2" not in str(values)
@@ -167,9 +168,13 @@ async def unknown(order: Order) -> None:
     await ask_signed(SignOff, group="a", shows=["amount"])
 
 
-@workflow(masked=["order"])
-async def invisible(order: Order) -> None:
+async def ask_for_order() -> None:
     await ask_signed(SignOff, group="a", shows=["order.euros"])
+
+
+@workflow
+async def invisible(order: Order) -> None:
+    await ask_for_order()
 
 
 @workflow
@@ -182,7 +187,7 @@ async def computed(name: str) -> None:
     [
         (misspelt, "Order has no field euro; it has euros, address"),
         (unknown, "amount, which is no parameter and no variable"),
-        (invisible, "order.euros, which is masked"),
+        (invisible, "order, which is no parameter and no variable at this line"),
         (computed, "constant names"),
     ],
 )
@@ -192,22 +197,25 @@ def test_a_wrong_name_is_refused_before_any_run(definition: Any, reason: str) ->
         definition.compile()
 
 
-async def release(tranche: int, is_gathered: bool) -> None:
+async def release(tranche: int, is_gathered: bool) -> int:
     form = ask_signed(SignOff, group="a", shows=["tranche"])
-    await (asyncio.gather(form) if is_gathered else form)
+    signed = (await asyncio.gather(form))[0] if is_gathered else await form
+    return int(signed.values["tranche"])
 
 
 @workflow
-async def in_tranches(tranches: list[int], is_gathered: bool) -> None:
+async def in_tranches(tranches: list[int], is_gathered: bool) -> list[int]:
+    releases = []
     async with asyncio.TaskGroup() as group:
         for tranche in tranches:
-            group.create_task(release(tranche, is_gathered))
+            releases.append(group.create_task(release(tranche, is_gathered)))  # the name must stay
+    return [it.result() for it in releases]
 
 
 @pytest.mark.parametrize("is_gathered", [False, True])
 def test_a_helper_never_shows_another_value_than_it_names(is_gathered: bool) -> None:
-    """06/E-6500: both forms would show the last tranche."""
+    """06/E-8100, E-8101: the workflow function has a variable of the same name, with the last tranche."""
     with World() as world:
-        assert world.start(in_tranches, [100, 100], is_gathered).status() == "RUNNING"
-        with pytest.raises(Exception, match="tranche, which has another value in release"):
-            world.start(in_tranches, [900_000, 100], is_gathered).result()
+        world.answer(SignOff(True), user="ann")
+        world.answer(SignOff(True), user="bob")
+        assert world.run(in_tranches, [900_000, 100], is_gathered).result() == [900_000, 100]

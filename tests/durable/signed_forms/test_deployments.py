@@ -240,11 +240,15 @@ def test_a_newer_child_of_a_rerun_is_listed_with_the_origin(deal: Deal) -> None:
     deal.sign()
     assert deal.end("end with a child") == 900
     deal.release(DEARER_CHILD)
-    rerun = deal.run.rerun(f"note-{deal.shop.number}")
+    rerun = deal.run.rerun(f"note-{deal.shop.number}", override_signatures=True)
     assert rerun.result(timeout=DEADLINE_SECONDS) == 90_000
-    assert deal.later_changes() == [[(deal.payer, None, "0.1")]]
+    [signature] = exported(deal.run.id)
+    assert [(it["kind"], it["name"], it["value"]) for it in signature["changes"]] == [
+        ("deployment", deal.payer, "0.1"),
+        ("repetition", f"note-{deal.shop.number}, {deal.payer}", None),
+    ]
     rerun.delete()
-    assert deal.later_changes() == [[(deal.payer, None, "0.1")]]
+    assert exported(deal.run.id) == [signature]
 
 
 def test_a_run_without_a_signature_records_nothing(deal: Deal) -> None:

@@ -147,7 +147,7 @@ def changes_after_move(staff: Staff, shop: Shop, run: Run[Any], change: str) -> 
     signature = signature_of(staff, run)
     move, *changes = signature["changes"]
     assert (move["kind"], signature["is_changed_after_signature"]) == ("migration", bool(changes))
-    assert [it.name for it in staff.shown("ann", form).changed_values] == [it["name"] for it in changes]
+    assert [it.name for it in staff.shown("ann", form).forced_changes[1:]] == [it["name"] for it in changes]
     assert staff.lh("ops", "runs", "delete", run.id) == 0
     assert signature_of(staff, run) == signature
     return [it["name"] for it in changes]

@@ -21,7 +21,7 @@ from littlehorse.durable import ask, ask_signed, workflow
 from littlehorse.model import WfRunId
 from littlehorse.testing import Server
 from tests.durable.background_workers import served
-from tests.durable.signed_forms.forms import open_form
+from tests.durable.signed_forms.forms import asked_again, open_form
 from tests.durable.signed_forms.programs import Consent, Vote, board, secret
 from tests.server.security.callers import Callers
 from tests.support.driver import DEADLINE_SECONDS, LH, eventually
@@ -100,12 +100,13 @@ def signed_purchase(client: Client, item: str, signer: str) -> Run[int]:
 def test_a_signature_keeps_its_values_and_lists_later_changes(client: Client, api: httpx.Client) -> None:
     """06/E-5770, E-5771. The form of `ask` is no signature."""
     run = signed_purchase(client, "tea", "ann")
+    outdated = open_form(run, "b")
     run.set_variable("euros", 950, force=True)
-    open_form(run, "b").complete("bob", Consent(False))
+    asked_again(run, outdated).complete("bob", Consent(False))
     ann, bob = signatures = exported(run.id)
 
     assert (ann["signer"], ann["group"], ann["workflow"], ann["notes"]) == ("ann", "a", "purchase", "tea")
-    assert ann["values"] == bob["values"] == {"item": "tea", "euros": 900}
+    assert (ann["values"], bob["values"]) == ({"item": "tea", "euros": 900}, {"item": "tea", "euros": 950})
     file = {"size": len(PDF), "sha256": hashlib.sha256(PDF).hexdigest()}
     assert ann["answer"] == {"scan": file, "rate": 1.5, "attachments": [file]}
     [change] = ann["changes"]

@@ -19,7 +19,7 @@ from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest, VariableValu
 from littlehorse.testing import Server
 from tests.durable.background_workers import served
 from tests.durable.signed_forms import deals
-from tests.durable.signed_forms.forms import exported
+from tests.durable.signed_forms.forms import asked_again, exported
 from tests.server.security.callers import Callers
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
@@ -81,7 +81,7 @@ class Scenario:
         found = [it for it in exported("--earliest", self.began) if it["rerun_of"] is None]
         assert [it["signer"] for it in found] == list(self.signatures)
         for signature in found:
-            later = (it["kind"] for it in signature["changes"] if it["is_after_signature"] and it["time"])
+            later = (it["kind"] for it in signature["changes"] if it["is_after_signature"])
             expected = self.signatures[signature["signer"]]
             assert (signature["run"], signature["values"]) == (expected.run, expected.values)
             kinds = [change.kind for change in expected.later_changes if change.has_effect]
@@ -180,6 +180,8 @@ class Scenario:
         values: dict[str, object] = {"customer": self.customer, "euros": self.euros}
         if self.random.random() < 0.3:
             self.correct_amount()
+            if form.id.startswith(f"{self.run.id}/") and values["euros"] != self.euros:
+                form, values["euros"] = asked_again(self.run, form), self.euros
         signer = f"signer-{self.random.getrandbits(32)}"
         self.server.skip(timedelta(seconds=1))  # a change in the same millisecond would count as a later one
         form.complete(signer, deals.Verdict(True))
@@ -220,7 +222,8 @@ class Scenario:
             rerun = self.run.rerun("transfer", variables={"euros": 5}, override_signatures=overrides)
             rerun.result(timeout=DEADLINE_SECONDS)
 
-        self.change("rerun", self.is_protected, attempt)
+        if self.change("rerun", self.is_protected, attempt):
+            self.accepted("repetition")
 
     def end(self) -> None:
         """Ends the tree in one way, and then lets its retention pass or erases its customer."""

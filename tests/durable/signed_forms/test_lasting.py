@@ -95,12 +95,12 @@ def test_each_generation_keeps_its_values_and_its_changes(client: Client, server
 
 
 def test_a_run_with_the_same_id_changes_no_earlier_signature(client: Client, server: Server) -> None:
-    """06/E-5771."""
+    """06/E-5771, E-8120: nothing watches the values of a refused answer."""
     signed_purchase(client, "max").delete()
     client.run_by_id(exported("max")[0]["run"]).delete()
     server.skip(DAY)
     signed_purchase(client, "max").set_variable("euros", 1, override_signatures=True)
-    assert [it["is_changed_after_signature"] for it in exported("max")] == [False, False, True, True]
+    assert [it["is_changed_after_signature"] for it in exported("max")] == [None, False, True, True]
 
 
 def erased(capsys: pytest.CaptureFixture[str], condition: str) -> Any:

@@ -1,6 +1,7 @@
 """A signed form shows and records all title values of its run, and says which of them have changed since."""
 
 import json
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from decimal import Decimal
@@ -153,13 +154,13 @@ def test_all_searchable_fields_are_recorded_and_compared(client: Client, api: ht
     run.result(timeout=DEADLINE_SECONDS)
     [signature] = exported(api, run)
     assert signature["values"] == values
-    assert changes_of(signature) == [("present_value", "invoice.iban", "DE01", "XX99")]
+    assert changes_of(signature) == [("event", "invoice.iban", "DE01", "XX99")]
 
 
 def test_a_change_by_the_workflow_is_reported(
     client: Client, api: httpx.Client, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """06/E-5707, E-5771. The second form has opened with the new values."""
+    """06/E-8111, E-5771. The second form has opened with the new values."""
     run = client.start(amended, 900, "1234", "net")
     first = open_form(run, "a")
     first.complete("ann", YES)
@@ -169,17 +170,18 @@ def test_a_change_by_the_workflow_is_reported(
     run.result(timeout=DEADLINE_SECONDS)
 
     ann, bob = exported(api, run)
-    assert changes_of(ann) == [("present_value", "euros", 900, 90_000)]
-    assert (ann["changes"][0]["time"], ann["changes"][0]["by"], ann["is_changed_after_signature"]) == (None, None, True)
+    assert changes_of(ann) == [("event", "euros", 900, 90_000)]
+    assert (ann["changes"][0]["by"], ann["is_changed_after_signature"]) == ("amended", True)
     assert (bob["values"]["euros"], bob["changes"], bob["is_changed_after_signature"]) == (90_000, [], False)
-    assert page_of(api, first)["changedValues"] == [{"name": "euros", "before": "900", "after": "90000"}]
+    [change] = page_of(api, first)["forcedChanges"]
+    assert [change[key] for key in ("by", "name", "before", "after")] == ["amended", "euros", "900", "90000"]
 
-    sentence = "euros is now 90000, but a signed form showed 900"
+    sentence = "amended changed euros from 900 to 90000"
     run_page = view(api, "signatures", id=run.id)
-    assert run_page["changes"] == [{"text": sentence, "time": None}]
+    assert run_page["changes"] == [{"text": sentence, "time": change["time"]}]
     assert [signature["isChanged"] for signature in run_page["signatures"]] == [True, False]
     assert main(["runs", "describe", run.id]) == 0
-    assert f"Values were changed after a signed form had opened:\n{sentence}" in capsys.readouterr().out
+    assert re.search(f"Values were changed after a signature:\n.*{sentence}", capsys.readouterr().out)
 
 
 def test_a_hidden_change_is_reported_without_its_content(client: Client, api: httpx.Client) -> None:
@@ -190,8 +192,8 @@ def test_a_hidden_change_is_reported_without_its_content(client: Client, api: ht
     open_form(run, "b").complete("bob", YES)
     run.send_event("pin", "9876")
     run.result(timeout=DEADLINE_SECONDS)
-    pin, terms = changes_of(exported(api, run)[0])
-    assert (pin, terms[1]) == (("present_value", "pin", "*****", "*****"), "terms")
+    terms, pin = changes_of(exported(api, run)[0])
+    assert (pin, terms[1]) == (("event", "pin", "*****", "*****"), "terms")
 
 
 def test_a_forced_change_does_not_hide_a_later_one(client: Client, api: httpx.Client) -> None:
@@ -203,4 +205,4 @@ def test_a_forced_change_does_not_hide_a_later_one(client: Client, api: httpx.Cl
     assert changes_of(exported(api, run)[0]) == [correction]
     run.send_event("amended", [90_000, "net"])
     open_form(run, "b")
-    assert changes_of(exported(api, run)[0]) == [correction, ("present_value", "euros", 900, 90_000)]
+    assert changes_of(exported(api, run)[0]) == [correction, ("event", "euros", 900, 90_000)]

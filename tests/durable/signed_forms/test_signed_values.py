@@ -26,7 +26,7 @@ from littlehorse.model import (
     VariableValue,
 )
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.durable.signed_forms.forms import open_form
+from tests.durable.signed_forms.forms import asked_again, open_form
 from tests.durable.signed_forms.programs import (
     Consent,
     after_lapse,
@@ -111,9 +111,12 @@ def test_a_correction_between_two_signatures(staff: Staff, folder: Path) -> None
     first, second = open_form(run, "a"), open_form(run, "b")
     staff.answer("ann", first, YES)
     force(staff, run.id, setting_euros)
+    second = asked_again(run, second)
     assert staff.lh("ops", "variables", "set", run.id, "cost_centre", "legal", "--force") != 0
     assert staff.lh("boss", "variables", "set", run.id, "cost_centre", "legal", "--force") == 0
+    second = asked_again(run, second)
     staff.client("admin").run_by_id(run.id).set_variable("pin", "9876", force=True)
+    second = asked_again(run, second)
     changes = [
         ("CORRECTION", "boss", "euros", 900, 90_000),
         ("CORRECTION", "boss", "cost_centre", "sales", "legal"),
@@ -122,10 +125,9 @@ def test_a_correction_between_two_signatures(staff: Staff, folder: Path) -> None
     assert changes_of(staff, run) == changes
     shown = {"euros": 900, "account": "shop", "pin": "*****", "cost_centre": "sales"}
     answered, waiting = staff.shown("ops", first), staff.shown("clerk", second)
-    assert plain(answered.title_values) == plain(waiting.title_values) == shown
+    assert plain(answered.title_values) == shown
+    assert plain(waiting.title_values) == shown | {"euros": 90_000, "cost_centre": "legal"}
     assert answered.has_recorded_values
-    changed = {"euros": 90_000, "pin": "*****", "cost_centre": "legal"}
-    assert plain(answered.changed_values) == plain(waiting.changed_values) == changed
     assert list(map(summary, answered.forced_changes)) == changes
     assert list(map(summary, waiting.forced_changes)) == changes
     assert answered.signature.time_ms <= answered.forced_changes[0].time_ms
@@ -159,33 +161,53 @@ def test_a_form_that_excludes_the_starter_excludes_the_author_of_a_correction(st
     run.result(timeout=DEADLINE_SECONDS)
 
 
-def test_a_form_keeps_its_values_when_the_workflow_changes_them(staff: Staff) -> None:
-    """06/E-5705."""
+def test_a_form_is_asked_again_when_its_values_change(staff: Staff) -> None:
+    """06/E-5705, E-8110."""
     run = staff.client("rita").start(drifting, 900)
-    form = open_form(run, "a")
+    first = open_form(run, "a")
     run.send_event("amount", 5)
-    eventually(lambda: plain(staff.shown("ann", form).changed_values) == {"euros": 5}, "the form shows the change")
-    staff.answer("ann", form, YES)
+    second = asked_again(run, first)
+    assert second.notes == "This form is asked again after a change of euros."
+    with pytest.raises(Conflict):
+        staff.answer("ann", first, YES)
+    staff.answer("ann", second, YES)
     run.result(timeout=DEADLINE_SECONDS)
-    assert plain(staff.shown("ann", form).title_values) == {"euros": 900}
+    assert [plain(staff.shown("ann", form).title_values) for form in (first, second)] == [{"euros": 900}, {"euros": 5}]
 
 
 def test_a_rerun_with_other_values_that_keeps_a_signature(staff: Staff) -> None:
     """06/E-5710, E-5712."""
     run = signed_payout(staff)
     run.result(timeout=DEADLINE_SECONDS)
-    assert staff.client("ops").run_by_id(run.id).rerun("pay").result(timeout=DEADLINE_SECONDS) == "900 to shop"
     assert staff.lh("boss", "runs", "rerun", run.id, "--from", "pay", "--var", "euros=1", "--dry-run") != 0
     rerun = force(staff, run.id, lambda run, force: run.rerun("pay", variables={"euros": 70_000}, force=force))
     assert rerun.result(timeout=DEADLINE_SECONDS) == "70000 to shop"
-    changes = [("RERUN", "boss", "euros", 900, 70_000)]
+    changes = [("RERUN", "boss", "euros", 900, 70_000), ("RERUN", "boss", "pay")]
     assert changes_of(staff, run) == changes_of(staff, rerun) == changes
     copied = staff.shown("ops", next(rerun.user_tasks()))
     assert (plain(copied.title_values)["euros"], list(map(summary, copied.forced_changes))) == (900, changes)
     with pytest.raises(Conflict, match=REFUSAL):
         rerun.rerun("pay", variables={"euros": 1})
-    assert changes_of(staff, run.rerun("pay")) == []
     assert staff.lh("boss", "runs", "rerun", run.id, "--from", "pay", "--var", "euros=1", "--force") == 0
+
+
+def test_a_signature_is_used_once(staff: Staff) -> None:
+    """06/E-8130."""
+    run = signed_payout(staff)
+    run.result(timeout=DEADLINE_SECONDS)
+    with pytest.raises(Conflict, match="already used its signatures for pay"):
+        run.rerun("pay")
+    rerun = force(staff, run.id, lambda run, force: run.rerun("pay", override_signatures=force))
+    assert rerun.result(timeout=DEADLINE_SECONDS) == "900 to shop"
+    assert changes_of(staff, run) == changes_of(staff, rerun) == [("RERUN", "boss", "pay")]
+
+
+def test_a_rerun_of_a_failed_step_needs_no_override(staff: Staff) -> None:
+    """06/E-8130."""
+    run = signed_payout(staff, "closed")
+    with pytest.raises(RunFailed):
+        run.result(timeout=DEADLINE_SECONDS)
+    assert changes_of(staff, staff.client("ops").run_by_id(run.id).rerun("pay")) == []
 
 
 @pytest.mark.parametrize("begins_at_form", [False, True])
@@ -334,7 +356,9 @@ def test_a_bulk_repair(staff: Staff, name: str, is_forced: bool, result: str) ->
     id = staff.call(name, "CreateRepair", request).id
     (found,) = eventually(lambda: staff.call(name, "GetRepair", GetRepairRequest(id=id)).results, "it has a result")
     assert (found.result, REFUSAL in found.text) == (result, result == "refused")
-    assert changes_of(staff, run) == ([("RERUN", "boss", "euros", 900, 7)] if result == "good" else [])
+    assert changes_of(staff, run) == (
+        [("RERUN", "boss", "euros", 900, 7), ("RERUN", "boss", "pay")] if result == "good" else []
+    )
 
 
 def test_continuing_a_forced_repair_needs_the_right_too(staff: Staff) -> None:

@@ -29,9 +29,10 @@ from littlehorse._connection.admin.admin_pb2 import ChangeInboxTaskRequest
 from littlehorse._connection.admin.client import SERVICE
 from littlehorse._connection.admin.struct_form import to_struct
 from littlehorse._process.loggers import logger_of
+from littlehorse._server.data_services import Call
 from littlehorse._server.monitoring.log import redirect_descriptor
 from littlehorse._server.ports import AuditRecord
-from littlehorse.model import CorrelatedEventId
+from littlehorse.model import CorrelatedEventId, UserTaskRunId
 from littlehorse.model.service_pb2 import DESCRIPTOR
 
 logger = logger_of(__name__)
@@ -40,6 +41,8 @@ logger = logger_of(__name__)
 REFUSAL_BATCH_MS = 1_000
 # Maximum delay of the server's stop by a disk that does not respond.
 STOP_SECONDS = 2.0
+# Maximum number of disclosures that wait for the disk. Further ones count as missing lines.
+DISCLOSURES_MAX = 10_000
 REFUSALS = ("PERMISSION_DENIED", "UNAUTHENTICATED")
 # Request fields that are logged: they identify objects and callers. All others may contain values of workflows.
 AUDITED_FIELDS = frozenset([
@@ -80,6 +83,9 @@ class AuditLog:
         # Number of lines that could not be written, and the reason.
         self._missing = 0
         self._error = ""
+        self._lock = threading.Lock()
+        self._disclosures: list[str] = []
+        self._dropped_disclosures = 0
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="audit", daemon=True)
 
@@ -103,14 +109,34 @@ class AuditLog:
         """Returns the problem that the server's status reports, if any."""
         return [f"the audit log cannot be written: {self._error}"] if self._error else []
 
+    def add_disclosure(self, call: Call, id: UserTaskRunId, names: Sequence[str]) -> None:
+        """Queues the line which says that a caller has got the masked values of a signed form (06/E-8105)."""
+        entry = {
+            "time": _time(time.time_ns() // 1_000_000),
+            "event": "disclosure",
+            "rpc": "GetInboxTask",
+            "request": MessageToDict(id, preserving_proto_field_name=True),
+            "tenant": call.tenant,
+            "principal": call.principal,
+            "identity": call.profile.user_id,
+            "names": list(names),
+        }
+        with self._lock:
+            if len(self._disclosures) < DISCLOSURES_MAX:
+                self._disclosures.append(_json({name: value for name, value in entry.items() if value}))
+            else:
+                self._dropped_disclosures += 1
+
     def _run(self) -> None:
         while not self._stopping.is_set():
             self._write(*self._source.take_audit_records(REFUSAL_BATCH_MS))
         self._write(*self._source.take_audit_records(0))
 
     def _write(self, records: Sequence[AuditRecord], dropped: int) -> None:
-        self._missing += dropped
-        lines = []
+        with self._lock:
+            lines, self._disclosures = self._disclosures, []
+            self._missing += dropped + self._dropped_disclosures
+            self._dropped_disclosures = 0
         for record in records:
             try:
                 lines.append(as_json(record))

@@ -117,7 +117,7 @@ _FORCED_CHANGE = schemas.object_of(
 _SIGNED_VALUES: dict[str, Schema] = {
     "values": schemas.described({"type": "object"}, "The values that a signed form covers"),
     "changed_values": schemas.described({"type": "object"}, "The present values that differ from `values`"),
-    "forced_changes": schemas.described(schemas.array_of(_FORCED_CHANGE), "The changes by operators, oldest first"),
+    "forced_changes": schemas.described(schemas.array_of(_FORCED_CHANGE), "The changes of signed values, oldest first"),
     "warnings": schemas.described(schemas.array_of(schemas.TEXT), "Sentences to show to the signer"),
 }
 _SUMMARY: dict[str, Schema] = {

@@ -168,7 +168,11 @@ def _deleted_signatures(found: FoundSignature, earliest_ms: int, latest_ms: floa
             remark += f" Earlier signatures, of which nothing is left: {deleted.unlisted}."
         # The oldest entry stands for the signatures before it, which may be in the period too.
         if earliest_ms <= signature.time_ms and (signature.time_ms <= latest_ms or is_oldest):
-            changes = [_exported_change(change, signature) for change in history.forced_changes]
+            changes = [
+                _exported_change(change, signature)
+                for change in history.forced_changes
+                if change.watch_id in ("", signature.watch_id)
+            ]
             yield {
                 "run": run_name(found.renewed_run.id),
                 "workflow": found.renewed_run.wf_spec_id.name,
@@ -199,6 +203,7 @@ def _exported(found: Signature, answer: dict[str, object]) -> ExportedSignature:
     task, signature = form.task, form.signature
     run = run_name(task.id.wf_run_id)
     values = {shown.name: _json(shown.value) for shown in form.title_values}
+    masked = ", ".join(form.confidential_values)
     changes = [_exported_change(change, signature) for change in found.changes]
     changes += (_exported_difference(difference, run) for difference in found.differences())
     return {
@@ -219,9 +224,11 @@ def _exported(found: Signature, answer: dict[str, object]) -> ExportedSignature:
         "answer": answer,
         "replaced_prefill": read_json(form.replaced_prefill or "{}"),
         "is_refused": found.is_refused,
-        "is_changed_after_signature": found.is_changed(),
+        # Nothing watches the values of a refused answer, because it signs nothing.
+        "is_changed_after_signature": found.is_changed()
+        or (None if found.is_refused and signature.watch_id else False),
         "changes": changes,
-        "remark": None,
+        "remark": f"The form showed its signer these masked values in full: {masked}." if masked else None,
         "unchecked": UNCHECKED,
     }
 
@@ -230,7 +237,7 @@ def _exported_change(change: ForcedChange, signature: FormSignature) -> Exported
     return {
         "kind": kind_name(change),
         "time": _time_text(change.time_ms),
-        "by": None if change.is_deployment else change.principal,
+        "by": None if change.is_deployment else change.source or change.principal or None,
         "run": run_name(change.wf_run_id),
         "name": change.name,
         "before": _json(change.before),

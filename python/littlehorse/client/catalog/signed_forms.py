@@ -10,14 +10,14 @@ from typing import TypedDict
 from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._connection.admin.signed_forms_pb2 import ForcedChange
 from littlehorse._operations.forms import handed_over_fields, handed_over_text
-from littlehorse._runs.signatures import change_text, circumstance, kind_name
+from littlehorse._runs.signatures import author_text, change_text, circumstance, kind_name
 from littlehorse._values.readers.timestamps import from_milliseconds
 from littlehorse._values.readers.variables import value_text
 from littlehorse.client.catalog.schemas import to_json
 
 
 class DescribedChange(TypedDict, total=False):
-    """A change by an operator. It lacks `before` and `value` if the caller may not see them."""
+    """A recorded change. It lacks `before` and `value` if the caller may not see them."""
 
     kind: str
     time: str
@@ -56,6 +56,8 @@ def signer_warnings(found: InboxTask) -> list[str]:
     warnings = [f"{change_text(change)}, {circumstance(change)}." for change in found.forced_changes]
     for present in found.changed_values:
         warnings.append(f"{present.name} is now {value_text(present.value)}, but this form shows its earlier value.")
+    if found.is_revealed:
+        warnings.append(f"Only signers see {', '.join(found.confidential_values)} in full.")
     if names := handed_over_fields(found):
         warnings.append(f"{handed_over_text(found, names)}.")
     return warnings
@@ -65,7 +67,7 @@ def _described(change: ForcedChange) -> DescribedChange:
     described = DescribedChange(
         kind=kind_name(change),
         time=from_milliseconds(change.time_ms).ToJsonString(),
-        by=change.principal,
+        by=author_text(change),
         name=change.name,
     )
     if change.HasField("before"):

@@ -17,6 +17,7 @@ Nothing here talks to a server; `serving/` does that. Open `execution.py` first.
 | `variables.py`, `rendering.py` | show the locals of the workflow function as Variables, and apply corrections |
 | `shortcuts.py` | allows the server to continue by itself, and catches up with it |
 | `masks/` | decides which values clients must not see |
+| `signed_values/` | gives signed forms their values, and notices when these change |
 | `call_trace.py`, `log.py` | report what people see of a run: how its calls are nested, and what it has logged |
 | `repairs.py` | the worker's part of rescues and reruns |
 | `losses.py`, `unstarted_calls.py`, `excused_calls.py` | fail a run with an unread failure or a forgotten call |

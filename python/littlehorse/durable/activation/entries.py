@@ -81,6 +81,7 @@ from littlehorse.durable.services.names import SEPARATOR, keys_of, names_in
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.table import Table
+from littlehorse.durable.values.signed import signed_answer
 from littlehorse.durable.values.user_tasks import accepting_timedeltas
 from littlehorse.worker.calling.activations import CannotExecute
 
@@ -210,7 +211,7 @@ class Entries(Table):
         self._build_units()
         self._complete_definitions(shared_classes)
         self._name_objects()
-        self._let_reminders_take_timedeltas()
+        self._extend_library()
         for module in self._modules:
             self.names |= {id(checked): self.names[id(plain)] for plain, checked in with_checks(vars(module))}
         self.main: Any = self.entry(self.facts["main"])
@@ -278,14 +279,17 @@ class Entries(Table):
                 self._entries[name] = copy
                 self._service_members |= dict.fromkeys(keys_of(name), copy)
 
-    def _let_reminders_take_timedeltas(self) -> None:
-        """Wraps the frozen `reminder_delays`, so that `ask` accepts timedeltas as well as seconds.
+    def _extend_library(self) -> None:
+        """Lets the frozen `ask` accept timedeltas as well as seconds, and `ask_signed` bind and return its values.
 
-        Changing the function in `library/` instead would change the digest of every version that calls `ask`.
+        Changing the functions in `library/` instead would change the digest of every version that calls them.
         """
         for module, stored in zip(self._modules, self.facts["namespaces"], strict=True):
-            if "reminder_delays" in stored["names"] and stored["module"].startswith("littlehorse.durable.library."):
+            names = stored["names"] if stored["module"].startswith("littlehorse.durable.library.") else ()
+            if "reminder_delays" in names:
                 vars(module)["reminder_delays"] = accepting_timedeltas(module.reminder_delays)
+            if "signed_answer" in names:
+                vars(module)["signed_answer"] = _answer_with_values
 
     def _share_defaults(self) -> None:
         """Watches the containers that are defaults of coroutine functions, such as the list of `seen=[]`."""
@@ -571,6 +575,10 @@ class Entries(Table):
         """Returns what the bundle says about a function; None if the function is not frozen."""
         number = self.code_number(code)
         return None if number is None else self.facts["functions"][number]
+
+
+def _answer_with_values(answer: object, user: str, actor: str, time_ms: int) -> object:
+    return signed_answer(answer, user, actor, time_ms, runtime.scope.host.bind_signature(user))
 
 
 def _codes_in(code: CodeType) -> Iterator[CodeType]:

@@ -58,6 +58,8 @@ from littlehorse.durable.activation.outcomes import Delivery
 from littlehorse.durable.activation.repairs import may_fail_later
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
 from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
+from littlehorse.durable.activation.signed_values.bindings import watch_of
+from littlehorse.durable.activation.signed_values.calls import UnsignedCall, add_to_result
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, call_path, frames_of
 from littlehorse.durable.activation.unstarted_calls import check_unstarted_calls, update_duties
 from littlehorse.durable.activation.unstorable import require_present, require_storable
@@ -180,7 +182,7 @@ class _Activation:
         self.host = RunHost(state.program, request, self._masks)
         self._variables = Variables(state, request, self._masks)
         self._shortcuts = Shortcuts(state, request, self._variables, self._masks)
-        self._delivery = Delivery(state, request, self._masks, holds)
+        self._delivery = Delivery(state, request, self.host, holds)
         self._outcomes: Sequence[OperationOutcome] = ()
         self._entered: Sequence[Operation] = ()
         self._is_over = False
@@ -197,6 +199,8 @@ class _Activation:
         now_ms = request.now_ms
         current.now = (now_ms if now_ms >= state.notes.get("clock", 0) else state.time_of(now_ms)) / 1000
         current.began = time.monotonic()
+        if state.loop.conditions and watch_of(state.loop) is not None:
+            self.host.needed_watcher()
         self.context = contextvars.copy_context()
         """The context variables with which its methods must be called."""
         self.context.run(decimal.setcontext, state.program.decimal_context.copy())
@@ -275,8 +279,10 @@ class _Activation:
             self._entered = steps.entered
             if self._is_over:
                 self._add_last_step(result, main)
-            elif not (loop.operations or loop.conditions or self._scope.paused):
+            elif not (loop.operations or len(loop.conditions) > bool(self.host.watcher) or self._scope.paused):
                 self._report_deadlock(main)
+        if self.host.watcher is not None:
+            add_to_result(self.host.watcher, result, self._is_over)
         if delivery.repairs is not None and not self._is_over:
             result.postponed.extend(delivery.repairs.still_postponed())
             result.has_caught_children = bool(self._entered) and delivery.repairs.release_failed_children()
@@ -371,6 +377,8 @@ class _Activation:
                 mark_changed(cell).cell_contents = value
             if written.is_corrected and variable.name in (assignments := self._request.assignments):
                 scope.pinned[variable.name, assignments[variable.name]] = value
+        if self.host.watcher is not None and any(written.is_corrected for written in variables):
+            self.host.watcher.on_corrected()
 
     def _suspend(self, result: ActivationResult) -> None:
         """Completes the result of a run that continues."""
@@ -476,6 +484,9 @@ class _Activation:
         result.failure.arguments, operations = self._raising(error)
         result.failure.operations.extend(operations)
         result.failure.call_path.extend(call_path(scope.task, self._program))
+        if self.host.watcher is not None:
+            result.signed_changes.extend(self.host.watcher.changes)
+            result.failure.unsigned_values.update(error.values if isinstance(error, UnsignedCall) else {})
         if has_failed_call():
             result.call_trace = call_trace(self._program, self._masks)
         scope.fault = None

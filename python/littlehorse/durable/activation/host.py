@@ -31,6 +31,9 @@ from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.requests import OWN_FUNCTIONS, REQUESTS
+from littlehorse.durable.activation.signed_values.calls import CHECKED_KINDS, check_call
+from littlehorse.durable.activation.signed_values.forms import bind_signature
+from littlehorse.durable.activation.signed_values.watcher import Watcher
 from littlehorse.durable.activation.skipped_results import gathering_of, ignores_result, may_use_results
 from littlehorse.durable.machine.failures import UNREADABLE
 from littlehorse.durable.machine.frames import Frame
@@ -61,6 +64,9 @@ class RunHost:
 
     opens_signed_form = False
     """Whether this activation has called `ask_signed`."""
+
+    watcher: Watcher | None = None
+    """None unless the run has signed forms or signed inputs."""
 
     cancellation_for: Callable[[Fault], BaseException | None] = staticmethod(lambda _: None)
     """See `Host`. The activation of a cancelled run sets it."""
@@ -117,11 +123,24 @@ class RunHost:
         if self._repeats_calls:
             return self.plan.call(call.kind, call.target, call.place).node, b""
         try:
-            return REQUESTS[call.kind](call, self)
+            request = REQUESTS[call.kind](call, self)
         except (TypeError, ValueError) as error:
             if call.kind in OWN_FUNCTIONS and self.forbids_losses:
                 raise Fault(refusal_text(OWN_FUNCTIONS[call.kind], error)) from None
             raise
+        if self.watcher is not None and call.kind in CHECKED_KINDS:
+            check_call(self.watcher, call, request[0])
+        return request
+
+    def needed_watcher(self) -> Watcher:
+        """See `Host`."""
+        if self.watcher is None:
+            self.watcher = scope.watcher = Watcher(self.program, self._request, self.masks)
+        return self.watcher
+
+    def bind_signature(self, signer: str) -> dict[str, object]:
+        """See `Host`."""
+        return {} if self.watcher is None else bind_signature(self.watcher, signer)
 
     def read_content(self, content: Any, annotation: Any, what: str) -> Any:
         """See `Host`."""

@@ -46,11 +46,13 @@ from littlehorse.durable.activation.failed_handlers import (
     may_hold,
     paused_branches,
 )
-from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.new_fields import keep_new_fields
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.repairs import REPAIR_NOTES, Repairs
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.signed_values.calls import bind_inputs, on_child_result
+from littlehorse.durable.activation.signed_values.forms import accepts_answer
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.format.nodes import StoredNode
 from littlehorse.durable.machine import operations as kinds
@@ -93,12 +95,13 @@ class Delivery:
     _has_raised_cancellation = False
     """Whether this activation has passed the cancellation of the run to the workflow."""
 
-    def __init__(self, state: RunState, request: ActivationRequest, masks: Masks, holds: Holds) -> None:
+    def __init__(self, state: RunState, request: ActivationRequest, host: RunHost, holds: Holds) -> None:
         self._state = state
         self._request = request
         self._loop = state.loop
         self._program = state.program
-        self._masks = masks
+        self._host = host
+        self._masks = host.masks
         self._holds = holds
         self.is_cancelled_too_late = False
         """Whether the cancellation of the run has come when all its branches had ended."""
@@ -336,6 +339,8 @@ class Delivery:
             cells = call.cells()
             for name in inputs.keys() & cells.keys():  # shortcuts may have assigned other locals than the parameters
                 cells[name].cell_contents = inputs[name]
+            if self._request.signed_values:
+                bind_inputs(self._host.needed_watcher(), cells)
 
     def _hidden_default(self, name: str, annotation: object, default: object) -> object:
         """Returns a copy of the default of a masked parameter, which only the stored code has (03/E-1357)."""
@@ -369,6 +374,8 @@ class Delivery:
             self.idle.add(outcome.branch)
         if outcome.is_masked or self._masks.is_active:
             self._masks.on_outcome(outcome)
+        if self._host.watcher is not None and kind == _FINISHED:
+            self._host.watcher.on_outcome(outcome)
         if node_kind in (kinds.RECEIVE, kinds.HANDLE) and kind == _FINISHED:
             self._deliver_event(self._program.facts["nodes"][outcome.node_name], operation, outcome)
         elif operation is not None:
@@ -405,6 +412,8 @@ class Delivery:
                     keep_new_fields(result, value)
             except Exception as error:
                 self._refuse_result(operation, error, outcome.is_masked)
+            if operation.kind == kinds.CHILD and outcome.signed_values:
+                on_child_result(self._host.needed_watcher(), operation, outcome)
             operation.settle(FINISHED, result, None)
         elif operation.kind == kinds.START:
             operation.set_result(outcome.value.wf_run_id.id)
@@ -415,7 +424,9 @@ class Delivery:
                 self._expire_until(operation)
         elif operation.kind == kinds.ASK:
             answers = data_of_message(outcome.value)
-            if operation.detail:
+            if self._host.watcher is not None and not accepts_answer(self._host.watcher, operation, outcome):
+                operation.set_result(None)  # `ask_signed` asks again
+            elif operation.detail:
                 operation.set_result(signed_result(answers, outcome.signature, signing_rules(*operation.detail)))
             else:
                 operation.set_result(answers)

@@ -28,7 +28,9 @@ from littlehorse.durable.activation.arguments.bound_calls import inputs_by_rules
 from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS, converting, raise_conversion_fault
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.plan import CallPlan, VersionPlan
-from littlehorse.durable.activation.shown_values import declared_values, require_same_values
+from littlehorse.durable.activation.signed_values import forms
+from littlehorse.durable.activation.signed_values.shown_values import unwatched_values
+from littlehorse.durable.activation.signed_values.watcher import Watcher
 from littlehorse.durable.declared_keys import declared_key
 from littlehorse.durable.format.flows import OPTIONS
 from littlehorse.durable.machine import operations as kinds
@@ -61,6 +63,7 @@ class RequestContext(Protocol):
     answer_authors: list[tuple[object, AnswerAuthor]]
     sent_changes: SentChanges | None
     opens_signed_form: bool
+    watcher: Watcher | None
 
 
 def _task(call: Call, context: RequestContext) -> Request:
@@ -239,6 +242,8 @@ def _ask(call: Call, context: RequestContext) -> Request:
     for given, author in context.answer_authors:
         if given is answers:  # only `ask` itself has this object, and passes it when a validator has refused it
             prefill.refused.CopyFrom(author)
+    form = forms.running_form(context.watcher) if rules and context.watcher is not None else None
+    notes = notes if form is None else forms.repeated_notes(form, notes)
     options = {"user": user, "group": group, "notes": notes, "reassign_to": reassign_to}
     texts = {
         option: argument(_text(text, option), context.masks.hides_argument(name, option, text))
@@ -248,14 +253,12 @@ def _ask(call: Call, context: RequestContext) -> Request:
     if rules:
         context.opens_signed_form = True
         prefill.signing.CopyFrom(signing_rules(*rules))
-        if paths := context.plan.shows.get(name):
-            frame = scope.loop.frame
-            cells = {} if frame is None else frame.cells()
-            prefill.shows.extend(declared_values(paths, cells, context.plan))
-            if helper := context.plan.showing_helpers.get(name):
-                require_same_values(paths, helper, cells, context.plan)
+        if form is not None and context.watcher is not None:
+            forms.open_form(context.watcher, form, name, str(group or user), prefill)
+        elif name in context.plan.shows:
+            prefill.shows.extend(unwatched_values(name, context.plan))
         # A server that would ignore the rules or the values lacks this function, and fails the step (06/E-4706).
-        function = "shows" if paths else "ask_signed"
+        function = "watched" if prefill.watch_id else "shows" if prefill.shows else "ask_signed"
         texts["notes"] = server_call(function, texts.get("notes", literal(VariableValue())))
     return name, user_task_node(texts, reassign_after).SerializeToString() + prefill.SerializeToString()
 

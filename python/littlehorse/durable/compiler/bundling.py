@@ -29,6 +29,7 @@ from littlehorse.durable.compiler.lowering.blocks import LoweringOptions, Site
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lower_functions
 from littlehorse.durable.compiler.spec.call_sites import CallSites, Numbering, Target
 from littlehorse.durable.compiler.spec.graph import Graph
+from littlehorse.durable.compiler.spec.signing_calls import SigningCalls
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.compiler.syntax.templates import expression
 from littlehorse.durable.format.bundle import LIBRARY_FILE, UnitLines
@@ -70,10 +71,10 @@ _library: dict[object, _WrittenDefinition] = {}
 """The written definitions of `library/`, by their functions and classes."""
 
 
-def store_code(table: UnitTable, lowered: LoweredFunctions, call_sites: CallSites) -> StoredCode:
+def store_code(table: UnitTable, lowered: LoweredFunctions, call_sites: CallSites, signing: SigningCalls) -> StoredCode:
     """Returns the stored form of all units. The trees of the user's definitions must have been lowered."""
     code = StoredCode()
-    numbering = Numbering(call_sites.of_calls)
+    numbering = Numbering(call_sites.of_calls, signing.with_getters)
     is_seeded = any(_random_function(unit.value) == "seed" for unit in table.units)
     call_site_numbers = {
         id(call_site.site): call_site.number for call_site in call_sites.all if call_site.site is not None
@@ -184,8 +185,8 @@ class _Seeding(Transformer):
         return self.generic_visit(node) if name is None else expression(f"_rt_.generator().{name}", node)
 
 
-def stored_nodes(graph: Graph, main: ast.AST) -> dict[str, StoredNode]:
-    """Returns what a worker must know of the nodes of operations. `main` is the workflow function."""
+def stored_nodes(graph: Graph) -> dict[str, StoredNode]:
+    """Returns what a worker must know of the nodes of operations."""
     nodes = {
         step.name: StoredNode(
             kind=step.kind,
@@ -198,8 +199,6 @@ def stored_nodes(graph: Graph, main: ast.AST) -> dict[str, StoredNode]:
     for step in graph.steps:
         if step.call_site.shows:
             nodes[step.name]["shows"] = list(step.call_site.shows)
-            if step.call_site.function is not None and step.call_site.function is not main:
-                nodes[step.name]["shows_in"] = step.call_site.function.name
     return nodes
 
 

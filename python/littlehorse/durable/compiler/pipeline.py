@@ -88,8 +88,9 @@ from littlehorse.durable.compiler.spec.mistakes import (
     waits_in_transactions,
 )
 from littlehorse.durable.compiler.spec.searchable_fields import add_index
-from littlehorse.durable.compiler.spec.shown_names import unknown_names
+from littlehorse.durable.compiler.spec.shown_names import unknown_name
 from littlehorse.durable.compiler.spec.signatures import require_signature
+from littlehorse.durable.compiler.spec.signing_calls import SigningCalls, call_sites_before_forms, find_signing_calls
 from littlehorse.durable.compiler.spec.source_map import map_source
 from littlehorse.durable.compiler.spec.undeployed import undeployed_calls
 from littlehorse.durable.compiler.spec.untyped_events import annotate_untyped_receives
@@ -128,6 +129,7 @@ class _Analysis:
     choices: tuple[Choice, ...]
     awaits_services: bool
     call_sites: CallSites
+    signing: SigningCalls
     flow: set[tuple[Stop, Stop]]
     survey: Survey
     derivation: Derivation
@@ -183,7 +185,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     _complete_spec(workflow, analysis, graph, interfaces, masks, shortcuts)
     source = _source(workflow, analysis, graph, expansion)
     source.form_descriptions.update(interfaces.form_descriptions())
-    bundle = _bundle(workflow, interface, analysis.call_sites, lowered, graph, interfaces, masks, shortcuts)
+    bundle = _bundle(workflow, interface, analysis, lowered, graph, interfaces, masks, shortcuts)
     graph.finish(bundle.header)
     code = _own_code(workflow, analysis, shortcuts, bundle)
     callees = freezer.definitions.values()
@@ -268,7 +270,8 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
         }
     call_sites = CallSites(freezer)
     _require_signatures(workflow, call_sites)
-    _require_shown_names(workflow, call_sites)
+    signing = find_signing_calls(call_sites)
+    _require_shown_names(workflow, call_sites, signing)
     parameters = {name: parameter.annotation for name, parameter in definition.signature.parameters.items()}
     flow: set[tuple[Stop, Stop]] = set()
     with optional_analysis(workflow.location, "its diagram has no arrows"):
@@ -281,6 +284,7 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
         choices=tuple(frozen_choices(freezer)),
         awaits_services=bool(freezer.revisions.services) or any(find_services(freezer)),
         call_sites=call_sites,
+        signing=signing,
         flow=flow,
         survey=survey(freezer, tree, parameters, call_sites, is_standalone=expansion is not None),
         derivation=derive(workflow, call_sites, list(variables.values())),
@@ -316,19 +320,31 @@ def _require_signatures(workflow: FrozenWorkflow, call_sites: CallSites) -> None
                 require_signature(target, location, workflow.freezer.refusals)
 
 
-def _require_shown_names(workflow: FrozenWorkflow, call_sites: CallSites) -> None:
+def _require_shown_names(workflow: FrozenWorkflow, call_sites: CallSites, signing: SigningCalls) -> None:
     """Refuses a name in the `shows=` of a signed form that no run could show."""
-    definition, variables = workflow.definition, workflow.interface["variables"].values()
+    parameters = {name: parameter.annotation for name, parameter in workflow.definition.signature.parameters.items()}
     for call_site in call_sites.all:
-        if not call_site.shows or call_site.unit is None:
+        if not call_site.shows or call_site.unit is None or call_site.call is None:
             continue
-        parameters = {name: parameter.annotation for name, parameter in definition.signature.parameters.items()}
         types = stated_annotations(workflow.tree, workflow.freezer.main) | parameters
-        reasons = unknown_names(call_site.shows, variables, types, definition.options.masked)
-        if workflow.is_wrapped:
-            reasons = iter(["shows needs the variables of the workflow function, which its other decorator hides"])
-        for reason in reasons:
-            workflow.freezer.refusals.add(reason, Location(call_site.unit.file, call_site.line))
+        for path, owner in signing.variables[call_site.call]:
+            annotation = types.get(path.partition(".")[0]) if owner is workflow.tree else None
+            if reason := unknown_name(path, owner is not None, annotation):
+                workflow.freezer.refusals.add(reason, Location(call_site.unit.file, call_site.line))
+
+
+def _titles(definition: AnyWorkflow) -> list[str]:
+    """Returns the paths of the values that a signed form without `shows=` shows."""
+    return sorted(definition.options.searchable) or list(definition.signature.parameters)
+
+
+def _add_signing_facts(code: Code, workflow: FrozenWorkflow, analysis: _Analysis, graph: Graph) -> None:
+    """Adds what a worker needs to watch the values of signed forms."""
+    before_forms = call_sites_before_forms(analysis.flow)
+    code["machine"], code["titles"] = runtime.VERSION, _titles(workflow.definition)
+    code["before_forms"] = [step.name for step in graph.steps if step.call_site in before_forms]
+    if analysis.signing.reads_values:
+        code["reads_signed_values"] = True
 
 
 def _require_masked_names(workflow: FrozenWorkflow, graph: Graph, derivation: Derivation) -> None:
@@ -354,6 +370,7 @@ def _lower(workflow: FrozenWorkflow, analysis: _Analysis, expansion: Expansion |
         )
         return lower_functions(tree, options)
 
+    analysis.signing.mark_rounds(_titles(workflow.definition))
     lowered: LoweredFunctions = {}
     for unit, tree in workflow.freezer.own_trees().items():
         functions = lower(unit, tree)
@@ -495,7 +512,7 @@ def _exception_classes(workflow: FrozenWorkflow) -> tuple[type, ...]:
 def _bundle(
     workflow: FrozenWorkflow,
     interface: Interface,
-    call_sites: CallSites,
+    analysis: _Analysis,
     lowered: LoweredFunctions,
     graph: Graph,
     interfaces: Interfaces,
@@ -505,7 +522,7 @@ def _bundle(
     freezer = workflow.freezer
     if workflow.tree in lowered:
         mark_returns(lowered[workflow.tree])
-    stored = store_code(freezer, lowered, call_sites)
+    stored = store_code(freezer, lowered, analysis.call_sites, analysis.signing)
     tasks = [callee for callee in freezer.definitions.values() if isinstance(callee, TaskDefinition)]
     exceptions = _exception_classes(workflow)
     code: Code = {
@@ -518,7 +535,7 @@ def _bundle(
         "namespaces": freezer.namespaces,
         "functions": stored.functions,
         "main_step": stored.main_step,
-        "nodes": stored_nodes(graph, workflow.tree),
+        "nodes": stored_nodes(graph),
         "packages": sorted(freezer.packages),
         "uses_context": uses_context(freezer),
     }
@@ -529,8 +546,8 @@ def _bundle(
             code["machine"] = 2
     if freezer.revisions.services:
         code["machine"] = 2
-    if any(call_site.shows for call_site in call_sites.all):
-        code["machine"] = runtime.VERSION
+    if analysis.signing.variables:
+        _add_signing_facts(code, workflow, analysis, graph)
     if exceptions and any(callee.is_external and callee not in tasks for callee in freezer.definitions.values()):
         code["declares_children"] = True
     if any(task.is_external and takes_files(task.signature) for task in tasks):

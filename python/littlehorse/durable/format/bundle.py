@@ -71,6 +71,12 @@ class Code(Interface):
     """Present if the code names exception classes of its own, and calls an `@external_workflow` that may raise them."""
     encodes_files: NotRequired[bool]
     """Present if an external task takes files, and gets them as base64 (03/E-6303). Versions of 0.4.0 send text."""
+    titles: NotRequired[list[str]]
+    """Present if the code may lead to a signed form: the paths of what one without `shows=` shows (06/E-5705)."""
+    before_forms: NotRequired[list[str]]
+    """With `titles`: the nodes from which a run may still come to a signed form (06/E-8114)."""
+    reads_signed_values: NotRequired[bool]
+    """Present if that code may read the `values` of a `Signed` (06/E-8101)."""
     unchecked_events: NotRequired[list[str]]
     """The events and requests whose types only a run knows, so that its worker checks them (03/E-1550)."""
     calls: NotRequired[dict[str, StoredCallRules]]

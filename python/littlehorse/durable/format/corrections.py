@@ -85,7 +85,7 @@ def _always_checked(tree: ast.AST) -> set[ast.Call]:
     variables = set(_variables(tree))
 
     def is_tracking(call: ast.Call) -> bool:
-        return _is_wrapper(call) and getattr(call.func, "attr", "") != "placed"
+        return _is_wrapper(call) and getattr(call.func, "attr", "") in RUNTIME["tracking"]
 
     def is_chosen_by_run(callee: ast.expr) -> bool:
         match callee:
@@ -106,7 +106,7 @@ def _is_wrapper(call: ast.Call) -> bool:
     """Returns whether a call only reports that its first argument is used, or gives it the number of its call site."""
     match call.func:
         case ast.Attribute(value=ast.Name(id="_rt_"), attr=name):
-            return name == "placed" or name in RUNTIME["tracking"]
+            return name in ("placed", "showing", "handing") or name in RUNTIME["tracking"]
     return False
 
 

@@ -29,6 +29,11 @@ OPTIONS = "*"
 """Stands for the options of a call among its parameters."""
 
 
+def shown_argument(path: str) -> str:
+    """Returns the parameter under which `arguments` has the sources of a value in the `shows=` of a form."""
+    return f"shows {path}"
+
+
 def reply_to(request: str) -> Source:
     """Returns the operation under which `arguments` has the sources of the replies to a request, as its OPTIONS."""
     return f"reply {request}"

@@ -21,6 +21,7 @@ RUNTIME: Final = {
     "tracking": ("touch", "view", "holder", "receiver", "inspected"),
     "asyncio": ("scope", "Loop", "Future", "Task", "Waiting", "Handle", "Yield", "pause", "cancel_for_deadline"),
     "operations": ("Definition", "Call", "Converted", "Operation", "Renewing", "placed"),
+    "signed values": ("Watch", "SigningCall", "Binding", "showing", "handing", "next_round"),
     "time and chance": ("time", "time_ns", "now", "utcnow", "today", "due_time", "generator"),
 }
 """The names in `_rt_` by their purpose. Bundles and rows refer to the same objects as `rt:NAME`."""
@@ -47,6 +48,7 @@ IMPORTED: Final = {
 LIBRARY_NAMES: Final = {
     "_pool_": "the variable of `each` with its busy tasks and its postponed operations",
     "reminder_delays": "the function that reads `remind_after`, for which a worker converts timedeltas",
+    "signed_answer": "the function that makes the result of `ask_signed`, to which a worker adds the signed values",
     "_Acquirable": "the base class of locks, whose `with` statements catch no exception",
     "_task": "the attribute of a timeout with the task that it limits",
     "_parent": "the attribute of a TaskGroup with the task that has entered it",

@@ -53,4 +53,4 @@ class StoredNode(TypedDict):
     shows: NotRequired[list[str]]
     """The names in the `shows=` of a signed form."""
     shows_in: NotRequired[str]
-    """The name of the helper that has that call, and whose own variables may hide those of the workflow function."""
+    """Only from 0.5.0: the helper that has that call, whose variables may hide those of the workflow function."""

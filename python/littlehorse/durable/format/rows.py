@@ -194,6 +194,14 @@ ATTRIBUTES: Final = {
     "KeyCursor": ("keys", "owner", "view"),
     "Enumerated": ("inner", "number"),
     "Zipped": ("inner", "is_strict"),
+    "Watch": ("arrivals", "bindings", "calls", "clock", "for_parent", "for_steps"),
+    "SigningCall": (
+        "bindings", "call", "changed_names", "is_form", "operation", "outer", "party", "stale_signers", "watch_id",
+    ),
+    "Binding": (
+        "branch", "cause", "cell", "digests", "fields", "form_source", "is_inherited", "is_unreported", "is_used",
+        "keys", "latest", "name", "objects", "round_depth", "signed", "since", "sources",
+    ),
     "Star": ("again", "new", "part", "rest", "whole"),
 }  # fmt: skip
 """The attributes with which the objects of the machine are stored, as `instance` rows of the class `rt:NAME`.

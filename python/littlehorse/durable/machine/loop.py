@@ -181,7 +181,10 @@ class Loop(Tracked):
                 try:
                     for argument in arguments:
                         touch(argument)
-                    touch(callback)(*arguments)
+                    if current.watcher is None:
+                        touch(callback)(*arguments)
+                    else:
+                        current.watcher.execute(touch(callback), arguments)
                 except Exception as error:
                     if current.host.forbids_losses:
                         raise Fault(f"A callback has raised {type(error).__name__}").with_traceback(
@@ -192,6 +195,8 @@ class Loop(Tracked):
                     raise current.fault
             current.callback = None
             if self.conditions:
+                if current.watcher is not None:
+                    current.watcher.on_idle()
                 self._test_conditions()
             if not current.ready:
                 return

@@ -17,8 +17,9 @@ from littlehorse.durable.machine.operations import Call, Converted, Definition, 
 from littlehorse.durable.machine.scope import Fault, returning, scope
 from littlehorse.durable.machine.statements import Star, entered, exit_method, is_caught, leaving
 from littlehorse.durable.machine.tracking import holder, inspected, receiver, touch, view
+from littlehorse.durable.machine.watches import Binding, SigningCall, Watch, handing, next_round, showing
 
-VERSION = 3
+VERSION = 4
 """Increases when bundles can need more of a worker. A worker hands back a version that needs a higher one."""
 
 __all__ = [
@@ -27,6 +28,7 @@ __all__ = [
     "AsyncGenerator",
     "Awaiting",
     "BaseException",
+    "Binding",
     "Call",
     "Converted",
     "Copy",
@@ -43,9 +45,11 @@ __all__ = [
     "Operation",
     "Renewing",
     "Selections",
+    "SigningCall",
     "Star",
     "Task",
     "Waiting",
+    "Watch",
     "Yield",
     "Zipped",
     "aiter",
@@ -57,18 +61,21 @@ __all__ = [
     "exception",
     "exit_method",
     "generator",
+    "handing",
     "holder",
     "inspected",
     "is_caught",
     "iterate",
     "leaving",
     "next",
+    "next_round",
     "now",
     "pause",
     "placed",
     "receiver",
     "returning",
     "scope",
+    "showing",
     "time",
     "time_ns",
     "today",

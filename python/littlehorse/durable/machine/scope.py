@@ -13,11 +13,11 @@ import operator
 import sys
 import threading
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
-    from types import CodeType, TracebackType
+    from types import CellType, CodeType, TracebackType
 
     from littlehorse._connection.admin.inbox_pb2 import AnswerAuthor
     from littlehorse._connection.admin.schedule_options_pb2 import ScheduledTime
@@ -51,6 +51,22 @@ class Fault(BaseException):
 
 Request = tuple[str, bytes]
 """The node of an operation, and its serialized arguments."""
+
+
+class Watching(Protocol):
+    """What the machine tells the code that watches the values of signed forms (`activation/signed_values/`)."""
+
+    def add_call(self, call: object, cells: Mapping[str, CellType], is_form: bool) -> None:
+        """Learns of a call that may lead to a signature, with the variables that it shows or gets, by their paths."""
+
+    def begin_round(self, cells: Mapping[str, CellType]) -> None:
+        """Learns that a loop which assigns these variables begins a round."""
+
+    def execute(self, callback: object, arguments: tuple[object, ...]) -> None:
+        """Executes a callback of the loop, and notices what a handler changes."""
+
+    def on_idle(self) -> None:
+        """Compares the values once all branches wait. It may make branches ready again."""
 
 
 class Host(Protocol):
@@ -105,6 +121,12 @@ class Host(Protocol):
 
     def request(self, call: Call) -> Request:
         """Converts the arguments of a call. Raises what the call raises for wrong ones, and Fault."""
+
+    def needed_watcher(self) -> Watching:
+        """Returns the watcher of the activation, after creating it if necessary."""
+
+    def bind_signature(self, signer: str) -> dict[str, object]:
+        """Binds the values of the running `ask_signed`, whose answer is valid, and returns them."""
 
     def read_content(self, content: Any, annotation: Any, what: str) -> Any:
         """Returns the JSON data of an event or a form as a value of a type. Raises SerdeException."""
@@ -213,6 +235,8 @@ class ScopeState:
     """Returns whether the version keeps the rules of 0.4.0 (03/E-6450). It may ask the server, and raise Fault."""
     paths: dict[Any, Any]
     """A cache for `activation/worker_supplied.py` of the objects that worker-supplied variables lead to."""
+    watcher: Watching | None
+    """None unless the run has signed forms or signed inputs."""
     has_loaded: bool
     """Whether the loading of a version or a run may have left something here, outside any activation."""
 
@@ -221,7 +245,7 @@ class ScopeState:
         "entered", "event", "fault", "generators", "handlers", "has_earlier_rules", "has_loaded", "host", "is_deadline",
         "is_run_cancelled", "logger", "loop", "moved", "new_handlers", "next_event", "now", "outcome", "own_contexts",
         "paths", "paused", "pinned", "postponed", "raised", "ready", "recorded_values", "return_line", "stacks",
-        "starts", "task", "unstarted", "yields",
+        "starts", "task", "unstarted", "watcher", "yields",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -261,6 +285,7 @@ class ScopeState:
         self.own_contexts = ()
         self.has_earlier_rules = bool  # returns False
         self.paths = {}
+        self.watcher = None
         self.has_loaded = False
 
 

@@ -23,6 +23,7 @@ from littlehorse._values.schemas.comparison import Difference, Kind, differences
 from littlehorse.durable.activation.execution import catch_up
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.signed_values.bindings import after_migration
 from littlehorse.durable.activation.steps import frames_of
 from littlehorse.durable.format.nodes import TASK
 from littlehorse.durable.machine.futures import Task
@@ -60,6 +61,7 @@ def migrate(state: RunState, request: ActivationRequest, program: Program) -> Ac
         moved = _translated(state, program, translation)
         if translation.extended_frames:
             add_handlers(moved, request, translation.extended_frames)
+        after_migration(moved.loop)
         moved.write()
         moved.add_change(result)
     except (CannotMove, Fault) as error:

@@ -404,6 +404,7 @@ class Play(MemoryRun):
         moment = self.moments[-1]
         fields: dict[str, Any] = {"key": request.key, "pausable": OPERATIONS_MAX if self.is_new else 0}
         fields["starter"] = request.starter
+        fields["signed_values"], fields["overridden_values"] = request.signed_values, request.overridden_values
         fields["awaits_threads"] = request.awaits_threads
         fields["scheduled"] = request.scheduled if request.HasField("scheduled") else None
         fields["paused_branches"] = () if resumes else self.last_state.notes.get("paused", ())

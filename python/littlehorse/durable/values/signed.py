@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import unicodedata
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from types import CellType
+from typing import Any
 
 EXCLUDED_MAX = 1000
 """Number of the people that a form can exclude. Each inbox of its group compares them all."""
@@ -15,7 +17,7 @@ NAME_CHARS_MAX = 320
 
 @dataclass(frozen=True)
 class Signed[T_co]:
-    """The answer to a form, with who gave it and when."""
+    """The answer to a form, with who gave it, when, and for which values."""
 
     answer: T_co
     user: str
@@ -24,12 +26,38 @@ class Signed[T_co]:
     """When the server accepted the answer, in UTC."""
     actor: str | None = None
     """The person or program that answered on behalf of `user`, if any."""
+    values: dict[str, Any] = field(default_factory=dict, hash=False)
+    """Copies of the values that the form showed, by their names in `shows`."""
 
 
-def signed_answer[T](answer: T, user: str, actor: str, time_ms: int) -> Signed[T]:
+def signed_answer[T](answer: T, user: str, actor: str, time_ms: int, values: dict[str, Any] | None = None) -> Signed[T]:
     """Returns an answer with the fields of its `FormSignature`."""
     time = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=time_ms)
-    return Signed(answer, user, time, actor or None)
+    return Signed(answer, user, time, actor or None, values or {})
+
+
+def objects_along(cell: CellType, fields: Sequence[str], path: str) -> tuple[object, ...]:
+    """Returns the content of a variable, and then each field of a path. Raises NameError and AttributeError."""
+    name = path.partition(".")[0]
+    try:
+        objects = [cell.cell_contents]
+    except ValueError:
+        raise NameError(f"shows names {name}, which has no value yet") from None
+    for key in fields:
+        name = f"{name}.{key}"
+        objects.append(_field_of(objects[-1], key, name))
+    return tuple(objects)
+
+
+def _field_of(value: object, key: str, path: str) -> object:
+    """Returns the field of a value at the end of `path`. A field inside a list gives a list."""
+    if isinstance(value, (list, tuple)) and not hasattr(value, "_fields"):
+        return [_field_of(item, key, path) for item in value]
+    if isinstance(value, Mapping) and key in value:
+        return value[key]
+    if isinstance(value, Mapping) or not hasattr(value, key):
+        raise AttributeError(f"shows names {path}, but this {type(value).__name__} has no field {key}")
+    return getattr(value, key)
 
 
 def checked_rules(exclude: object, distinct: object) -> tuple[tuple[str, ...], str]:

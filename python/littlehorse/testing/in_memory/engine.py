@@ -125,6 +125,7 @@ class Engine:
         result = run.activate(
             self.now_ms,
             starter=run.starter,
+            signed_values=run.signed_inputs,
             is_rescued=run.is_rescued,
             cleans_up=run.is_abandoned,
             holdable=holdable,
@@ -183,6 +184,7 @@ class Engine:
         run.last_step = run.savepoint = None
         run.generation += 1
         run.signed_forms.clear()
+        run.signed_inputs = step.signed_values
         self._call_workflow(run, inputs_of(Node.FromString(step.arguments)))
         for event in unread:
             self.mailboxes.post(run, event)
@@ -223,7 +225,8 @@ class Engine:
             return
         if child.status == "COMPLETED" and child.last_step is not None:
             result = Node.FromString(child.last_step.arguments).exit.return_content
-            parent.finish(call, _FINISHED, value_of(result), is_masked=is_masked(result))
+            signed_values = child.last_step.signed_values
+            parent.finish(call, _FINISHED, value_of(result), is_masked=is_masked(result), signed_values=signed_values)
         elif child.cleanup_error is not None:
             parent.fail(call, child.cleanup_error.for_parent())
         elif child.ending is CANCELLATION and call.is_stopping:
@@ -297,6 +300,8 @@ class Engine:
             run.children[number] = self.start(
                 run.version.children[call.target], inputs_of(call.node), key, run.starter, run
             )
+            if first is None:
+                run.children[number].signed_inputs = call.step.signed_values
         run.children[number].parent_calls.append(call)
         self._report_to_parent(run.children[number], call)
 

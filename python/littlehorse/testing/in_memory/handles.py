@@ -185,5 +185,9 @@ class WorldRun[R]:
         if not can_rescue(self._run):
             reason = "it has begun other steps since its failure" if self._run.failure else "nothing in it has failed"
             raise Conflict(f"Run {self.id} is {self._run.status} and cannot be rescued: {reason}")
+        if self._run.failure is not None and (names := set(self._run.failure.unsigned_values.values())):
+            raise Conflict(
+                f"Run {self.id} cannot be rescued: {', '.join(sorted(names))} has changed since it was signed"
+            )
         rescue(self._director.engine, self._run)
         self._director.play_due()

@@ -108,6 +108,8 @@ class ServedRun(MemoryRun):
         self.unclaimed: dict[int, Event] = {}
         """Events and answers, by their sequence numbers."""
         self.signed_forms = SignedForms(lambda: engine.now_ms)
+        self.signed_inputs = b""
+        """See `ActivationRequest.signed_values`."""
         self.emitted: list[Event] = []
         self.replies: dict[str, VariableValue] = {}
         self.calls: dict[int, OpenCall] = {}

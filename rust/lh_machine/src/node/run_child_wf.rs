@@ -11,7 +11,7 @@ use crate::{
     limits::run_start,
     pb::{self, node_run::NodeType, run_child_wf_node::WfSpec, variable_value::Value},
     run::{
-        NodeRunRef, Run,
+        NodeRunRef, Run, activation,
         call_keys::{self, CallDigest},
         control::retention,
         failure, related_runs,
@@ -227,6 +227,7 @@ pub(super) fn arrive(
     child.history.trace = trace::of_child(run, node_ref, context.now_ms);
     child.history.unsampled_trace.clone_from(&run.history.unsampled_trace);
     child.history.starter.clone_from(&run.history.starter);
+    child.history.signed_inputs = activation::signed_values_of_step(run, node_ref.thread);
     if let Some(key) = given_key(node, context.machine_version) {
         child.history.given_key = key;
     }

@@ -221,6 +221,7 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
     child.has_pending_cleanup = version.is_at_least(BLOCKED_TASKS) && abandoned_children::has_pending_cleanup(run);
     child.output = output;
     child.has_masked_output = has_masked_output;
+    child.signed_values = super::activation::signed_values_of_step(run, 0);
     child.failure = failure;
     child.cause = run.threads.get(&0).and_then(|thread| thread.cause.clone());
     // A cancelled run keeps a cause only if its cleanup has failed, which is an error for its parent (03/E-4463).

@@ -16,7 +16,8 @@ use crate::{
 
 /// Returns the coverage of a run once a form with these values has opened in it; `None` if everything is covered.
 pub(crate) fn with_form(run: &Run, shown: &ShownValues, related_runs: &RelatedRuns) -> Option<Coverage> {
-    if !shown.is_declared {
+    // The value of a helper may come from any variable.
+    if !shown.is_declared || shown.values.iter().any(|value| value.is_local) {
         return None;
     }
     let mut coverage = if signed_values::follows_signed_form(run, related_runs) {

@@ -59,6 +59,7 @@ fn of_form(run: &Run, record: &NodeRecord, now_ms: i64) -> Option<KeptSignature>
     let task = record.user_task_run.as_deref()?;
     let variable_named = |name: &str| run.variables.get(&VariableRef::new(0, name));
     let shown_variables = signing.shown.iter().flat_map(|shown| &shown.values).map(|it| &it.variable);
+    let compared = signing.shown.clone().filter(|shown| shown.watch_id.is_empty());
     let masked_variables = shown_variables.filter(|name| variable_named(name).is_some_and(|it| it.masked));
     Some(KeptSignature {
         task: Some(pb::UserTaskRun { events: Vec::new(), ..task.clone() }),
@@ -70,7 +71,7 @@ fn of_form(run: &Run, record: &NodeRecord, now_ms: i64) -> Option<KeptSignature>
         }),
         has_masked_answer: record.has_masked_answer,
         form_schema: schema::form_text(&run.spec.wf_spec, &task.user_task_def_id.as_ref()?.name).unwrap_or_default(),
-        last_values: signing.shown.clone().map(|shown| shown_values::read(shown, variable_named)),
+        last_values: compared.map(|shown| shown_values::read(shown, variable_named)),
         masked_variables: masked_variables.cloned().collect(),
         own_changes: own_changes(run, signing),
         wf_spec_name: run.spec.id.name.clone(),

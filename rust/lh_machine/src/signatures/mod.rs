@@ -12,7 +12,8 @@
 //!
 //! `kept` builds a record · `ledger` stores the records and lets them expire · `delete` removes them early · `index`
 //! derives the index entries · `coverage` says which corrections a form with `shows=` permits · `deployments`
-//! lists the versions that a signed tree gets without a migration.
+//! lists the versions that a signed tree gets without a migration · `watched` stores the changes of shown values that
+//! workers report.
 
 pub(crate) mod coverage;
 mod delete;
@@ -20,3 +21,4 @@ pub(crate) mod deployments;
 pub(crate) mod index;
 pub(crate) mod kept;
 pub(crate) mod ledger;
+pub(crate) mod watched;

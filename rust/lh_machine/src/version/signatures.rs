@@ -19,3 +19,7 @@ pub const DECLARED_VALUES: BehaviorChange = BehaviorChange::since(22);
 /// An answer to a signed form never gets another person's draft, and a colleague may take a form that has returned to
 /// its author. Before version 22, drafts were merged, and the claim was refused (06/E-6530, E-6531).
 pub const PRIVATE_DRAFTS: BehaviorChange = BehaviorChange::since(22);
+
+/// Workers watch the values of signed forms, and a rerun does not use a signature twice. Before version 23, the step of
+/// such a form fails, and a rerun could repeat a signed payment (06/E-8110, E-8130).
+pub const WATCHED_VALUES: BehaviorChange = BehaviorChange::since(23);

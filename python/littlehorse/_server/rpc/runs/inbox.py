@@ -114,6 +114,9 @@ def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
                 row.task.refusal = row.restriction.refusal(call.profile.user_id, caller=call.profile.account)
             if row.draft is not None:
                 hide_foreign_draft(row.task, row.draft, call.profile)
+            if row.task.confidential_values and _may_sign(call.profile, row.task):
+                row.reveal()
+                services.on_disclosure(call, id, row.task.confidential_values)
             task = _for_caller(row.task, reader, call.profile)
             # A message has no room for the files of the answer and a shown file together.
             return (
@@ -214,5 +217,16 @@ def _is_in_inbox(profile: CallerProfile, user: str, group: str) -> bool:
 
 
 def _may_see_title(profile: CallerProfile, user: str, group: str, is_signed: bool) -> bool:
-    """The right `inbox` shows values of a run only if they are part of the form, so that its user signs them."""
-    return profile.may_read_runs or (is_signed and _is_in_inbox(profile, user, group))
+    """Without `workflow:read`, a caller sees values of a run only in a signed form that it has the right to answer."""
+    return profile.may_read_runs or (is_signed and _may_answer(profile, user, group))
+
+
+def _may_answer(profile: CallerProfile, user: str, group: str) -> bool:
+    return profile.may_change_all_tasks or profile.may_act_for_others or _is_in_inbox(profile, user, group)
+
+
+def _may_sign(profile: CallerProfile, row: InboxTask) -> bool:
+    """Returns whether a signed form is open, and neither a right nor a rule prevents the caller from answering it."""
+    task = row.task
+    is_open = task.status in (ASSIGNED, UNASSIGNED)
+    return is_open and not row.refusal and _may_answer(profile, row.hand_over.sender or task.user_id, task.user_group)

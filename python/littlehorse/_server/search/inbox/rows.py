@@ -21,7 +21,7 @@ from littlehorse._runs.fallback.names import named_variables
 from littlehorse._runs.fallback.titles import text_in_title
 from littlehorse._server.data_services import DataServices
 from littlehorse._server.definitions import Kind
-from littlehorse._server.internal.record_pb2 import NodeRecord, RunRecord, SpecRecord
+from littlehorse._server.internal.record_pb2 import NodeRecord, RunRecord, ShownValues, SpecRecord
 from littlehorse._server.search.inbox import related_forms
 from littlehorse._server.search.inbox.drafts import SignedDraft, first_prefill, replaced_prefill, signed_draft
 from littlehorse._server.search.inbox.operator_changes import operator_changes
@@ -29,9 +29,12 @@ from littlehorse._server.search.inbox.title_values import (
     MASK,
     TITLE_VALUES_MAX,
     changed_values,
+    changes_of_form,
+    confidential_names,
     masked_variables,
     present_values,
     recorded_values,
+    revealed_values,
     title_values,
 )
 from littlehorse._server.search.run_index import RunIndex, whole_record
@@ -68,6 +71,15 @@ class TaskRow(NamedTuple):
     restriction: Restriction | None
     draft: SignedDraft | None
     step_arguments: bytes
+    shown: ShownValues
+
+    def reveal(self) -> None:
+        """Removes the masks from the values of a signed form (06/E-8105)."""
+        self.task.ClearField("title_values")
+        self.task.title_values.extend(
+            revealed_values(self.shown, UserTaskPrefill.FromString(self.step_arguments).shows)
+        )
+        self.task.is_revealed = True
 
     def shown_file(self, sha256: str) -> bytes | None:
         """Returns a file of `shows=`, unless the title values of `task` lack it because of a mask or a right."""
@@ -151,12 +163,10 @@ class TaskReader:
         if node.signing.HasField("shown"):
             task.ClearField("title_values")
             task.title_values.extend(recorded_values(node.signing.shown, masked_variables(run)))
+            task.confidential_values.extend(confidential_names(node.signing.shown, masked_variables(run)))
             task.has_recorded_values = True
         if with_schema and node.HasField("signing"):
-            task.forced_changes.extend(operator_changes(run, partial(self.run_record, shard)))
-            moved = partial(self.moved_schemas, task.wf_spec_name, task.forced_changes)
-            present = present_values(node.signing.shown, run, keys)
-            task.changed_values.extend(changed_values(node.signing.shown, present, moved))
+            self._add_changes(task, shard, run, node.signing.shown)
             if node.signing.HasField("signature") and schema is not None:
                 prefill, answer = (
                     first_prefill(run, node, partial(self.spilled_node, shard)),
@@ -165,7 +175,13 @@ class TaskReader:
                 task.replaced_prefill = replaced_prefill(prefill, answer, schema, is_masked=node.has_masked_answer)
         else:
             del task.title_values[TITLE_VALUES_MAX:]
-        return TaskRow(task, _restriction(run, node), draft, node.step.arguments)
+        return TaskRow(task, _restriction(run, node), draft, node.step.arguments, node.signing.shown)
+
+    def _add_changes(self, task: InboxTask, shard: int, run: RunRecord, shown: ShownValues) -> None:
+        """Adds to a signed form what has changed in its tree."""
+        task.forced_changes.extend(changes_of_form(operator_changes(run, partial(self.run_record, shard)), task, shown))
+        moved = partial(self.moved_schemas, task.wf_spec_name, task.forced_changes)
+        task.changed_values.extend(changed_values(shown, present_values(shown, run, self._services.keys), moved))
 
     def form_schemas(self, shard: int, run: RunRecord, node: NodeRecord) -> Mapping[str, Schema]:
         """Returns the schemas of the forms in the version of a NodeRun, by name."""

@@ -7,11 +7,11 @@ when it opens, so that a later change can be shown next to what the signer saw.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
 from littlehorse._connection.admin.admin_pb2 import InboxTask, TitleValue
 from littlehorse._connection.admin.run_title_pb2 import RunTitle, TitlePart
-from littlehorse._connection.admin.signed_forms_pb2 import ForcedChange
+from littlehorse._connection.admin.signed_forms_pb2 import DeclaredValue, ForcedChange
 from littlehorse._runs.fallback.names import is_generated
 from littlehorse._server.engine_port import KeyLayout
 from littlehorse._server.internal.record_pb2 import RunRecord, ShownValue, ShownValues
@@ -48,12 +48,53 @@ def masked_variables(run: RunRecord) -> set[str]:
 
 def recorded_values(shown: ShownValues, masked: Collection[str]) -> list[TitleValue]:
     """Returns the values with which a signed form has opened. Those of variables that are `masked` now are hidden."""
-    visible = (it for it in shown.values if it.HasField("value") and not is_generated(it.variable))
-    return [TitleValue(name=_name(it), value=MASK if it.variable in masked else it.value) for it in visible]
+    return [TitleValue(name=_name(it), value=MASK if _is_in(it, masked) else it.value) for it in _visible(shown)]
+
+
+def _visible(shown: ShownValues) -> Iterator[ShownValue]:
+    return (it for it in shown.values if it.HasField("value") and not is_generated(it.variable))
+
+
+def _is_in(shown: ShownValue, variables: Collection[str]) -> bool:
+    return shown.variable in variables and not shown.is_local
+
+
+def confidential_names(shown: ShownValues, masked: Collection[str]) -> list[str]:
+    """Returns the names of the values that only the signers of a form see whole (06/E-8105)."""
+    return [_name(it) for it in _visible(shown) if it.is_confidential or (_is_in(it, masked) and it.value != MASK)]
+
+
+def revealed_values(shown: ShownValues, declared: Sequence[DeclaredValue]) -> list[TitleValue]:
+    """Returns the values of a signed form for a caller who may sign it."""
+    whole = {(it.variable, it.field): it.value for it in declared}
+    values = [
+        TitleValue(name=_name(it), value=whole[it.variable, it.field] if it.is_confidential else it.value)
+        for it in _visible(shown)
+    ]
+    for title in values:
+        title.value.DiscardUnknownFields()  # the type notes, which name the masked fields
+    return values
+
+
+def changes_of_form(changes: Iterable[ForcedChange], form: InboxTask, shown: ShownValues) -> list[ForcedChange]:
+    """Leaves out the changes that a worker has found for other forms, and adds what this form showed to the others."""
+    recorded = {title.name: title.value for title in form.title_values}
+    found = []
+    for change in changes:
+        if not change.watch_id:
+            found.append(change)
+        elif change.watch_id == shown.watch_id:
+            found.append(ForcedChange(before=recorded.get(change.name)))
+            found[-1].MergeFrom(change)
+            if change.name in form.confidential_values:
+                found[-1].value.CopyFrom(MASK)
+    return found
 
 
 def present_values(shown: ShownValues, run: RunRecord, keys: KeyLayout) -> ShownValues:
-    """Returns the values of a form as the run has them now."""
+    """Returns the values of a form as the run has them now; none if a worker watches them."""
+    if shown.watch_id:
+        return ShownValues()
     names = {recorded.variable for recorded in shown.values}
     variables = [it.SerializeToString() for it in run.variables if it.id.name in names and it.id.thread_run_number == 0]
     return ShownValues.FromString(keys.present_values(shown.SerializeToString(), variables))
@@ -99,6 +140,8 @@ def hide_other_values(row: InboxTask) -> None:
     names = {value.name for value in row.title_values}
     for change in row.forced_changes:
         if change.kind == ForcedChange.MIGRATION:  # its values are versions
+            continue
+        if change.watch_id and change.name in names:
             continue
         is_variable = change.kind != ForcedChange.SUPPLIED_RESULT
         if not (is_variable and change.name in names and _is_root_or_above(change.wf_run_id, row.task.id.wf_run_id)):

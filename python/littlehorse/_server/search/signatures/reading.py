@@ -18,6 +18,8 @@ from littlehorse._server.search.inbox.rows import TaskReader, masked_task
 from littlehorse._server.search.inbox.title_values import (
     MASK,
     changed_values,
+    changes_of_form,
+    confidential_names,
     masked_variables,
     present_values,
     recorded_values,
@@ -94,8 +96,10 @@ class SignatureReader:
             has_recorded_values=kept.signing.HasField("shown"),
             title_values=recorded_values(shown, kept.masked_variables),
             changed_values=changed_values(shown, kept.last_values, moved),
+            confidential_values=confidential_names(shown, kept.masked_variables),
             replaced_prefill=replaced,
         )
+        changes = changes_of_form(changes, form, shown)
         if kept.has_masked_answer:
             masked_task(form.task)
         answer = {name: reported_result(name, value, schema) for name, value in sorted(form.task.results.items())}
@@ -125,7 +129,7 @@ class SignatureReader:
             if left.start_ms <= last_ms and left.kept_ms >= opened_ms:
                 changes += left.changes
         # A rerun has copies of its origin's corrections, so their run does not identify them.
-        recorded = {(change.time_ms, change.name) for change in changes}
+        recorded = {(change.time_ms, change.name) for change in changes if not change.watch_id}
         for run in lineage:
             changes += (it for it in _corrections(run, opened_ms) if (it.time_ms, it.name) not in recorded)
             changes += self._moves_of_reruns(shard, run)

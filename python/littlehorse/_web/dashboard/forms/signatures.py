@@ -7,7 +7,7 @@ from typing import Any, NamedTuple, TypedDict
 
 from littlehorse._connection.admin.admin_pb2 import InboxTask
 from littlehorse._connection.admin.signed_forms_pb2 import ForcedChange
-from littlehorse._runs.signatures import circumstance
+from littlehorse._runs.signatures import author_text, circumstance
 from littlehorse._text.json_numbers import write_json
 from littlehorse._values.readers.json_text import read_json
 from littlehorse._web.dashboard.forms.display import describe_fields
@@ -22,6 +22,10 @@ _HOW = {
     ForcedChange.RERUN: "repeated the process and changed",
     ForcedChange.SUPPLIED_RESULT: "set the result of",
     ForcedChange.MIGRATION: "changed the version of",
+}
+_HOW_BY_CAUSE = {
+    ForcedChange.CONTINUATION: "let the process continue with the changed",
+    ForcedChange.REPETITION: "repeated",
 }
 
 
@@ -72,7 +76,7 @@ class ValueChange(TypedDict):
 
 
 class ForcedValueChange(ValueChange):
-    """A change by an operator or a deployment."""
+    """A change by an operator, a deployment, an event or the workflow."""
 
     by: str
     how: str
@@ -175,14 +179,14 @@ def changed_values(found: InboxTask) -> Iterator[ValueChange]:
 
 
 def forced_changes(found: InboxTask) -> Iterator[ForcedValueChange]:
-    """Yields the changes by operators, the oldest first."""
+    """Yields the recorded changes, the oldest first."""
     for forced in found.forced_changes:
         before = forced.before if forced.HasField("before") else None
         change = _change(forced.name, before, forced.value if forced.HasField("value") else None)
         yield ForcedValueChange(
             **change,
-            by="A deployment" if forced.is_deployment else forced.principal,
-            how=_HOW.get(forced.kind, "changed"),
+            by="A deployment" if forced.is_deployment else author_text(forced),
+            how=_HOW_BY_CAUSE.get(forced.cause) or _HOW.get(forced.kind, "changed"),
             circumstance=circumstance(forced),
             isEarly=forced.is_early,
             isUncovered=forced.is_uncovered,

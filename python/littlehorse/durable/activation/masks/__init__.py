@@ -260,10 +260,10 @@ class Masks:
     def _sources_of_outcome(self, outcome: OperationOutcome) -> list[Source]:
         for name, node in self._program.facts["nodes"].items():
             if outcome.node_name in (name, node["awaited"]):
-                return [self._source_of(name)]
+                return [self.source_of(name)]
         return self._flows["unnamed"]
 
-    def _source_of(self, node: str) -> str:
+    def source_of(self, node: str) -> str:
         """Returns the source that stands for the result of a node: `TARGET#SITE`, or `#SITE` if the flows lack that."""
         facts = self._program.facts["nodes"][node]
         place = "" if facts["place"] is None else facts["place"]
@@ -344,6 +344,24 @@ class Masks:
         """Returns whether an argument of an operation is masked."""
         return bool(self._sources) and self._hides(partial(self._sources_of_argument, node, name), value)
 
+    def hides_derived(self, sources: Iterable[Source], value: object) -> bool:
+        """Returns whether a value is masked that may derive from these sources, whichever of their fields it has."""
+        return bool(self._sources) and (self._derives_from_masked(sources) or self._has_masked_text(value))
+
+    def on_masked_result(self, node: str) -> None:
+        """Records that the worker has added a masked value to the result of an operation."""
+        self._add(self.source_of(node))
+
+    def sources_of_argument(self, node: str, name: str) -> list[Source] | None:
+        """Returns the sources from which an argument of a node derives; None if they are unknown."""
+        return self._sources_of_argument(node, name, self._flows)
+
+    def shown_argument(self, node: str, name: str, value: object, written: bytes) -> tuple[bytes, bool]:
+        """Returns a serialized value of a signed form with its masked fields, and whether it is masked as a whole."""
+        if "columns" in self._notes:
+            written = without_columns(value, written, self._notes["columns"])
+        return self.masked_argument(node, name, written) if self.hides_argument(node, name, value) else (written, False)
+
     def masked_argument(self, node: str, name: str, written: bytes) -> tuple[bytes, bool]:
         """Masks the secret fields of an argument for which `hides_argument` is true.
 
@@ -357,7 +375,7 @@ class Masks:
 
         If the flows do not know the current line or the parameter, the result covers all lines or all parameters.
         """
-        by_line = flows["arguments"].get(self._source_of(node), {})
+        by_line = flows["arguments"].get(self.source_of(node), {})
         if not by_line:
             return None
         line = self._line_of_workflow()

@@ -62,7 +62,7 @@ from littlehorse.durable.compiler.masking.sources import SourceIndex
 from littlehorse.durable.compiler.spec.call_sites import CallSite
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_callee, static_value
 from littlehorse.durable.definitions import DEFINITION_CLASSES
-from littlehorse.durable.format.flows import Flows, Source
+from littlehorse.durable.format.flows import Flows, Source, shown_argument
 from littlehorse.durable.format.nodes import DEADLINE, SLEEP
 
 _DISPLAYS = (ast.List, ast.Set, ast.Dict, ast.ListComp, ast.SetComp, ast.DictComp)
@@ -88,6 +88,7 @@ class Interpreter(Calls):
         self._lines: defaultdict[str, Value] = defaultdict(set)
         """All values that each `FILE:LINE` computes with. An exception from that line may quote any of them."""
         self._comprehensions: dict[tuple[Call, Comprehension], Call] = {}
+        self._shown_paths: dict[tuple[ast.Call, str], ast.expr] = {}
         self._shown_files = {unit.file: shown_path(unit.file) for unit in table.own_trees()}
         self._file = ""
         self._line = 0
@@ -432,6 +433,7 @@ class Interpreter(Calls):
             self._note_retry_callbacks(arguments)
         call_site = self._call_sites.get(node)
         if call_site is not None and call_site.kind not in (SLEEP, DEADLINE) and inspect.isfunction(callee):
+            arguments += [(shown_argument(path), self._value(self._shown(node, path))) for path in call_site.shows]
             outcome = self._result_of_primitive(node, self._operation(node, callee, arguments, options=set()))
             if callee is primitives.on_request:
                 self._requests |= {datum: list(map(str, call_site.targets)) for datum in outcome}
@@ -448,6 +450,16 @@ class Interpreter(Calls):
             case ast.Call(ast.Lambda(ast.arguments(args=[ast.arg("_member_")])), [ast.Attribute() as method]):
                 result |= self._method_call(node, method, arguments)
         return result
+
+    def _shown(self, call: ast.Call, path: str) -> ast.expr:
+        """Returns the expression that a path in the `shows=` of a call stands for."""
+        if (call, path) not in self._shown_paths:
+            name, *fields = path.split(".")
+            node: ast.expr = ast.copy_location(ast.Name(name), call)
+            for field in fields:
+                node = ast.copy_location(ast.Attribute(node, field), call)
+            self._shown_paths[call, path] = node
+        return self._shown_paths[call, path]
 
     def _result_of_primitive(self, node: ast.Call, outcome: Value) -> Value:
         return {self._datum(node, [outcome], is_opaque=True)}  # `on` gives it to a handler

@@ -146,7 +146,8 @@ def _masked_paths(definition: AnyDefinition) -> dict[str, list[Path]]:
 
 def _given_sources(step: Step, flows: Flows, ignored: tuple[str, ...]) -> set[Source]:
     calls = flows["arguments"].get(source_of(step), {}).values()
-    return {source for call in calls for name, sources in call.items() if name not in ignored for source in sources}
+    given = (sources for call in calls for name, sources in call.items() if name.partition(" ")[0] not in ignored)
+    return {source for sources in given for source in sources}
 
 
 def _overlaps(keys: Iterable[str], path: Path) -> bool:

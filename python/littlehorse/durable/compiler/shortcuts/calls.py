@@ -53,7 +53,6 @@ from littlehorse.durable.compiler.spec.graph import Graph, Step, is_void
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.format.nodes import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
-from littlehorse.durable.primitives import ask_signed
 from littlehorse.durable.values.assignments import argument_binding
 from littlehorse.durable.values.user_tasks import user_task_node
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
@@ -77,7 +76,7 @@ class Input(NamedTuple):
 def is_plain(step: Step) -> bool:
     """Returns whether awaiting a call does nothing but execute its node."""
     call = step.call_site.call
-    if call is None:
+    if call is None or step.call_site.may_sign:
         return False
     if step.kind in (TASK, CHILD):
         return static_value(call.func) is step.target and not step.definition.overrides
@@ -85,8 +84,6 @@ def is_plain(step: Step) -> bool:
         return False
     keywords = {keyword.arg for keyword in call.keywords}
     if step.kind == ASK:
-        if static_value(call.func) is ask_signed:
-            return False
         is_assigned = len(call.args) == 1 and bool(keywords & {"user", "group"})
         return is_assigned and keywords <= _OPTIONS_OF_ASK and _is_always_readable(step.target)
     if step.kind == SLEEP:

@@ -19,7 +19,7 @@ from __future__ import annotations
 import ast
 import asyncio
 import inspect
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -101,6 +101,8 @@ class CallSite:
     """The names of its events as they are written in the source. `targets` has their names on the server."""
     shows: Sequence[str] = ()
     """The names in the `shows=` of a signed form."""
+    may_sign: bool = False
+    """Whether it asks a signed form, or starts a child that may do so."""
 
 
 class _Position(NamedTuple):
@@ -264,14 +266,20 @@ class _InvalidTarget(Exception):
 
 
 class Numbering(Transformer):
-    """Gives each call of an operation the number of its call site."""
+    """Gives each call of an operation the number of its call site. `complete` then gets each call with its result."""
 
-    def __init__(self, call_sites: Mapping[ast.AST, CallSite]) -> None:
+    def __init__(
+        self, call_sites: Mapping[ast.AST, CallSite], complete: Callable[[ast.Call, ast.expr], ast.expr]
+    ) -> None:
         self._unnumbered = dict(call_sites)
+        self._complete = complete
 
     def visit_Call(self, node: ast.Call) -> ast.expr:
         """Returns a call that passes its number on."""
         self.generic_visit(node)
+        return self._complete(node, self._numbered(node))
+
+    def _numbered(self, node: ast.Call) -> ast.expr:
         call_site = self._unnumbered.pop(node, None)
         if call_site is None:
             return node

@@ -1,13 +1,12 @@
 """Reads and checks the names in the `shows=` of `ask_signed` (06/E-6500).
 
-They become facts of the call's node, and the frozen code does not pass them. So `ask_signed` itself stays as it is in
-the digests of released versions.
+They become facts of the call's node, and `signing_calls.py` passes their variables around the call. So the frozen
+`ask_signed` stays as it is, and a run that waits in it can be migrated.
 """
 
 from __future__ import annotations
 
 import ast
-from collections.abc import Collection, Iterator, Mapping
 
 from littlehorse._values.classes import is_record_type, record_fields
 from littlehorse.durable.compiler.spec.annotations import Annotation
@@ -31,18 +30,14 @@ def shown_names(call: ast.Call) -> tuple[str, ...]:
         raise ValueError('shows takes constant names of variables, as in shows=["invoice.amount"]') from None
 
 
-def unknown_names(
-    paths: Collection[str], variables: Collection[str], types: Mapping[str, Annotation], masked: Collection[str]
-) -> Iterator[str]:
-    """Yields the reason for each path that no run could show, as far as the source tells."""
-    for path in paths:
-        name, _, fields = path.partition(".")
-        field, annotation = fields.partition(".")[0], types.get(name)
-        if name not in variables:
-            yield f"shows names {name}, which is no parameter and no variable of the workflow function"
-        elif any(f"{path}.".startswith(f"{hidden}.") for hidden in masked):
-            yield f"shows names {path}, which is masked, so no signer could see it"
-        elif field and isinstance(annotation, type) and is_record_type(annotation):
-            known = list(getattr(annotation, "model_fields", None) or record_fields(annotation))
-            if field not in known and not hasattr(annotation, field):
-                yield f"shows names {path}, but {annotation.__name__} has no field {field}; it has {', '.join(known)}"
+def unknown_name(path: str, is_variable: bool, annotation: Annotation | None) -> str:
+    """Returns why no run could show a path, as far as the source tells; otherwise nothing."""
+    name, _, fields = path.partition(".")
+    field = fields.partition(".")[0]
+    if not is_variable:
+        return f"shows names {name}, which is no parameter and no variable at this line: pass it to this function"
+    if field and isinstance(annotation, type) and is_record_type(annotation):
+        known = list(getattr(annotation, "model_fields", None) or record_fields(annotation))
+        if field not in known and not hasattr(annotation, field):
+            return f"shows names {path}, but {annotation.__name__} has no field {field}; it has {', '.join(known)}"
+    return ""

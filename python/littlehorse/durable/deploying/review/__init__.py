@@ -24,6 +24,7 @@ from littlehorse.durable.compiler.bundling import store_code
 from littlehorse.durable.compiler.freezing.freezer import Freezer
 from littlehorse.durable.compiler.freezing.unit_table import Revisions
 from littlehorse.durable.compiler.spec.call_sites import CallSites
+from littlehorse.durable.compiler.spec.signing_calls import find_signing_calls
 from littlehorse.durable.deploying.review.constants import plain_name
 from littlehorse.durable.deploying.review.units import FROM_WORKER, Paragraph, Units
 from littlehorse.durable.format.bundle import Bundle, digests_in
@@ -87,7 +88,9 @@ def _own_library(bundle: Bundle) -> set[Paragraph]:
                 freezer.entry_of(own, None, None)
     freezer.finish()
     data = {unit.entry: unit.data for unit in freezer.units if unit.data is not None}
-    return set(Units(store_code(freezer, {}, CallSites(freezer)).units, freezer.namespaces, data).paragraphs())
+    call_sites = CallSites(freezer)
+    code = store_code(freezer, {}, call_sites, find_signing_calls(call_sites))
+    return set(Units(code.units, freezer.namespaces, data).paragraphs())
 
 
 def _library_object(module: str, name: str) -> object:

@@ -61,7 +61,7 @@ pub(super) fn arrive(
     let id = pb::UserTaskRunId { wf_run_id: Some(run.id()), user_task_guid: run.with_generation(guid(node_ref)) };
     let prefill = arguments::prefill(run, node_ref);
     if let Some(rules) = prefill.signing.filter(|_| context.machine_version.is_at_least(SIGNED_FORMS)) {
-        signers::begin(run, node_ref, rules, prefill.shows, context)
+        signers::begin(run, node_ref, rules, prefill.shows, prefill.watch_id, context)
             .map_err(|message| failure::technical("VAR_ERROR", message))?;
     }
     let owner = signers::eligible_owner(run, node_ref, &owner).map_err(|refusal| {

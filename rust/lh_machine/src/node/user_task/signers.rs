@@ -19,7 +19,7 @@ use crate::{
     },
     signatures::{coverage, kept},
     state::Context,
-    version::{DECLARED_VALUES, LASTING_SIGNATURES, SIGNED_VALUES},
+    version::{DECLARED_VALUES, LASTING_SIGNATURES, SIGNED_VALUES, WATCHED_VALUES},
 };
 
 /// Name of a caller without an identity.
@@ -81,11 +81,12 @@ pub(super) fn begin(
     node_ref: NodeRunRef,
     mut rules: SigningRules,
     declared: Vec<DeclaredValue>,
+    watch_id: String,
     context: &Context<'_>,
 ) -> Result<(), String> {
     let mut signing = Signing::default();
     if context.machine_version.is_at_least(SIGNED_VALUES) {
-        signing.shown = Some(values_to_show(run, declared, context)?);
+        signing.shown = Some(values_to_show(run, declared, watch_id, context)?);
         exclude_correction_authors(run, &mut rules, context);
         for account in signed_values::known_accounts(run, &context.related_runs).filter(|it| !it.subject.is_empty()) {
             // The workflow got the name from the server in this spelling, so an exact comparison is enough.
@@ -101,14 +102,27 @@ pub(super) fn begin(
     Ok(())
 }
 
-fn values_to_show(run: &Run, declared: Vec<DeclaredValue>, context: &Context<'_>) -> Result<ShownValues, String> {
+fn values_to_show(
+    run: &Run,
+    declared: Vec<DeclaredValue>,
+    watch_id: String,
+    context: &Context<'_>,
+) -> Result<ShownValues, String> {
     if context.machine_version.is_before(DECLARED_VALUES) {
         return Ok(shown_values::record(run));
     }
+    let is_watched = !watch_id.is_empty() && context.machine_version.is_at_least(WATCHED_VALUES);
     if !declared.is_empty() {
-        return Ok(shown_values::record_declared(run, declared));
+        return Ok(match is_watched {
+            true => shown_values::record_watched(declared, watch_id),
+            false => shown_values::record_declared(run, declared),
+        });
     }
-    let shown = shown_values::record(run);
+    let mut shown = shown_values::record(run);
+    if is_watched {
+        shown.watch_id = watch_id;
+        shown.values.iter_mut().for_each(|value| value.digest.clear());
+    }
     match shown_values::unreadable_variable(run, &shown) {
         Some(name) => Err(format!(
             "The form cannot record the searchable fields of {name}, because that variable is too large or has no JSON \
@@ -139,7 +153,7 @@ pub(super) fn on_opened(run: &mut Run, node_ref: NodeRunRef, context: &mut Conte
         let shown = signing(run, node_ref).and_then(|signing| signing.shown.as_ref());
         let coverage = shown.and_then(|shown| coverage::with_form(run, shown, &context.related_runs));
         let declared = shown.into_iter().filter(|shown| shown.is_declared).flat_map(|shown| &shown.values);
-        let declared: Vec<String> = declared.map(|value| value.variable.clone()).collect();
+        let declared: Vec<String> = declared.filter(|it| !it.is_local).map(|value| value.variable.clone()).collect();
         signed_values::count_form(run, coverage, &mut context.related_runs);
         let signed = run.history.signed_values.get_or_insert_default();
         signed.refused_forms.extend(refused);
@@ -172,6 +186,7 @@ pub(super) fn sign(
         time_ms: context.now_ms,
         distinct: signing.rules.as_ref().map(|rules| rules.distinct.clone()).unwrap_or_default(),
         account: sender.account.cloned(),
+        watch_id: signing.shown.as_ref().map(|shown| shown.watch_id.clone()).unwrap_or_default(),
     });
     signing.is_indexed = context.machine_version.is_at_least(LASTING_SIGNATURES);
     // A form that opened before the upgrade to `SIGNED_VALUES` has not protected the values yet.

@@ -12,9 +12,11 @@ use std::collections::BTreeMap;
 
 use crate::{
     MachineVersion, Rejection, RejectionCode, Stamp, State,
-    admin::{ForcedChange, forced_change::Kind},
-    internal::{self, RunRecord},
-    key,
+    admin::{
+        ForcedChange,
+        forced_change::{Cause, Kind},
+    },
+    internal, key,
     operations::{migrate::Migration, rerun::RerunPlan, rescue::targets},
     pb,
     read::{public_variable, response_size::shorten_values},
@@ -57,6 +59,14 @@ impl<'a> Override<'a> {
     }
 }
 
+/// A changed value that has failed a run, because a call would have used it (06/E-8112).
+pub(crate) struct UnsignedValue {
+    pub wf_run_id: pb::WfRunId,
+    /// Identifies the signature and the new value.
+    pub digest: String,
+    pub name: String,
+}
+
 /// What an operation changes of the things that a signature may cover.
 #[derive(Clone, Copy)]
 pub(crate) enum Change<'a> {
@@ -66,6 +76,8 @@ pub(crate) enum Change<'a> {
     Correction(&'a internal::SetVariable, &'a pb::VariableValue),
     /// A failed step is skipped, with the result that the operator supplies or without one.
     Skip(&'a pb::RescueThreadRunRequest, Option<&'a internal::SuppliedResult>),
+    /// A rescue continues the runs that these changed values have failed.
+    Continuation(&'a pb::RescueThreadRunRequest, &'a [UnsignedValue]),
     /// A new run begins with the history of this one.
     Rerun(&'a internal::RerunWfRun, &'a RerunPlan),
     /// The run moves to this version.
@@ -84,9 +96,8 @@ pub(super) fn check(
         Change::Correction(command, value) => of_correction(state, run, command, value, stamp),
         Change::Skip(request, Some(result)) => of_result(state, run, request, result, stamp),
         Change::Skip(request, None) => of_skip(state, run, request, stamp),
-        Change::Rerun(command, plan) if plan.is_protected => {
-            of_rerun(state, run, &plan.moment.record, command, &plan.values, stamp)
-        }
+        Change::Continuation(request, values) => of_continuation(state, run, request, values, stamp),
+        Change::Rerun(command, plan) if plan.is_protected => of_rerun(state, run, command, plan, stamp),
         Change::Rerun(command, plan) => Ok(of_early_rerun(&plan.rerun, &command.principal, &plan.values, stamp)),
         Change::Migration(request, migration) => of_plan(state, run, request, migration, stamp),
     }
@@ -145,12 +156,14 @@ fn authorize(
 ) -> Result<Vec<ForcedChange>, Rejection> {
     if !forcing.is_forced {
         // A new run would not help with a failed step, and would repeat the finished ones, such as a payment.
-        let advice = if changes.iter().any(|change| change.kind() == Kind::SuppliedResult) {
-            "Retry the step instead, or override the signatures."
-        } else {
-            "Start a new run, so that people are asked again, or override the signatures."
+        let again = "Rerun it from its first signed form, so that people are asked again, or override the signatures.";
+        let advice = match changes.first().map(|change| (change.kind(), change.cause(), &change.name)) {
+            Some((Kind::SuppliedResult, ..)) => "Retry the step instead, or override the signatures.".to_owned(),
+            Some((_, Cause::Continuation, name)) => format!("{name} has changed since it was signed. {again}"),
+            Some((_, Cause::Repetition, steps)) => format!("It has already used its signatures for {steps}. {again}"),
+            _ => "Start a new run, so that people are asked again, or override the signatures.".to_owned(),
         };
-        return Err(refusal(run, RejectionCode::FailedPrecondition, advice));
+        return Err(refusal(run, RejectionCode::FailedPrecondition, &advice));
     }
     if forcing.overrider.is_empty() {
         return Err(refusal(
@@ -160,7 +173,8 @@ fn authorize(
         ));
     }
     let recorded = lineage(state, run).filter_map(|run| run.history.signed_values.as_ref());
-    let counts = recorded.map(|signed| signed.forced_changes.iter().filter(|it| it.kind() != Kind::Migration).count());
+    let is_counted = |it: &&ForcedChange| it.kind() != Kind::Migration && it.watch_id.is_empty();
+    let counts = recorded.map(|signed| signed.forced_changes.iter().filter(is_counted).count());
     if counts.max().unwrap_or(0) + changes.len() > CHANGES_MAX {
         let advice = format!("At most {CHANGES_MAX} changes can be forced. Start a new run.");
         return Err(refusal(run, RejectionCode::ResourceExhausted, &advice));
@@ -170,7 +184,7 @@ fn authorize(
 }
 
 /// Returns a value as clients may see it.
-fn shown(value: Option<&pb::VariableValue>, masked: bool) -> Option<pb::VariableValue> {
+pub(crate) fn shown(value: Option<&pb::VariableValue>, masked: bool) -> Option<pb::VariableValue> {
     let variable = pb::Variable { value: Some(value.cloned().unwrap_or_default()), masked, ..Default::default() };
     shorten_values(public_variable(variable), VALUE_BYTES_MAX).value
 }
@@ -214,16 +228,16 @@ fn of_correction(
     admit(state, run, forcing, change, stamp)
 }
 
-/// Checks a rerun that stays protected, and returns its forced changes. The rerun begins with the record
-/// `restored`, and then gets `values`. A correction that the rerun undoes counts as a change too.
+/// Checks a rerun that stays protected, and returns its forced changes. A correction that the rerun undoes
+/// counts as a change too, and so does the second use of a signature.
 fn of_rerun(
     state: &State,
     old: &Run,
-    restored: &RunRecord,
     command: &internal::RerunWfRun,
-    values: &BTreeMap<VariableRef, pb::VariableValue>,
+    plan: &RerunPlan,
     stamp: &Stamp,
 ) -> Result<Vec<ForcedChange>, Rejection> {
+    let (restored, values) = (&plan.moment.record, &plan.values);
     let restored_value = |wanted: &VariableRef| {
         let is_wanted = |id: &pb::VariableId| id.thread_run_number == wanted.thread && id.name == wanted.name;
         restored.variables.iter().find(|variable| variable.id.as_ref().is_some_and(is_wanted))?.value.as_ref()
@@ -242,7 +256,14 @@ fn of_rerun(
         wf_run_id: Some(new_id.clone()),
         ..variable_change(Kind::Rerun, old, &variable, before, value)
     };
-    let changes: Vec<_> = pairs.into_iter().map(change).collect();
+    let repetition = plan.signed_work.clone().map(|name| ForcedChange {
+        kind: Kind::Rerun.into(),
+        cause: Cause::Repetition.into(),
+        wf_run_id: Some(new_id.clone()),
+        name,
+        ..Default::default()
+    });
+    let changes: Vec<_> = pairs.into_iter().map(change).chain(repetition).collect();
     if changes.is_empty() {
         return Ok(changes);
     }
@@ -381,6 +402,41 @@ fn of_skip(
         ..Default::default()
     };
     admit(state, run, Override::of_rescue(request), change, stamp)
+}
+
+/// Checks a rescue of runs that changed values have failed (06/E-8113). A rescue with new code needs no override,
+/// because that code may ask again. The worker refuses the call otherwise.
+fn of_continuation(
+    state: &State,
+    run: &Run,
+    request: &pb::RescueThreadRunRequest,
+    values: &[UnsignedValue],
+    stamp: &Stamp,
+) -> Result<Vec<ForcedChange>, Rejection> {
+    let forcing = Override::of_rescue(request);
+    if values.is_empty() || request.uses_latest && (!forcing.is_forced || forcing.overrider.is_empty()) {
+        return Ok(Vec::new());
+    }
+    let change = |value: &UnsignedValue| ForcedChange {
+        cause: Cause::Continuation.into(),
+        wf_run_id: Some(value.wf_run_id.clone()),
+        name: value.name.clone(),
+        ..Default::default()
+    };
+    // Several people may have signed a value.
+    let mut changes: Vec<_> = values.iter().map(change).collect();
+    changes.sort_by(|first, second| first.name.cmp(&second.name));
+    changes.dedup();
+    authorize(state, run, forcing, changes, stamp)
+}
+
+/// Tells the workers of some runs that an operator has overridden these changes.
+pub(crate) fn record_overrides(state: &mut State, tenant: &str, values: Vec<UnsignedValue>) {
+    for UnsignedValue { wf_run_id, digest, .. } in values {
+        let Some(mut run) = state.take_run(&key::run(tenant, &wf_run_id)) else { continue };
+        run.history.signed_values.get_or_insert_default().overridden_values.push(digest);
+        state.put_run(run);
+    }
 }
 
 /// Checks that a migration overwrites no variable of a protected run. No override permits that.

@@ -53,7 +53,7 @@ use crate::{
     version::{
         CLEANUP_CHECK, COMPENSATION_CHECK, EXCLUSIVE_KEYS, OPEN_RUN_TAKEOVER, REPAIR_OPTIONS, REPLAYED_FIXES,
         RERUN_KEYS, RERUN_TAKEOVER, RERUNS_KEEP_OTHER_WORK, RUN_DESCRIPTIONS, SIGNED_VALUES, SPLIT_DECISIONS,
-        UNFINISHED_EVENTS, VARIABLE_HISTORY, WITHDRAWN_ATTEMPTS,
+        UNFINISHED_EVENTS, VARIABLE_HISTORY, WATCHED_VALUES, WITHDRAWN_ATTEMPTS,
     },
 };
 
@@ -85,7 +85,7 @@ impl CommandBehavior for internal::RerunWfRun {
         }
         let incarnation = start::new_incarnation(&state.context(stamp, effects));
         let Admission { id, plan, changes } = gate::admit(&Rerun { command: self, incarnation }, state, stamp, tenant)?;
-        let RerunPlan { rerun: mut run, step, moment, values, is_protected } = plan;
+        let RerunPlan { rerun: mut run, step, moment, values, is_protected, .. } = plan;
         let (id, new_id, new_key) = (&id, run.id(), run.key.clone());
         let old = state.run(&key::run(tenant, id));
         let old = old.ok_or_else(|| Rejection::missing("WfRun", &key::path(id).join("_")))?;
@@ -152,6 +152,8 @@ pub(crate) struct RerunPlan {
     pub values: BTreeMap<VariableRef, pb::VariableValue>,
     /// Whether the signed forms of the old run cover the rerun too.
     pub is_protected: bool,
+    /// The steps that the rerun would repeat under signatures that it keeps.
+    pub signed_work: Option<String>,
 }
 
 impl Operation for Rerun<'_> {
@@ -175,7 +177,7 @@ impl Operation for Rerun<'_> {
         if !is_dry(self.command, version) {
             require_unused(state, &new_key, &new_id)?;
         }
-        let Restoration { step, moment, kept_keys } = restore(state, old, self.command, version)?;
+        let Restoration { step, moment, kept_keys, signed_work } = restore(state, old, self.command, version)?;
         if let Some(reason) = is_replaced(old, version).then(|| open_origin::obstacle(state, old)).flatten() {
             return Err(refused(old, &reason));
         }
@@ -192,7 +194,9 @@ impl Operation for Rerun<'_> {
             rerun.history.signed_values = Some(signed);
             is_protected = true;
         }
-        Ok(RerunPlan { rerun, step, moment, values, is_protected })
+        let keeps_form = rerun.history.signed_values.as_ref().is_some_and(|it| !it.first_positions.is_empty());
+        let signed_work = signed_work.filter(|_| keeps_form && version.is_at_least(WATCHED_VALUES));
+        Ok(RerunPlan { rerun, step, moment, values, is_protected, signed_work })
     }
 
     fn change<'a>(&'a self, plan: &'a RerunPlan) -> Change<'a> {
@@ -250,6 +254,7 @@ fn inherit_start(run: &mut Run, old: &Run, version: MachineVersion) {
     run.history.scheduled.clone_from(&old.history.scheduled);
     run.history.result_schema.clone_from(&old.history.result_schema);
     run.history.starter.clone_from(&old.history.starter);
+    run.history.signed_inputs.clone_from(&old.history.signed_inputs);
     run.history.early_changes.clone_from(&old.history.early_changes);
     run.history.has_single_effects = version.is_at_least(EXCLUSIVE_KEYS);
     run.history.first_inputs.clone_from(&old.history.first_inputs);
@@ -352,6 +357,8 @@ struct Restoration {
     moment: Moment,
     /// The idempotency keys that stay.
     kept_keys: Vec<KeptKey>,
+    /// The completed steps after a signature that are executed again.
+    signed_work: Option<String>,
 }
 
 /// Finds the node at which the rerun begins, and restores the state before it.
@@ -428,7 +435,8 @@ fn restore(
     }
     let keeping_step = failed.filter(|_| version.is_at_least(REPAIR_OPTIONS)).or(is_replaced.then_some(step));
     let kept_keys = keeping_step.map(|failed| task_rescue::keys_to_keep(&nodes, failed)).unwrap_or_default();
-    Ok(Restoration { step: first, moment, kept_keys })
+    let signed_work = repeats::of_signed_work(state, run, &nodes, first, &moment);
+    Ok(Restoration { step: first, moment, kept_keys, signed_work })
 }
 
 /// Returns a run below a failed one that has not ended, and that a rerun from this step would start again (03/E-1415).

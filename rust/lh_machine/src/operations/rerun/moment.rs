@@ -289,7 +289,16 @@ impl<'a> Builder<'a> {
             None => "it was deleted",
             Some(child) if !is_terminal(child.status()) => "it has not ended",
             Some(_) if self.run.history.changes.iter().any(is_later_write) => "a child has changed variables since",
-            Some(&ChildRun { status, ref output, ref failure, ref cause, ref original, has_masked_output, .. }) => {
+            Some(&ChildRun {
+                status,
+                ref output,
+                ref failure,
+                ref cause,
+                ref original,
+                ref signed_values,
+                has_masked_output,
+                ..
+            }) => {
                 let (output, failure, cause) = (output.clone(), failure.clone(), cause.clone());
                 let original = original.clone();
                 let result = Some(ChildRun {
@@ -299,6 +308,7 @@ impl<'a> Builder<'a> {
                     cause,
                     original,
                     has_masked_output,
+                    signed_values: signed_values.clone(),
                     ..Default::default()
                 });
                 return Ok(EndedChild { id: Some(id.clone()), result });

@@ -8,6 +8,8 @@
 //! * [`of_cleanup`]: the run has undone earlier work. After `charge`, a failed `ship` and `refund`, a rerun from `ship`
 //!   would keep the result of `charge` although the money was returned.
 //!
+//! [`of_signed_work`] names the repeated work for which the gate demands an override of the signatures.
+//!
 //! A `Moment` is the state of the run when it entered the chosen step. The *arrival* of a NodeRun is its number among
 //! all NodeRuns of the run, in the order in which they began.
 
@@ -20,6 +22,7 @@ use crate::{
     extensions::{COMPUTING_TASK, GUARDED, has_mark, title_of},
     internal::NodeRecord,
     key,
+    missing_records::descendants,
     operations::rescue::targets,
     pb::{self, LhStatus, TaskStatus, ThreadType, node_run::NodeType},
     run::{NodeRunRef, Run, history, milliseconds},
@@ -116,6 +119,32 @@ pub(crate) fn of_cleanup(
         at == step || at.thread == step.thread && at.position == first.position + 1 && first_node(nodes, at) == first
     };
     of_dropped_work(nodes, moment, |at, record| (is_marked(at, record) || is_reaction(at, record)) && !is_chosen(at))
+}
+
+/// Returns the work that a rerun from `step` would do a second time under a signature that it keeps (06/E-8130).
+///
+/// A failed call has not used the signature, and asking a form again uses none.
+pub(crate) fn of_signed_work(
+    state: &State,
+    run: &Run,
+    nodes: &BTreeMap<NodeRunRef, NodeRecord>,
+    step: NodeRunRef,
+    moment: &Moment,
+) -> Option<String> {
+    let began_ms = nodes.get(&step)?.node_run.as_ref()?.arrival_time.as_ref().map(milliseconds)?;
+    let signed_ms = history::signed_values::signed_since_ms(run).filter(|signed_ms| *signed_ms <= began_ms)?;
+    let kept = kept_nodes(moment);
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for (_, record) in nodes.iter().filter(|(at, record)| !kept.contains(at) && record.user_task_run.is_none()) {
+        let has_begun = awaited_child(record).is_some_and(|id| {
+            let mut below = std::iter::once(id.clone()).chain(descendants(state, &run.tenant, id));
+            below.any(|id| state.run(&key::run(&run.tenant, &id)).is_some_and(has_worked))
+        });
+        if has_begun || completion_ms(record) >= Some(signed_ms) {
+            *counts.entry(title_of(&record.node_run.as_ref()?.node_name)).or_default() += 1;
+        }
+    }
+    listed(&counts).or_else(|| of_reruns(state, run).map(|_| "the steps of an earlier rerun".to_owned()))
 }
 
 /// Returns whether a task of a standalone WfSpec may be in a `finally` block. Such a WfSpec does not say where the body

@@ -67,6 +67,7 @@ pub(crate) fn record_decision(run: &mut Run, node_ref: NodeRunRef, mut decision:
                     signature: it.signature.clone(),
                     author: it.author.clone(),
                     happened_ms: None,
+                    signed_values: Vec::new(),
                     linked_operations: Vec::new(),
                     ..*it
                 }),

@@ -32,7 +32,11 @@ pub(crate) mod task_rescue;
 
 use self::replayed::ReplayPlan;
 pub(crate) use self::revival::{ancestors_of_rescue, check, failed_ancestors, failed_threads, origin, rescue, revive};
-use super::gate::{self, Access, Admission, Change, Operation, rights, signatures, status};
+use super::gate::{
+    self, Access, Admission, Change, Operation, rights,
+    signatures::{self, UnsignedValue},
+    status,
+};
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     claims::late_reports::adoption,
@@ -44,6 +48,7 @@ use crate::{
     pb::{self, LhStatus},
     read::public_wf_run,
     run::{Run, advance, history, related_runs::RelatedRuns},
+    signatures::watched,
     version::{
         ANCESTOR_PERMITS, CONFINED_RESCUES, LASTING_SIGNATURES, REPAIR_OPTIONS, REPLAYED_FIXES, RERUN_TAKEOVER,
         SIGNED_VALUES, SUPPLIED_RESULTS,
@@ -132,6 +137,8 @@ struct FailedRescue<'a>(&'a pb::RescueThreadRunRequest);
 struct FailedThreads {
     threads: Vec<(pb::WfRunId, i32)>,
     supplied_result: Option<SuppliedResult>,
+    /// The changed values that have failed these runs.
+    unsigned_values: Vec<UnsignedValue>,
 }
 
 impl Operation for FailedRescue<'_> {
@@ -153,11 +160,24 @@ impl Operation for FailedRescue<'_> {
         let threads = if is_whole { targets::all(state, run) } else { vec![(run.id(), request.thread_run_number)] };
         let has_result = skips && !request.supplied_result.is_empty() && version.is_at_least(SUPPLIED_RESULTS);
         let supplied_result = has_result.then(|| supplied_result::accept(run, request, &state.definitions, version));
-        Ok(FailedThreads { threads, supplied_result: supplied_result.transpose()? })
+        let failed_runs = threads.iter().filter_map(|(id, _)| state.run(&key::run(&run.tenant, id))).filter(|_| !skips);
+        let unsigned_values = failed_runs.flat_map(|failed| {
+            watched::unsigned_values(failed).map(move |(digest, name)| UnsignedValue {
+                wf_run_id: failed.id(),
+                digest: digest.clone(),
+                name: name.clone(),
+            })
+        });
+        let unsigned_values = unsigned_values.collect();
+        Ok(FailedThreads { threads, supplied_result: supplied_result.transpose()?, unsigned_values })
     }
 
     fn change<'a>(&'a self, plan: &'a FailedThreads) -> Change<'a> {
-        if self.0.skip_current_node { Change::Skip(self.0, plan.supplied_result.as_ref()) } else { Change::Nothing }
+        if self.0.skip_current_node {
+            Change::Skip(self.0, plan.supplied_result.as_ref())
+        } else {
+            Change::Continuation(self.0, &plan.unsigned_values)
+        }
     }
 }
 
@@ -188,7 +208,7 @@ fn rescue_all(
     effects: &mut Effects,
 ) -> Result<Reply, Rejection> {
     let Admission { id, plan, changes } = gate::admit(&FailedRescue(request), state, stamp, tenant)?;
-    let FailedThreads { mut threads, supplied_result } = plan;
+    let FailedThreads { mut threads, supplied_result, unsigned_values } = plan;
     let skip_current_node = request.skip_current_node;
     let version = MachineVersion::from_stamp(stamp);
     let uses_latest = request.uses_latest && version.is_at_least(REPAIR_OPTIONS);
@@ -197,6 +217,9 @@ fn rescue_all(
         RescuedThread { thread_run_number, skip_current_node, uses_latest, supplied_result, ..Default::default() };
     execute(state, stamp, (tenant, &first), &rescued, effects)?;
     signatures::record(state, tenant, &id, &changes);
+    if !changes.is_empty() {
+        signatures::record_overrides(state, tenant, unsigned_values);
+    }
     for (further, thread_run_number) in threads {
         // A child that cannot be rescued stays failed, and its parent gets that failure.
         let rescued = RescuedThread { thread_run_number, uses_latest, ..Default::default() };

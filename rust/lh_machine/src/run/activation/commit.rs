@@ -36,6 +36,7 @@ use crate::{
         task_run_ref::is_open,
         timestamp,
     },
+    signatures::watched,
     spec::CompiledWfSpec,
     state::Context,
     value::{self, mask::Secrets, truncate::truncate_middle},
@@ -294,6 +295,7 @@ fn apply(
     mut result: ActivationResult,
     context: &mut Context<'_>,
 ) -> bool {
+    watched::record(run, std::mem::take(&mut result.signed_changes), context);
     // `written` has the variables that were changed outside activations, with `true` for a client's correction.
     let corrected = |name: &str| run.history.activations.as_deref().and_then(|it| it.written.get(name)) == Some(&true);
     let variables = activation.variables.iter().map(|name| request::variable(run, name, corrected(name))).collect();

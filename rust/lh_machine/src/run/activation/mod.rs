@@ -99,6 +99,11 @@ pub(crate) fn branch(run: &Run, thread: i32) -> Option<&Branch> {
     run.threads.get(&thread)?.branch.as_deref()
 }
 
+/// Returns the signed values that the latest step of a thread passes to another run or generation (06/E-8114).
+pub(crate) fn signed_values_of_step(run: &Run, thread: i32) -> Vec<u8> {
+    branch(run, thread).and_then(|it| it.step.as_ref()).map(|step| step.signed_values.clone()).unwrap_or_default()
+}
+
 pub(crate) fn branch_mut(run: &mut Run, thread: i32) -> Option<&mut Branch> {
     run.threads.get_mut(&thread)?.branch.as_deref_mut()
 }

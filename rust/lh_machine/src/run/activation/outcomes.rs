@@ -24,7 +24,7 @@ use crate::{
     },
     operations::{cancel::cancellation::CANCELLED, migrate},
     pb::{self, TaskStatus, node::Node, node_run::NodeType, variable_value::Value},
-    run::{NodeRunRef, Run, advance, cause, control::abandonment, edge, finish, scope::masking},
+    run::{NodeRunRef, Run, advance, cause, control::abandonment, edge, finish, history, scope::masking},
     state::{Context, Definitions},
     value::{self, mask},
     version::{
@@ -39,7 +39,9 @@ use crate::{
 pub(crate) fn may_continue(run: &Run, node_ref: NodeRunRef) -> bool {
     let is_quiet = run.history.activations.as_deref().is_some_and(|activations| {
         let is_busy = activations.current.is_some() || activations.failure.is_some();
-        activations.allows_shortcuts && activations.inbox.is_empty() && !is_busy
+        // A worker must see every change of a signed input, so it takes the first step too (06/E-8114).
+        let is_watched = !run.history.signed_inputs.is_empty() && !run.spec.is_standalone;
+        activations.allows_shortcuts && activations.inbox.is_empty() && !is_busy && !is_watched
     });
     is_quiet && node_ref.thread == 0 && (run.history.cancellation.is_none() || run.spec.is_standalone)
 }
@@ -97,9 +99,17 @@ pub(crate) fn finished(
         is_masked,
         is_partly_masked,
         signature,
+        signed_values: signed_in_child(run, node_ref).unwrap_or_default(),
         ..outcome(run, node_ref, Kind::Finished)
     };
     PendingOutcome { outcome: Some(outcome), retry: None }
+}
+
+/// Returns what people have signed in the child run for which a NodeRun has waited.
+fn signed_in_child(run: &Run, node_ref: NodeRunRef) -> Option<Vec<u8>> {
+    run.history.signed_values.as_ref()?;
+    let NodeType::WaitForChildWf(waiting) = super::node_type(run, node_ref)? else { return None };
+    Some(history::child_result(run, waiting.child_wf_run_id.as_ref()?)?.signed_values.clone())
 }
 
 /// Returns the outcome of a NodeRun that has failed, with the step that retries it.

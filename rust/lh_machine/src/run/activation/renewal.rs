@@ -52,7 +52,8 @@ pub fn begin(
             each.event.clear();
         }
     }
-    run.history.renewal = Some(Box::new(Renewal { start, unread }));
+    let signed_inputs = super::signed_values_of_step(run, node_ref.thread);
+    run.history.renewal = Some(Box::new(Renewal { start, unread, signed_inputs }));
     run.deadlines.clear();
     run::waits::deadline::add(run, FIRST, context.now_ms, deadline::Kind::Delete(deadline::Delete {}));
     Ok(())
@@ -104,6 +105,7 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     run.history.scheduled = old.history.scheduled.take();
     run.history.starter = old.history.starter.take();
     run.history.signed_values = signed_values::of_next_generation(&old, context.machine_version);
+    run.history.signed_inputs = renewal.signed_inputs;
     deployments::on_renewed(&mut run, &old, context);
     run.history.early_changes = std::mem::take(&mut old.history.early_changes);
     run.history.is_watched_by_schedule = old.history.is_watched_by_schedule;

@@ -88,6 +88,13 @@ pub(super) fn without_changes(
         scheduled: run.history.scheduled.as_deref().cloned(),
         starter: run.history.starter.as_ref().map(|starter| starter.name.clone()).unwrap_or_default(),
         first_version: run.history.first_version,
+        signed_values: run.history.signed_inputs.clone(),
+        overridden_values: run
+            .history
+            .signed_values
+            .as_ref()
+            .map(|it| it.overridden_values.clone())
+            .unwrap_or_default(),
         is_rescued: activations.is_rescued,
         awaits_threads: run.history.has_single_effects,
         cleans_up: activations.abandoned_failure.is_some(),

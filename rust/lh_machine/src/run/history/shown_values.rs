@@ -45,7 +45,7 @@ pub fn record(run: &Run) -> ShownValues {
             ..Default::default()
         }));
     }
-    read(ShownValues { values, is_declared: false }, |name| run.variables.get(&VariableRef::new(0, name)))
+    read(ShownValues { values, ..Default::default() }, |name| run.variables.get(&VariableRef::new(0, name)))
 }
 
 /// Returns the first variable among the title values of which the server has only a description, such as `<Invoice>`,
@@ -66,9 +66,21 @@ pub fn record_declared(run: &Run, declared: Vec<DeclaredValue>) -> ShownValues {
         let digest = stored.and_then(|stored| value_and_digest(stored, &field)).map(|(_, digest)| digest);
         let masked = stored.and_then(|stored| masked_part(stored, &field));
         let value = masked.map_or(value, |masked| shortened(masked, LARGE_VALUE_BYTES));
-        ShownValue { variable, field, value, digest: digest.unwrap_or_default() }
+        ShownValue { variable, field, value, digest: digest.unwrap_or_default(), ..Default::default() }
     });
-    ShownValues { values: entries.collect(), is_declared: true }
+    ShownValues { values: entries.collect(), is_declared: true, ..Default::default() }
+}
+
+/// Returns the values of `shows=` in a watched form. The worker has decided on their masks, because they may belong to
+/// a helper (06/E-8100, E-8105).
+pub fn record_watched(declared: Vec<DeclaredValue>, watch_id: String) -> ShownValues {
+    let entries = declared.into_iter().map(|DeclaredValue { variable, field, value, is_masked, is_local, .. }| {
+        let whole = value.as_ref().and_then(|value| value.value.clone());
+        let value = public_variable(pb::Variable { value, masked: is_masked, ..Default::default() }).value;
+        let is_confidential = value.as_ref().is_some_and(|public| public.value != whole);
+        ShownValue { variable, field, value, is_local, is_confidential, digest: Vec::new() }
+    });
+    ShownValues { values: entries.collect(), is_declared: true, watch_id }
 }
 
 /// Returns a variable or its field as clients see it, unless it is certain that no mask applies to it.

@@ -27,7 +27,7 @@ use crate::{
         variable_assignment::{FormatString, Source},
         variable_value::Value,
     },
-    version::{DECLARED_VALUES, SIGNED_FORMS},
+    version::{DECLARED_VALUES, SIGNED_FORMS, WATCHED_VALUES},
 };
 
 type Computed = Result<VariableValue, VarSubError>;
@@ -62,6 +62,7 @@ pub(super) fn call<'s>(
         // would ignore its rules or its values, fails on the unknown function instead (06/E-4706, E-6503).
         (b"ask_signed", [notes]) if scope.machine_version().is_at_least(SIGNED_FORMS) => return resolve(notes),
         (b"shows", [notes]) if scope.machine_version().is_at_least(DECLARED_VALUES) => return resolve(notes),
+        (b"watched", [notes]) if scope.machine_version().is_at_least(WATCHED_VALUES) => return resolve(notes),
         (b"masked", [value]) => {
             scope.on_masked_read();
             return resolve(value);

@@ -8,7 +8,7 @@ use crate::{
     admin::ActivationResult,
     version::{
         BLOCKED_TASKS, CLEANUP_CHECK, DROPPED_EVENT_RECORDS, LONG_TEXTS, POSTPONED_CANCELLATION, QUEUED_CALLS,
-        REPAIR_OPTIONS, REPLAYED_FIXES, RUN_DESCRIPTIONS,
+        REPAIR_OPTIONS, REPLAYED_FIXES, RUN_DESCRIPTIONS, WATCHED_VALUES,
     },
 };
 
@@ -39,6 +39,11 @@ pub(super) fn clear_later_fields(result: &mut ActivationResult, version: Machine
     }
     if version.is_before(LONG_TEXTS) {
         result.pieces.clear();
+    }
+    if version.is_before(WATCHED_VALUES) {
+        result.signed_changes.clear();
+        result.steps.iter_mut().for_each(|step| step.signed_values.clear());
+        result.failure.iter_mut().for_each(|failure| failure.unsigned_values.clear());
     }
     if version.is_before(QUEUED_CALLS)
         && let Some(joins) = &mut result.joins

@@ -44,7 +44,7 @@ export function RescueActions({ run }: { run: Run }) {
   const failed = run.threads.find(({ number, status }) => status === run.status && number === (failure?.rescued ?? 0));
   if (!failed) return null;
   const send = (choices: object) => () => write("RescueThreadRun", { wfRunId: runId(run.id), threadRunNumber: failed.number, ...choices });
-  const skip = (choices: object) => () => override.watch(send({ ...choices, overrideSignatures: override.isForced })()).then(override.reset);
+  const overriding = (choices: object) => () => override.watch(send({ ...choices, overrideSignatures: override.isForced })()).then(override.reset);
   const done = () => change({ step: undefined });
   const force = rescue.canForce;
   const question = force ? { ask: "What it has done since its failure will not be undone." } : {};
@@ -54,9 +54,9 @@ export function RescueActions({ run }: { run: Run }) {
     <>
       {rescue.canPreview && <FixPreview key={run.id} run={run} title="Rescue the run with the latest version" done={done} />}
       {isOffered && rescue.isOutdated && !rescue.canPreview && <Action isMain={!force} act={send({ force, migrate: true })} done={done} {...question}>{`${title} with the latest version`}</Action>}
-      {isOffered && <Action isMain={!force && !rescue.isOutdated} act={send({ force })} done={done} {...question}>{title}</Action>}
-      {rescue.canSkip && <Action act={skip({ skipsOrigin: true })} ask={`Continue ${run.id}? ${rescue.skipped}`}>Skip the step</Action>}
-      {rescue.ownSkip && <Action act={skip({ skipCurrentNode: true })} ask={`Continue ${run.id}? ${rescue.ownSkip}`}>{`Skip all of ${failure?.subject ?? "the child run"}`}</Action>}
+      {isOffered && <Action isMain={!force && !rescue.isOutdated} act={overriding({ force })} done={done} {...question}>{title}</Action>}
+      {rescue.canSkip && <Action act={overriding({ skipsOrigin: true })} ask={`Continue ${run.id}? ${rescue.skipped}`}>Skip the step</Action>}
+      {rescue.ownSkip && <Action act={overriding({ skipCurrentNode: true })} ask={`Continue ${run.id}? ${rescue.ownSkip}`}>{`Skip all of ${failure?.subject ?? "the child run"}`}</Action>}
       {override.choice}
     </>
   );

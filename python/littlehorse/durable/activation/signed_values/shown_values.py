@@ -9,7 +9,7 @@ import dataclasses
 import enum
 import hashlib
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping
 from datetime import datetime
 from types import CellType
 from typing import Any
@@ -24,6 +24,7 @@ from littlehorse._values.passing.answers import holds_secret
 from littlehorse.durable.activation.plan import VersionPlan
 from littlehorse.durable.activation.steps import frames_of
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.values.signed import objects_along
 from littlehorse.model import VariableValue
 from littlehorse.worker.calling.masked_texts import MASK
 
@@ -36,18 +37,16 @@ _DEPTH_MAX = 32
 _EXACT_INTS = range(-(2**63), 2**63)
 
 
-def declared_values(paths: Iterable[str], cells: Mapping[str, CellType], plan: VersionPlan) -> list[DeclaredValue]:
-    """Returns the values at these paths. Raises NameError, AttributeError, TypeError and ValueError."""
-    stored_names = {variable.name: variable.stored_name for variable in plan.variables.values()}
+def declared_values(values: Mapping[str, object]) -> list[DeclaredValue]:
+    """Returns what a form shows of some values, given by their paths. Raises TypeError and ValueError."""
     reader = _Reader()
     declared = []
-    for path in paths:
+    for path, value in values.items():
         name, _, field = path.partition(".")
-        value = _field_of(_content(name, cells), field.split(".") if field else [], name)
         known_files = set(reader.files)
-        shown = _variable_value(reader.data(value, path))
+        shown = variable_value(reader.data(value, path))
         files = {digest: content for digest, content in reader.files.items() if digest not in known_files}
-        declared.append(DeclaredValue(variable=stored_names[name], field=field, value=shown, files=files))
+        declared.append(DeclaredValue(variable=name, field=field, value=shown, files=files))
     if sum(each.value.ByteSize() for each in declared) > VALUES_BYTES_MAX:
         raise _too_large()
     if sum(map(len, reader.files.values())) > FILES_BYTES_MAX:
@@ -57,50 +56,47 @@ def declared_values(paths: Iterable[str], cells: Mapping[str, CellType], plan: V
     return declared
 
 
-def require_same_values(paths: Sequence[str], helper: str, cells: Mapping[str, CellType], plan: VersionPlan) -> None:
-    """Raises Fault if a name means another value in the helper that asks than in the workflow function.
+def shown_data(value: object) -> object:
+    """Returns a value as the JSON data that a form shows. Raises TypeError and ValueError."""
+    return _Reader().data(value, "")
 
-    The server protects a signed value by its variable, and only those of the workflow function are variables.
+
+def unwatched_values(node: str, plan: VersionPlan) -> list[DeclaredValue]:
+    """Returns the values of a form whose call was frozen by 0.5.0, where names mean the workflow function's variables.
+
+    Raises Fault if a name means another value in the helper that asks, and what `declared_values` raises.
     """
-    running = [frame for stack in scope.current.stacks for frame in stack if frame.__name__ == helper]
-    # A form inside a `gather` opens in an asyncio task of its own, while its helper waits in another.
-    waiting = (frame for task in scope.loop.tasks.values() for frame in frames_of(task) if frame.__name__ == helper)
-    for frame in running[-1:] or waiting:
-        own = {**cells, **frame.cells()}
-        for path in paths:
-            if declared_values([path], own, plan) != declared_values([path], cells, plan):
-                raise Fault(
-                    f"shows names {path}, which has another value in {helper} than in the workflow function, so the "
-                    f"form would show the wrong one. Make {helper} a @workflow"
-                )
+    cells = {} if scope.loop.frame is None else scope.loop.frame.cells()
+
+    def values_in(cells: Mapping[str, CellType]) -> list[DeclaredValue]:
+        split = {path: path.split(".") for path in plan.shows[node]}
+        found = {path: objects_along(cells.get(it[0]) or CellType(), it[1:], path)[-1] for path, it in split.items()}
+        return declared_values(found)
+
+    declared = values_in(cells)
+    if helper := plan.showing_helpers.get(node):
+        running = [frame for stack in scope.current.stacks for frame in stack if frame.__name__ == helper]
+        # A form inside a `gather` opens in an asyncio task of its own, while its helper waits in another.
+        waiting = (it for task in scope.loop.tasks.values() for it in frames_of(task) if it.__name__ == helper)
+        for frame in running[-1:] or waiting:
+            for path, own, outer in zip(plan.shows[node], values_in(cells | frame.cells()), declared, strict=True):
+                if own != outer:
+                    raise Fault(
+                        f"shows names {path}, which has another value in {helper} than in the workflow function, so "
+                        "the form would show the wrong one. Deploy the workflow again, and start a new run"
+                    )
+    stored_names = {variable.name: variable.stored_name for variable in plan.variables.values()}
+    for value in declared:
+        value.variable = stored_names[value.variable]
+    return declared
 
 
 def _too_large() -> ValueError:
     return ValueError(f"The values in shows have more than {VALUES_BYTES_MAX >> 10} KiB: name fewer, or show a file")
 
 
-def _content(name: str, cells: Mapping[str, CellType]) -> object:
-    try:
-        return cells[name].cell_contents
-    except KeyError, ValueError:
-        raise NameError(f"shows names {name}, which has no value yet") from None
-
-
-def _field_of(value: object, keys: list[str], path: str) -> object:
-    """Returns the field at `keys` of the value at `path`. A field inside a list gives a list."""
-    if not keys:
-        return value
-    key, *rest = keys
-    if isinstance(value, (list, tuple)) and not hasattr(value, "_fields"):
-        return [_field_of(item, keys, path) for item in value]
-    if isinstance(value, Mapping) and key in value:
-        return _field_of(value[key], rest, f"{path}.{key}")
-    if isinstance(value, Mapping) or not hasattr(value, key):
-        raise AttributeError(f"shows names {path}.{key}, but this {type(value).__name__} has no field {key}")
-    return _field_of(getattr(value, key), rest, f"{path}.{key}")
-
-
-def _variable_value(data: object) -> VariableValue:
+def variable_value(data: object) -> VariableValue:
+    """Returns JSON data as a message."""
     if isinstance(data, dict):
         return VariableValue(json_obj=dump_json(data))
     return VariableValue(json_arr=dump_json(data)) if isinstance(data, list) else json_value(data)

@@ -1,0 +1,174 @@
+"""Reads the values of bindings as digests, and forgets the bindings that no code can use any more."""
+
+from __future__ import annotations
+
+import dataclasses
+import gc
+import hashlib
+import json
+from collections.abc import Iterator, Sequence
+from decimal import Decimal
+from types import CellType, FunctionType, ModuleType
+from typing import Any
+
+from littlehorse.durable.activation.signed_values.shown_values import shown_data
+from littlehorse.durable.machine.loop import Loop
+from littlehorse.durable.machine.watches import Binding, Digests, Watch
+from littlehorse.durable.values.signed import objects_along
+
+WHOLE = "[]"
+"""The key of a whole value in `Digests`."""
+UNREADABLE = "unreadable"
+"""Takes the place of the digest of a value that has gone, or that no form could show."""
+
+_PARTS_MAX = 128
+"""Number of the parts of a value that have digests, the outermost first. Each signature stores them."""
+_IMMUTABLE = (type(None), bool, int, float, str, bytes, Decimal)
+"""Values of these types do not keep their identity when a run is stored."""
+
+Keys = tuple[str | int, ...]
+
+
+def _digest(data: object) -> str:
+    return hashlib.sha256(json.dumps(data, sort_keys=True).encode()).hexdigest()[:32]
+
+
+_TRIVIAL = frozenset(map(_digest, (None, True, False, "", [], {})))
+"""Digests of the values that are too common to show that one variable is a copy of another."""
+
+
+def digests_of(data: object) -> Digests:
+    """Returns the digests of JSON data and of its parts."""
+    parts: list[tuple[Keys, object]] = [((), data)]
+    for keys, part in parts:
+        inner = part.items() if isinstance(part, dict) else enumerate(part) if isinstance(part, list) else ()
+        for key, item in inner:
+            if len(parts) == _PARTS_MAX:
+                break
+            parts.append(((*keys, key), item))
+    return {json.dumps(keys): _digest(part) for keys, part in parts}
+
+
+def digests_of_value(value: object) -> Digests:
+    """Returns the digests of a Python value; none if no form could show it."""
+    try:
+        return digests_of(shown_data(value))
+    except Exception:  # a property or a serializer may raise anything
+        return {}
+
+
+def keys_of(digests: Digests, wanted: str) -> Iterator[Keys]:
+    """Yields where a value has the part with this digest. A trivial value counts only as the whole."""
+    for keys, digest in digests.items():
+        if digest == wanted and (keys == WHOLE or wanted not in _TRIVIAL):
+            yield tuple(json.loads(keys))
+
+
+def present_data(binding: Binding) -> object:
+    """Returns the JSON data of a binding's value. Raises whatever reading it raises."""
+    data: Any = shown_data(objects_along(binding.cell, binding.fields, binding.name)[-1])
+    for key in binding.keys:
+        data = data[key]
+    return data
+
+
+def present_digests(binding: Binding) -> Digests:
+    """Returns the digests of a binding's value."""
+    try:
+        return digests_of(present_data(binding))
+    except Exception:
+        return {WHOLE: UNREADABLE}
+
+
+def _present_objects(binding: Binding) -> tuple[object, ...]:
+    try:
+        return objects_along(binding.cell, binding.fields, binding.name)
+    except Exception:
+        return ()
+
+
+def accept_present(binding: Binding) -> None:
+    """Makes the present value the one from which changes count."""
+    binding.digests, binding.objects = present_digests(binding), _present_objects(binding)
+    binding.latest, binding.cause, binding.is_unreported = binding.digests[WHOLE], "", False
+
+
+def _is_same_object(first: object, second: object) -> bool:
+    return first is second or (type(first) is type(second) and isinstance(first, _IMMUTABLE) and first == second)
+
+
+def compare(binding: Binding, is_by_handler: bool) -> bool:
+    """Updates `latest`, and returns whether the value has changed since the previous comparison.
+
+    If a loop has given the variable the value of its next round, the binding keeps the object of its own round instead.
+    """
+    before, objects = binding.objects, _present_objects(binding)
+    depth = binding.round_depth
+    depth = len(before) if depth is None or is_by_handler else depth
+    if depth < len(before) and not (objects and _is_same_object(before[depth], objects[depth])):
+        binding.cell, binding.fields, binding.round_depth = CellType(before[depth]), binding.fields[depth:], None
+        objects = _present_objects(binding)
+    binding.objects = objects
+    if objects and before and isinstance(objects[-1], _IMMUTABLE) and _is_same_object(before[-1], objects[-1]):
+        return False
+    try:
+        digest = _digest(present_data(binding))
+    except Exception:
+        digest = UNREADABLE
+    previous, binding.latest = binding.latest, digest
+    return digest != previous
+
+
+def narrowed(handed: Binding, signed: Digests) -> Iterator[Binding]:
+    """Yields a binding for each part of an argument that is a signed value, or for the argument if it is in one."""
+    whole = handed.digests[WHOLE]
+    for keys in keys_of(handed.digests, signed[WHOLE]):
+        yield dataclasses.replace(handed, keys=keys, digests=signed, latest=signed[WHOLE])
+    if whole != signed[WHOLE] and any(keys_of(signed, whole)):
+        yield dataclasses.replace(handed, latest=whole)
+
+
+def covers(outer: Binding, inner: Binding) -> bool:
+    """Returns whether the value of one binding is that of another, or contains it."""
+    path = (*outer.fields, *outer.keys)
+    return outer.cell is inner.cell and (*inner.fields, *inner.keys)[: len(path)] == path
+
+
+def _reachable(roots: Sequence[object]) -> set[int]:
+    """Returns the ids of the objects of a run that these lead to."""
+    found, seen = list(roots), set(map(id, roots))
+    for value in found:
+        parts = (value.__closure__, value.__defaults__) if isinstance(value, FunctionType) else gc.get_referents(value)
+        for part in parts:
+            if id(part) not in seen and not isinstance(part, (type, ModuleType, *_IMMUTABLE)):
+                seen.add(id(part))
+                found.append(part)
+    return seen
+
+
+def forget_unreachable(watch: Watch, loop: Loop) -> None:
+    """Drops the unchanged bindings that no code can change any more, such as a number in a helper that has ended."""
+    seen = _reachable([*loop.tasks.values(), *loop.operations.values()])
+    watch.bindings = [
+        binding
+        for binding in watch.bindings
+        if binding.has_changed or any(id(part) in seen for part in (binding.cell, *binding.objects))
+    ]
+
+
+def watch_of(loop: Loop) -> Watch | None:
+    """Returns the watch of a run, if it has one."""
+    return next((condition for _, condition in loop.conditions if type(condition) is Watch), None)
+
+
+def after_migration(loop: Loop) -> None:
+    """Renews the digests of a run that has moved, because an edit of a class is no change of a value (06/E-6505)."""
+    watch = watch_of(loop)
+    of_calls = (binding for call in watch.calls for binding in (*call.bindings, *call.outer)) if watch else ()
+    for binding in (*watch.bindings, *of_calls) if watch else ():
+        if binding.latest != UNREADABLE and present_digests(binding)[WHOLE] == UNREADABLE:  # its field was renamed
+            binding.fields, binding.keys, binding.round_depth = (), (), None
+        if binding.has_changed:
+            binding.latest, binding.objects = present_digests(binding)[WHOLE], _present_objects(binding)
+        else:
+            accept_present(binding)
