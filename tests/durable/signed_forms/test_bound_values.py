@@ -229,3 +229,83 @@ def test_a_signature_binds_the_input_of_a_child(world: World) -> None:
     world.send_event("go")
     with pytest.raises(RunFailed, match=REFUSAL):
         world.run(paid_by_child, "DE01").result()
+
+
+@task
+async def transfer_all(accounts: list[Account]) -> str:
+    return accounts[0].iban
+
+
+async def pay_out(account: Account) -> str:
+    return await transfer(f"IBAN {account.iban}")
+
+
+@workflow
+async def in_a_record(iban: str) -> str:
+    await approve(iban)
+    iban = await receive("new-iban", str)
+    return await transfer_all([Account(iban)])
+
+
+@workflow
+async def in_a_helper(iban: str) -> str:
+    account = Account(iban)
+    await ask_signed(Consent, group="a", shows="account")
+    account.iban = await receive("new-iban", str)
+    return await pay_out(account)
+
+
+@workflow
+async def through_an_alias(iban: str) -> str:
+    accounts = [Account(iban)]
+    first = accounts[0]
+    await ask_signed(Consent, group="a", shows="accounts")
+    first.iban = await receive("new-iban", str)
+    return await transfer_all(accounts)
+
+
+@workflow
+async def in_the_same_round(iban: str) -> str:
+    for account in [iban]:
+        await approve(account)
+        account = await receive("new-iban", str)
+        paid = await transfer(account)
+    return paid
+
+
+@workflow
+async def after_the_last_round(iban: str) -> str:
+    while not (await ask_signed(Consent, group="a", shows="iban")).answer.given:
+        iban = await receive("other-iban", str)
+    iban = await receive("new-iban", str)
+    return await transfer(iban)
+
+
+@workflow
+async def through_a_task(iban: str) -> str:
+    await approve(iban)
+    iban = await look_up(await receive("new-iban", str))
+    return await transfer(iban)
+
+
+@workflow
+async def caught(iban: str) -> str:
+    await approve(iban)
+    iban = await receive("new-iban", str)
+    try:
+        return await transfer(iban)
+    except BaseException:
+        return await look_up(iban)
+
+
+@pytest.mark.parametrize(
+    "definition",
+    [in_a_record, in_a_helper, through_an_alias, in_the_same_round, after_the_last_round, through_a_task, caught],
+)
+def test_a_changed_value_reaches_no_call_by_a_detour(world: World, definition: Any) -> None:
+    """06/E-8111, E-8112, E-8121."""
+    run = world.start(definition, "DE01")
+    run.answer(YES, user="ann")
+    run.send_event("new-iban", "XX99")
+    with pytest.raises(RunFailed, match="was changed by new-iban after ann had signed it"):
+        run.result()

@@ -112,8 +112,9 @@ class Scenario:
             attempt(override_signatures=False)
         if self.random.random() < 0.2:
             return None
+        result = attempt(override_signatures=True)
         self.overrides[kind] += 1
-        return attempt(override_signatures=True) or True
+        return result or True
 
     def disturb(self, run: Run[Any]) -> None:
         kind, number = self.random.choice(["iban", "euros", "correction", "release"]), self.random.randint(1000, 9999)

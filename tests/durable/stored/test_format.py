@@ -32,6 +32,8 @@ from tests.released.resumable import holding
 from tests.released.resumable.archives import CONTENTS
 
 RELEASED = json.loads(CONTENTS.read_text())
+UNRELEASED = ("Binding", "SigningCall", "Watch")
+"""The classes of the machine that no release has stored yet."""
 PAGE = Path(format.__file__).with_name("README.md").read_text()
 RECURSIVE = dict.fromkeys(("Part", "Outline", "TreeData", "_Field"), object)
 LIBRARY = list(Path(library.__file__).parent.rglob("*.py"))
@@ -105,7 +107,7 @@ def test_the_classes_of_the_machine_have_their_declared_attributes(name: str) ->
 def test_everything_that_released_runs_have_is_declared() -> None:
     attributes = {name.removeprefix("rt:"): set(names) for name, names in RELEASED["attributes"].items()}
     assert attributes.pop("Copy") - rows.ADDED_ATTRIBUTES.keys() == {"status"}  # that of the task's object
-    assert attributes == {name: set(names) for name, names in rows.ATTRIBUTES.items()}
+    assert attributes == {name: set(names) for name, names in rows.ATTRIBUTES.items() if name not in UNRELEASED}
     assert set(RELEASED["tags"]) <= {*rows.TAGS, rows.PATCH}
     assert set(RELEASED["notes"]) <= Notes.__annotations__.keys()
     assert all(name.startswith(tuple(rows.NAME_PREFIXES)) for name in RELEASED["names"])

@@ -136,13 +136,7 @@ fn public_history<'a>(
         key: history.key.clone(),
         given_key: history.given_key.clone(),
         starter: history.starter.as_deref().cloned(),
-        forced_changes: history
-            .signed_values
-            .iter()
-            .flat_map(|signed| &signed.forced_changes)
-            .filter(|change| change.watch_id.is_empty())
-            .cloned()
-            .collect(),
+        forced_changes: crate::signatures::watched::other_changes(history).cloned().collect(),
         deleted_signatures: history.signed_values.as_ref().and_then(|signed| signed.deleted_signatures.clone()),
         unfinished_events: unfinished_events::all(history).cloned().collect(),
         failed_handlers: crate::operations::rescue::failed_handlers::public(history, status).collect(),

@@ -5,6 +5,7 @@
 
 use crate::{
     admin::{ForcedChange, forced_change::Cause},
+    internal::RunHistory,
     operations::gate::signatures::shown,
     run::{Run, history::signed_values},
     state::Context,
@@ -44,6 +45,11 @@ fn add(run: &mut Run, change: &ForcedChange) {
         }
     }
     changes.push(change.clone());
+}
+
+/// Yields the changes of a run that no worker has reported, and that therefore concern all of its signatures.
+pub(crate) fn other_changes(history: &RunHistory) -> impl Iterator<Item = &ForcedChange> {
+    history.signed_values.iter().flat_map(|signed| &signed.forced_changes).filter(|change| change.watch_id.is_empty())
 }
 
 /// Yields the digest and the name of each changed value that has failed a run.

@@ -11,7 +11,7 @@ import pytest
 
 from littlehorse.client import UserTask
 from littlehorse.client.catalog.files import FILES_BYTES_MAX
-from tests.durable.signed_forms.forms import open_form
+from tests.durable.signed_forms.forms import asked_again, open_form
 from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.web.dashboard.inbox.invoices import approve, approve_on_delivery, correct, submit
 from tests.web.dashboard.inbox.office import PHONE
@@ -100,6 +100,7 @@ def test_a_colleague_sees_the_first_signature_and_the_changed_amount(company: Co
     assert company.clerk("ann", finance).answer(open_form(run, finance), texts).status == 200
     task = open_form(run, legal)
     run.set_variable("euros", 90_000, force=True)
+    task = asked_again(run, task)
     bob = visit(company.clerk("bob", legal), task)
     bob.get_by_label("Comment (optional)").fill("Please look at the amount")
     press(bob, "Hand over")

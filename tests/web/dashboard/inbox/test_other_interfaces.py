@@ -8,7 +8,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.durable.signed_forms.forms import open_form
+from tests.durable.signed_forms.forms import asked_again, open_form
 from tests.support.driver import DEADLINE_SECONDS
 from tests.web.dashboard.inbox.interfaces import INTERFACES, Caller
 from tests.web.dashboard.inbox.invoices import approve, submit
@@ -30,14 +30,15 @@ def test_a_signer_sees_the_values_and_their_changes(company: Company, ann: Calle
         assert (form["changed_values"], form["forced_changes"], form["warnings"]) == ({}, [], [])
 
     run.set_variable("euros", 77_777, force=True)
-    sentences = ["changed euros from 900 to 77777", "euros is now 77777"]
+    task = asked_again(run, task)
+    sentence = "changed euros from 900 to 77777"
     for form in ann.forms(task):
-        assert (form["values"]["euros"], form["changed_values"]) == (900, {"euros": 77_777})
+        assert (form["values"]["euros"], form["changed_values"]) == (77_777, {})
         assert [(it["name"], it["before"], it["value"]) for it in form["forced_changes"]] == [("euros", 900, 77_777)]
-        assert all(sentence in " ".join(form["warnings"]) for sentence in sentences)
+        assert sentence in " ".join(form["warnings"])
     _, output = ann.lh("user-tasks", "get", task.id)
-    assert ["euros", "900"] in [line.split() for line in output.splitlines()]
-    assert all(sentence in output for sentence in sentences)
+    assert ["euros", "77777"] in [line.split() for line in output.splitlines()]
+    assert sentence in output
     [details] = json.loads(ann.lh("user-tasks", "get", task.id, "--output", "json")[1])["details"]
     assert details["forcedChanges"][0]["value"]["int"] == "77777"
 

@@ -6,7 +6,7 @@ import pytest
 
 from littlehorse.client import Conflict
 from littlehorse.testing import World
-from tests.durable.signed_forms.forms import open_form
+from tests.durable.signed_forms.forms import asked_again, open_form
 from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.web.dashboard.inbox.invoices import Approval, approve, correct, hire, personal, submit
 from tests.web.dashboard.inbox.staff import PDF, Company, encoded, fields_of, new_group
@@ -55,13 +55,14 @@ def test_both_signers_learn_of_a_forced_change(company: Company) -> None:
     second = open_form(run, legal)
     assert bob.open(second).json["forcedChanges"] == []
     run.set_variable("euros", 90_000, force=True)
-    signed, waiting = ann.open(first).json, bob.open(second).json
-    for form in (signed, waiting):
-        assert {it["name"]: it["value"]["text"] for it in form["about"]}["euros"] == "900"
+    signed, waiting = ann.open(first).json, bob.open(asked_again(run, second)).json
+    for form, euros in ((signed, "900"), (waiting, "90000")):
+        assert {it["name"]: it["value"]["text"] for it in form["about"]}["euros"] == euros
         assert [(it["name"], it["before"], it["after"]) for it in form["forcedChanges"]] == [("euros", "900", "90000")]
     assert signed["hasRecordedValues"]
     assert signed["signedAt"] <= signed["forcedChanges"][0]["time"]
-    assert waiting["changedValues"] == [{"name": "euros", "before": "900", "after": "90000"}]
+    withdrawn = bob.open(second).json
+    assert (withdrawn["status"], withdrawn["forcedChanges"]) == ("CANCELLED", waiting["forcedChanges"])
 
 
 def test_a_colleague_gets_the_form_with_its_draft(company: Company) -> None:

@@ -210,7 +210,8 @@ class Watcher:
         changed = [binding for binding in form.bindings if binding.has_changed]
         if changed and is_open:
             for binding in changed:
-                self.report(binding, form.watch_id, binding.name, binding.cause)
+                if binding.cause != CORRECTION:  # the server has recorded that
+                    self.report(binding, form.watch_id, binding.name, binding.cause)
             form.changed_names = tuple(dict.fromkeys((*form.changed_names, *(it.name for it in changed))))
             for outcome in self.request.outcomes:
                 if outcome.operation == form.operation:

@@ -379,12 +379,7 @@ fn restore(
     if run.node_run_count() > moment::NODE_RUNS_MAX {
         return Err(refused(run, &format!("It has more than {} steps.", moment::NODE_RUNS_MAX)));
     }
-    let node = |node_ref: NodeRunRef| -> Option<(NodeRunRef, NodeRecord)> {
-        let record =
-            run.nodes.get(&node_ref).map(|record| &**record).or_else(|| state.spilled(&run.node_key(node_ref)))?;
-        Some((node_ref, record.clone()))
-    };
-    let nodes: BTreeMap<NodeRunRef, NodeRecord> = all_node_refs(run).filter_map(node).collect();
+    let nodes = all_nodes(state, run);
     let (name, is_replaced) = (&command.node_name, is_replaced(run, version));
     let step = if name.is_empty() {
         NodeRunRef::new(command.thread_run_number, command.position)
@@ -437,6 +432,15 @@ fn restore(
     let kept_keys = keeping_step.map(|failed| task_rescue::keys_to_keep(&nodes, failed)).unwrap_or_default();
     let signed_work = repeats::of_signed_work(state, run, &nodes, first, &moment);
     Ok(Restoration { step: first, moment, kept_keys, signed_work })
+}
+
+/// Returns copies of the NodeRuns of a run, including those that have records of their own.
+fn all_nodes(state: &State, run: &Run) -> BTreeMap<NodeRunRef, NodeRecord> {
+    let node = |node_ref: NodeRunRef| {
+        let resident = run.nodes.get(&node_ref).map(|record| &**record);
+        Some((node_ref, resident.or_else(|| state.spilled(&run.node_key(node_ref)))?.clone()))
+    };
+    all_node_refs(run).filter_map(node).collect()
 }
 
 /// Returns a run below a failed one that has not ended, and that a rerun from this step would start again (03/E-1415).
