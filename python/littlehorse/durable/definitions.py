@@ -632,7 +632,7 @@ def workflow(function: Any = None, /, **options: Unpack[WorkflowArguments]) -> A
             "return" for the result.
         searchable: Parameters and variables that runs can be searched by, or their fields: "order.customer.email".
         retention: How long a run is kept after it ends, in seconds or as a timedelta; forever by default.
-            With "parent", a child run has the retention of its parent.
+            By default, a child run goes with its parent. With "parent", it has that period from its own end.
         failed_retention: How long a failed run is kept, if that is longer than `retention`.
         schedules: When its runs start, such as `Schedule("nightly", "0 3 * * *")`. A deployment stores them.
         limits: Limits on its runs, such as `Limit("one-each", by="customer", running=1)`.

@@ -99,9 +99,9 @@ def test_erasing_a_person_erases_the_subject(staff: Staff) -> None:
         return {mention.wf_run.id for mention in found.mentions}
 
     assert runs_with_subject() == {started.id, signed.id}
-    assert staff.lh("ops", "erase", "--where", "started_by=zoe") == 0
+    assert staff.lh("ops", "erase", "--where", "started_by=zoe", "--override-signatures") == 0
     with pytest.raises(NotFound):
         started.status()
     assert runs_with_subject() == {signed.id}
-    assert staff.lh("ops", "erase", "--where", "started_by=zoe", "--mentions") == 0
+    assert staff.lh("ops", "erase", "--where", "started_by=zoe", "--mentions", "--override-signatures") == 0
     assert runs_with_subject() == set()

@@ -188,7 +188,7 @@ def test_a_signature_is_exported_after_its_migration_was_erased(staff: Staff, sh
     with released(staff, shop, ADDED):
         assert changes_after_move(staff, shop, run, "price") == ["line"]
     ledger = WfRunId(id=SIGNATURE_LEDGER_ID, parent_wf_run_id=run.wf_run_id)
-    staff.call("admin", "EraseWfRuns", EraseWfRunsRequest(wf_runs=[ledger]))
+    staff.call("admin", "EraseWfRuns", EraseWfRunsRequest(wf_runs=[ledger], overrides_signatures=True))
     move, *changes = signature_of(staff, run)["changes"]
     assert (move["kind"], move["value"], [it["name"] for it in changes]) == ("migration", None, ["line"])
 

@@ -236,7 +236,7 @@ class Scenario:
         self.server.skip(deals.RETENTION - 10 * deals.CHILD_RETENTION)
         self.check()
         if self.random.random() < 0.5:
-            assert main(["erase", "--where", f"customer={self.customer}"]) == 0
+            assert main(["erase", "--where", f"customer={self.customer}", "--override-signatures"]) == 0
         else:
             self.server.skip(20 * deals.CHILD_RETENTION)
         assert exported("--earliest", self.began) == []

@@ -105,7 +105,7 @@ def test_a_run_with_the_same_id_changes_no_earlier_signature(client: Client, ser
 
 def erased(capsys: pytest.CaptureFixture[str], condition: str) -> Any:
     capsys.readouterr()
-    assert main(["erase", "--where", condition, "--output", "json"]) == 0
+    assert main(["erase", "--where", condition, "--override-signatures", "--output", "json"]) == 0
     return json.loads(capsys.readouterr().out)
 
 

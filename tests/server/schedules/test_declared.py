@@ -182,7 +182,7 @@ async def ancestor() -> None:
 
 
 def test_a_child_inherits_the_retention_of_its_parent(lh_server: Server, client: Client) -> None:
-    """03/E-3221: through several levels and after continuing as new. Without such a parent, it is kept."""
+    """03/E-3221, E-8150: through several levels and after continuing as new. Without such a parent, it is kept."""
 
     def counts() -> list[int]:
         return [len(list(client.runs(name))) for name in ("ancestor", "heir", "lasting")]
@@ -193,4 +193,4 @@ def test_a_child_inherits_the_retention_of_its_parent(lh_server: Server, client:
         lh_server.skip(hours=23)
         assert counts() == [1, 4, 1]
         lh_server.skip(hours=2)
-        assert counts() == [0, 2, 1]
+        assert counts() == [0, 1, 0]

@@ -9,12 +9,16 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
+from itertools import accumulate
+
+from google.protobuf.empty_pb2 import Empty
 
 from littlehorse._cli.access.connection import Connection
-from littlehorse._cli.display.erasure import PersonalData, erasure_result
+from littlehorse._cli.display.erasure import SIGNED, PersonalData, erasure_result
 from littlehorse._cli.display.output import CommandResult
 from littlehorse._cli.errors import CliError
 from littlehorse._cli.lookup import find
+from littlehorse._cli.parser import add_override
 from littlehorse._connection.admin.admin_pb2 import (
     EraseWfRunsRequest,
     EraseWfRunsResponse,
@@ -56,9 +60,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = (
         "Delete every run in which a variable has or had a value, in all workflows of the tenant, whatever its "
         "status: with its child runs, events, user tasks and changes, and with the schedules that would start more of "
-        "them. An input or field of that name counts too, unless the run has another value under the name. Other "
-        "objects that contain the value are listed. The readers of the change feed get a notice. This cannot be "
-        "undone: try it with --dry-run first."
+        "them. Signed cases stay, and so does a child for which another open run waits. An input or field of "
+        "that name counts too, unless the run has another value under the name. Other objects that contain the value "
+        "are listed. The readers of the change feed get a notice. This cannot be undone: try it with --dry-run first."
     )
     parser.add_argument(
         "--where",
@@ -69,6 +73,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--mentions", action="store_true", help="also delete everything else that contains the value")
     parser.add_argument("--run", action="append", default=[], metavar="ID", help="also delete this run; repeatable")
+    add_override(parser, "also delete signed cases whose retention has not ended")
     parser.add_argument("--dry-run", action="store_true", help="list what would be deleted, and delete nothing")
 
 
@@ -77,17 +82,20 @@ def erase(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     variable, value = arguments.where
     chosen = map(run_id_of, arguments.run)
     request = FindWfRunsByValueRequest(variable=variable, value=value, with_mentions=arguments.mentions, wf_runs=chosen)
-    found = PersonalData()
+    found, overrides = PersonalData(), arguments.override_signatures
+    if overrides and not connection.call(RPC.GetCallerProfile, Empty()).may_override_signatures:
+        raise CliError("Erasing a signed case needs the right override-signatures. Nothing was deleted.")
     for number in range(ROUNDS_MAX):
         left = _find(connection, request)
         if number == 0:
             left.correlated_events.extend(_correlated_by(connection, variable, value))
             if unknown := set(arguments.run) - set(map(run_name, left.wf_runs)):
                 raise CliError(f"There is no run {', '.join(sorted(unknown))}. Nothing was deleted.")
+        _spare(connection, left, found, overrides)
         _describe(connection, left, found)
         if arguments.dry_run or not (left.wf_runs or left.schedules or left.correlated_events or left.records):
             break
-        _delete(connection, request, left, found)
+        _delete(connection, request, left, found, overrides)
     else:
         raise CliError(
             f"Deleted {len(found.runs)} runs, but data with this value is still there after {ROUNDS_MAX} searches. "
@@ -117,8 +125,42 @@ def _find(connection: Connection, first: FindWfRunsByValueRequest) -> FindWfRuns
         request.bookmark = page.bookmark
 
 
+def _spare(connection: Connection, left: FindWfRunsByValueResponse, found: PersonalData, overrides: bool) -> None:
+    """Takes the runs that must stay out of a search (07/E-8160, E-8161)."""
+    runs = {run_name(id): id for id in left.wf_runs}
+    reasons = {} if overrides else dict.fromkeys(left.signed_roots, SIGNED)
+    for name, id in runs.items():
+        if run_name(id.parent_wf_run_id) not in runs and _is_awaited(connection, id):
+            reasons[name] = f"the open run {run_name(id.parent_wf_run_id)} would fail without it"
+    found.kept = {}
+    left.ClearField("wf_runs")
+    for name, id in runs.items():
+        if top := next((it for it in accumulate(name.split("_"), "{}_{}".format) if it in reasons), ""):
+            found.kept[top if is_signature_record(id) else name] = reasons[top]
+        else:
+            left.wf_runs.append(id)
+    if found.kept:  # the search has assumed that these runs go, but they may still need the events of their keys
+        found.kept_keys.update(map(_event_name, left.correlated_events))
+        left.ClearField("correlated_events")
+    if overrides:
+        found.signed_roots.update(left.signed_roots)
+
+
+def _is_awaited(connection: Connection, id: WfRunId) -> bool:
+    """Returns whether a run is open, and an open run has started it as its child."""
+    if not id.HasField("parent_wf_run_id") or is_signature_record(id):
+        return False
+    run, parent = (find(connection, RPC.GetWfRun, it) for it in (id, id.parent_wf_run_id))
+    are_open = all(it is not None and not it.HasField("end_time") for it in (run, parent))
+    return run is not None and are_open and run.HasField("parent_trigger")
+
+
 def _delete(
-    connection: Connection, search: FindWfRunsByValueRequest, left: FindWfRunsByValueResponse, found: PersonalData
+    connection: Connection,
+    search: FindWfRunsByValueRequest,
+    left: FindWfRunsByValueResponse,
+    found: PersonalData,
+    overrides: bool,
 ) -> None:
     """Deletes the schedules first, so that they start no more runs. Keeps keys that have got an event meanwhile."""
     for schedule in left.schedules:
@@ -138,7 +180,11 @@ def _delete(
     for start in range(0, max(len(runs), len(events), 1), RUNS_AT_ONCE):
         part = slice(start, start + RUNS_AT_ONCE)
         request = EraseWfRunsRequest(
-            wf_runs=runs[part], correlated_events=events[part], variable=search.variable, value=search.value
+            wf_runs=runs[part],
+            correlated_events=events[part],
+            variable=search.variable,
+            value=search.value,
+            overrides_signatures=overrides,
         )
         reply: EraseWfRunsResponse = connection.call_admin(RPC.EraseWfRuns, request, CALL_SECONDS)
         found.changes += reply.changes

@@ -17,6 +17,7 @@ from littlehorse._values.readers.timestamps import from_milliseconds
 
 # Rows of the table of mentions. A short value can be in most runs.
 MENTIONS_SHOWN = 50
+SIGNED = "its case has signatures whose retention has not ended"
 
 
 @dataclass(slots=True)
@@ -35,6 +36,12 @@ class PersonalData:
     """The correlated events among the mentions that stay because their key may also serve other people."""
     readers: set[tuple[str, str]] = field(default_factory=set)
     """Keys, deleted or not, with the open runs that have not received all their events."""
+    kept: dict[str, str] = field(default_factory=dict)
+    """Why runs of the person are not deleted, by their ids."""
+    kept_keys: set[str] = field(default_factory=set)
+    """The correlated events that stay because of these runs."""
+    signed_roots: set[str] = field(default_factory=set)
+    """The trees in which an override deletes runs despite their signatures."""
 
     @property
     def missed_events(self) -> list[tuple[str, str]]:
@@ -59,6 +66,9 @@ def erasure_result(
             ],
             "shared_keys": sorted(map(_event_first, found.shared_keys)),
             "missed_events": [{"key": _event_first(key), "wf_run": run} for key, run in found.missed_events],
+            "kept": [{"wf_run": id, "reason": reason} for id, reason in found.kept.items()],
+            "kept_keys": sorted(map(_event_first, found.kept_keys)),
+            "signed_cases": sorted(found.signed_roots),
             "changes": found.changes,
             "backups": [backup.directory for backup in backups.backups],
             "webhooks": list(webhooks),
@@ -70,6 +80,8 @@ def erasure_result(
     others = [("Correlated events", found.events), ("Schedules", found.schedules), ("Other records", found.records)]
     if facts := [(name, ", ".join(sorted(texts))) for name, texts in others if texts]:
         tables.append(FieldList(facts))
+    if found.kept:
+        tables.append(Table(["KEPT", "BECAUSE"], [list(row) for row in found.kept.items()], complete=["BECAUSE"]))
     if mentions:
         tables.append(Table(["NOT DELETED", "ID", "HAS THE VALUE IN"], mentions[:MENTIONS_SHOWN]))
     tables += [
@@ -78,8 +90,9 @@ def erasure_result(
         )
         for it in backups.backups
     ]
-    lines = [*_outcome(found, is_dry_run), *_copies(found, value, bool(backups.backups), webhooks, is_dry_run)]
-    return CommandResult(message, tables, "\n".join(lines))
+    lines = [*_outcome(found, is_dry_run), *_cases(found, is_dry_run)]
+    lines += _copies(found, value, bool(backups.backups), webhooks, is_dry_run)
+    return CommandResult(message, tables, "\n".join(lines), exit_code=int(bool(found.kept) and not is_dry_run))
 
 
 def _event_first(name: str) -> str:
@@ -114,6 +127,21 @@ def _outcome(found: PersonalData, is_dry_run: bool) -> list[str]:
         lines += [f"  {id}, of the key {key}" for key, id in missed[:MENTIONS_SHOWN]]
         if len(missed) > MENTIONS_SHOWN:
             lines.append(f"The first {MENTIONS_SHOWN} are shown; --output json has all.")
+    return lines
+
+
+def _cases(found: PersonalData, is_dry_run: bool) -> list[str]:
+    """Says how to erase the runs that were kept, and which signatures an override deletes."""
+    lines = []
+    if SIGNED in found.kept.values():
+        lines.append("A signed case stays until its retention ends. --override-signatures deletes it now.")
+    if set(found.kept.values()) - {SIGNED}:
+        lines.append("Repeat the command when the waiting runs have ended, or delete them too with --run ID.")
+    if found.kept_keys:
+        lines.append(f"These keys stay as long as the kept runs: {', '.join(sorted(found.kept_keys))}.")
+    if found.signed_roots:
+        verb = "would be" if is_dry_run else "were"
+        lines.append(f"Runs and their signatures {verb} deleted in {', '.join(sorted(found.signed_roots))}.")
     return lines
 
 

@@ -58,7 +58,7 @@ AUDITED_ADMIN_FIELDS = frozenset([
     "directory", "server", "shard", "copies", "address", "name", "task", "workflow",
     "id", "wf_spec", "wf_spec_id", "force", "does", "node", "failure", "skips", "rate", "state",
     "cron", "every_ms", "is_paused", "run_id", "delayed", "application", "kind", "is_dry", "opens", "resets",
-    "isForced",
+    "isForced", "overrides_signatures",
 ])  # fmt: skip
 
 

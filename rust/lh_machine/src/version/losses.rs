@@ -17,3 +17,6 @@ pub const LASTING_WORKFLOW_EVENTS: BehaviorChange = BehaviorChange::since(23);
 
 /// The retention spares a run that waits for a rescue. Before version 23, it deleted that run too (03/E-7530).
 pub const RETAINED_FAILURES: BehaviorChange = BehaviorChange::since(23);
+
+/// A child without a retention goes with its parent. Before version 23, it was kept forever (03/E-8150).
+pub const CASE_RETENTION: BehaviorChange = BehaviorChange::since(23);

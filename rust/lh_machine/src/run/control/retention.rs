@@ -2,8 +2,8 @@
 //!
 //! When a run ends, its own version sets the retention period. When that period is over, the run is *reviewed* before
 //! it is deleted. It stays if the latest version of its workflow has a longer period (03/E-5430), if its parent
-//! still needs it (03/E-1203), or if it waits for a rescue (03/E-7530). It is then reviewed again later, at intervals
-//! that grow with its age.
+//! still needs it (03/E-1203), if it goes with its parent (03/E-8150), or if it waits for a rescue (03/E-7530). It is
+//! then reviewed again later, at intervals that grow with its age.
 
 use crate::{
     MachineVersion, State,
@@ -18,8 +18,8 @@ use crate::{
     schema::entrances,
     state::Context,
     version::{
-        FAILED_RUN_RETENTION, INHERITED_RETENTION, LATEST_RETENTION, RETAINED_FAILED_CHILDREN, RETAINED_FAILURES,
-        RETAINED_NEEDED_CHILDREN,
+        CASE_RETENTION, FAILED_RUN_RETENTION, INHERITED_RETENTION, LATEST_RETENTION, RETAINED_FAILED_CHILDREN,
+        RETAINED_FAILURES, RETAINED_NEEDED_CHILDREN,
     },
 };
 
@@ -49,7 +49,7 @@ fn has_failed(run: &Run) -> bool {
 /// Returns the period that a run would have if it and its ancestors had their latest versions; `None` = forever.
 fn latest_seconds(state: &State, run: &Run, after_failure: bool) -> Option<i64> {
     let latest = state.definitions.find_wf_spec(&run.tenant, &run.spec.id.name, None, None).unwrap_or(&run.spec);
-    let policy = latest.wf_spec.retention_policy?;
+    let policy = latest.wf_spec.retention_policy.or_else(|| goes_with_parent(run).then(Default::default))?;
     let usual = match policy.wf_gc_policy {
         Some(WfGcPolicy::SecondsAfterWfTermination(seconds)) => seconds,
         None => {
@@ -86,9 +86,27 @@ pub(crate) fn next_review_ms(state: &State, run: &Run, now_ms: i64, version: Mac
             return Some(end_ms.saturating_add(period_ms).min(now_ms + age_ms.clamp(EXTENSION_MS_MAX, REVIEW_MS_MAX)));
         }
     }
+    if let Some(parent) = parent_of_case(state, run) {
+        // An open parent ends now at the earliest. A parent whose time is over is about to be deleted, or is spared.
+        let parent_ms = self::end_ms(state, parent, now_ms, version);
+        let waited_ms = if parent.is_terminal() { now_ms.saturating_sub(parent_ms) } else { age_ms };
+        let earliest_ms = now_ms + waited_ms.clamp(EXTENSION_MS_MIN, EXTENSION_MS_MAX);
+        return Some(parent_ms.clamp(earliest_ms, now_ms + REVIEW_MS_MAX));
+    }
     let is_spared = version.is_at_least(RETAINED_NEEDED_CHILDREN) && is_needed(state, run, version)
         || version.is_at_least(RETAINED_FAILURES) && awaits_rescue(run) && !run.history.is_acknowledged;
     is_spared.then(|| now_ms + age_ms.clamp(EXTENSION_MS_MIN, EXTENSION_MS_MAX))
+}
+
+/// Returns whether a run has no retention of its own, and has got one from its parent (03/E-8150).
+fn goes_with_parent(run: &Run) -> bool {
+    run.spec.wf_spec.retention_policy.is_none() && run.history.inherited_retention_seconds.is_some()
+}
+
+/// Returns the stored parent with which a run goes.
+fn parent_of_case<'a>(state: &'a State, run: &Run) -> Option<&'a Run> {
+    let parent = run.id().parent_wf_run_id.filter(|_| goes_with_parent(run))?;
+    state.run(&key::run(&run.tenant, &parent))
 }
 
 /// Returns whether a Python workflow or a job has failed, and only an operator can decide about it. The parent of a
@@ -107,16 +125,20 @@ fn failed_seconds(run: &Run) -> i64 {
 }
 
 fn usual_seconds(run: &Run) -> Option<i64> {
-    match run.spec.wf_spec.retention_policy?.wf_gc_policy {
+    match run.spec.wf_spec.retention_policy.and_then(|policy| policy.wf_gc_policy) {
         Some(WfGcPolicy::SecondsAfterWfTermination(seconds)) => Some(seconds),
         None => run.history.inherited_retention_seconds,
     }
 }
 
-/// Gives a new child the period of its parent, if it is a Python workflow whose policy names no period (03/E-3221).
+/// Gives a new child the period of its parent, if it has none of its own (03/E-3221, E-8150).
 pub(crate) fn inherit(child: &mut Run, parent: &Run, version: MachineVersion) {
-    let has_open_policy = child.spec.wf_spec.retention_policy.is_some_and(|policy| policy.wf_gc_policy.is_none());
-    if has_open_policy && child.spec.has_python_rules && version.is_at_least(INHERITED_RETENTION) {
+    let is_in_case = parent.spec.has_python_rules || goes_with_parent(parent);
+    let inherits = match child.spec.wf_spec.retention_policy {
+        Some(policy) => policy.wf_gc_policy.is_none() && child.spec.has_python_rules,
+        None => is_in_case && parent.first_version().is_at_least(CASE_RETENTION),
+    };
+    if inherits && version.is_at_least(INHERITED_RETENTION) {
         child.history.inherited_retention_seconds = usual_seconds(parent);
         if version.is_at_least(FAILED_RUN_RETENTION) {
             child.history.inherited_failed_retention_seconds = failed_seconds(parent);

@@ -14,6 +14,7 @@ from littlehorse._server.internal.record_pb2 import Changes
 from littlehorse._server.rpc.runs.erasure import server_records
 from littlehorse._server.rpc.runs.erasure.feed_records import feed_records, runs_in
 from littlehorse._server.rpc.runs.erasure.matching import Subject
+from littlehorse._server.rpc.runs.erasure.signed_cases import signed_roots
 from littlehorse._server.rpc.runs.signatures import delete_kept
 from littlehorse._server.search.run_index import open_index
 from littlehorse._server.search.store_views import SEARCH_SECONDS, refuse_if_stopped
@@ -45,6 +46,7 @@ def erase(services: Services, call: Call, request: EraseWfRunsRequest) -> EraseW
         if not id.id:
             raise invalid("wf_runs contains an empty id.")
         by_shard[_shard_of(services, call.tenant, id)].append(id)
+    _check_signatures(services, call, request)
     if request.variable or request.value:
         server_records.clear(services, call.tenant, Subject(request.variable, request.value))
     for shard, ids in by_shard.items():
@@ -66,6 +68,15 @@ def erase(services: Services, call: Call, request: EraseWfRunsRequest) -> EraseW
     # have moved away, but whose log still has their entries.
     _propose(services, METADATA_SHARD, [Command(tenant=call.tenant, erase_changes=EraseChanges())])
     return EraseWfRunsResponse(changes=removed)
+
+
+def _check_signatures(services: Services, call: Call, request: EraseWfRunsRequest) -> None:
+    if request.overrides_signatures:
+        if not call.profile.may_override_signatures:
+            raise RpcError(Code.PERMISSION_DENIED, "Erasing a signed case needs the right override-signatures.")
+    elif roots := signed_roots(services, call.tenant, request.wf_runs):
+        text = f"WfRun {roots[0]} has signatures whose retention has not ended. Override the signatures to erase it."
+        raise RpcError(Code.FAILED_PRECONDITION, text)
 
 
 def _shard_of(services: Services, tenant: str, id: WfRunId) -> int:

@@ -30,6 +30,7 @@ from littlehorse._server.internal.record_pb2 import Changes, Correlation, NodeRe
 from littlehorse._server.rpc.runs.erasure import series, server_records
 from littlehorse._server.rpc.runs.erasure.feed_records import feed_records, runs_in
 from littlehorse._server.rpc.runs.erasure.matching import Evidence, Subject
+from littlehorse._server.rpc.runs.erasure.signed_cases import signed_roots
 from littlehorse._server.search.run_index import RunIndex, open_index, whole_record, with_large_values
 from littlehorse._server.search.store_views import SEARCH_SECONDS
 from littlehorse._server.search.tree_lookup import count_shards_with_runs
@@ -62,6 +63,12 @@ _MESSAGES: dict[str, type[Message]] = {
 def find(services: Services, call: Call, request: FindWfRunsByValueRequest) -> FindWfRunsByValueResponse:
     """Returns a page of the objects that are about the person, with all runs below them, and those that mention the
     value. An object can be in several pages."""
+    response = _next_page(services, call, request)
+    response.signed_roots.extend(signed_roots(services, call.tenant, response.wf_runs))
+    return response
+
+
+def _next_page(services: Services, call: Call, request: FindWfRunsByValueRequest) -> FindWfRunsByValueResponse:
     page = _Page(services, call.tenant, request)
     if not request.bookmark:
         page.response.records.extend(server_records.describe(services, call.tenant, page.subject))
