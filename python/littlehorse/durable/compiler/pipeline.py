@@ -101,7 +101,6 @@ from littlehorse.durable.compiler.spec.variables import (
 )
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
 from littlehorse.durable.debugging import omits_shortcuts
-from littlehorse.durable.decorated import validated_inputs
 from littlehorse.durable.definitions import (
     DEFINITION_CLASSES,
     AnyWorkflow,
@@ -389,14 +388,13 @@ def _add_shortcuts(
     masks: MaskedSources,
     expansion: Expansion | None,
 ) -> ShortcutsResult:
-    """Adds the shortcuts unless the workflow cannot have any. Raises NeedsWorker and _ShortcutsFailed."""
-    needs_worker = workflow.is_wrapped or masks.spares_result or _starts_in_worker(workflow.definition)
+    """Adds the inputs for corrections, and the shortcuts if it can have any. Raises NeedsWorker, _ShortcutsFailed."""
+    needs_worker = masks.spares_result or _starts_in_worker(workflow.definition)
     # No shortcut may run before a worker has filled in its defaults, and compared the stored choices with its own.
     has_choices = bool(analysis.choices) and not stores_settings.get()
-    only_corrects = has_choices or call_rules(workflow.definition) != PLAIN_CALLS
-    only_corrects |= bool(validated_inputs(workflow.definition))
-    needs_worker |= only_corrects and expansion is not None
-    if not needs_worker and not omits_shortcuts.get():
+    only_corrects = needs_worker or has_choices or call_rules(workflow.definition) != PLAIN_CALLS
+    # A function under a decorator is a helper, whose arguments no correction reaches.
+    if not (workflow.is_wrapped or (only_corrects and expansion is not None) or omits_shortcuts.get()):
         with optional_analysis(workflow.location, "a worker executes all of its code", NeedsWorker):
             return add_shortcuts(
                 workflow,
@@ -406,7 +404,8 @@ def _add_shortcuts(
                 graph,
                 analysis.variables,
                 analysis.annotations,
-                only_corrects,
+                only_corrects=only_corrects,
+                needs_worker=needs_worker,
             )
         # This line is reached only if `optional_analysis` has caught an error of the search.
         raise _ShortcutsFailed
@@ -416,9 +415,8 @@ def _add_shortcuts(
 
 
 def _starts_in_worker(definition: AnyWorkflow) -> bool:
-    """Returns whether only a worker can complete or check the inputs, apart from the `validated_inputs`."""
-    validated = {parameter.name for parameter in validated_inputs(definition)}
-    parameters = [parameter for name, parameter in definition.signature.parameters.items() if name not in validated]
+    """Returns whether only a worker can complete or check the inputs."""
+    parameters = definition.signature.parameters.values()
     is_validated = any(
         executes_code(parameter.annotation) or not has_plain_type(parameter.annotation) for parameter in parameters
     )

@@ -55,7 +55,7 @@ class Locals:
     """The `for` loops, by the expressions that they iterate over."""
     is_final: bool = False
     left_to_worker: tuple[str, ...] = ()
-    """The parameters whose values the server may lack, because a worker supplies their defaults or validates them."""
+    """The variables whose values the server may lack, as when a worker supplies their defaults or validates them."""
     embedded: set[str] = field(default_factory=set)
     """The globals whose values a shortcut may contain."""
     embeds_mutable: bool = False

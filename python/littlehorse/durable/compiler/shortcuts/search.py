@@ -48,7 +48,6 @@ from littlehorse.durable.compiler.spec.graph import Graph, Step
 from littlehorse.durable.compiler.spec.variables import local_definition
 from littlehorse.durable.compiler.syntax.resolution import static_callee
 from littlehorse.durable.compiler.syntax.templates import statements
-from littlehorse.durable.decorated import validated_inputs
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.format.nodes import ASK, CHILD, RECEIVE
 from littlehorse.durable.format.shortcuts import StoredPoint, StoredShortcuts
@@ -101,12 +100,14 @@ def add_shortcuts(
     graph: Graph,
     variable_names: Mapping[str, str],
     annotations: Mapping[str, Annotation],
+    *,
     only_corrects: bool,
+    needs_worker: bool,
 ) -> ShortcutsResult:
     """Adds the shortcuts and the inputs for corrections to the WfSpec.
 
     With an `expansion`, it raises NeedsWorker unless shortcuts execute the whole function. With `only_corrects`, it
-    adds no shortcuts.
+    adds no shortcuts. With `needs_worker`, the server also computes no argument after a correction.
     """
     function = lowered[workflow.tree]
     first_block = _split_off_definitions(function)
@@ -119,8 +120,8 @@ def add_shortcuts(
     gap = plan.first_gap() if variables.is_standalone else None
     if gap is not None:
         raise NeedsWorker(gap)
-    validated = (parameter.name for parameter in validated_inputs(workflow.definition))
-    variables.left_to_worker = (*call_rules(workflow.definition).worker_defaults, *validated)
+    worker_defaults = call_rules(workflow.definition).worker_defaults
+    variables.left_to_worker = tuple(variables.stored) if needs_worker else worker_defaults
     add_corrections(graph, function, lowered, survey, variables)
     found = dict(annotations)
     found |= {
