@@ -31,7 +31,6 @@ import json
 import logging
 import time
 from collections.abc import Callable, Sequence
-from inspect import Parameter
 
 import littlehorse.worker.settings as settings
 from littlehorse._connection.admin.workflow_activation_pb2 import (
@@ -45,7 +44,7 @@ from littlehorse._definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse._values.passing.contents import message_of
 from littlehorse.durable.activation import cleanup, failures
 from littlehorse.durable.activation.arguments.inputs import take_call_input
-from littlehorse.durable.activation.boundaries import raise_conversion_fault, validate_inputs
+from littlehorse.durable.activation.boundaries import raise_conversion_fault
 from littlehorse.durable.activation.call_trace import call_trace, has_failed_call
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds
 from littlehorse.durable.activation.host import RunHost
@@ -58,6 +57,8 @@ from littlehorse.durable.activation.outcomes import Delivery
 from littlehorse.durable.activation.repairs import may_fail_later
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
 from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
+from littlehorse.durable.activation.signed_values.bindings import watch_of
+from littlehorse.durable.activation.signed_values.calls import UnsignedCall, add_to_result
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, call_path, frames_of
 from littlehorse.durable.activation.unstarted_calls import check_unstarted_calls, update_duties
 from littlehorse.durable.activation.unstorable import require_present, require_storable
@@ -105,7 +106,6 @@ def activate_in_stages(
     state: RunState,
     request: ActivationRequest,
     pauses: bool,
-    validated: Sequence[Parameter] = (),
     logger: WorkflowLogger | None = None,
     holds: Holds = NO_HOLDS,
     has_earlier_rules: Callable[[], bool] = lambda: False,
@@ -113,9 +113,8 @@ def activate_in_stages(
     """Executes an activation, as a generator that yields between its stages if `pauses` is set.
 
     Any thread may continue the generator. The activation changes `state` in place, so the caller must discard the state
-    unless the result has a change. `validated` has the parameters whose validators the inputs must pass first. Without
-    a `logger`, the result has no log. `ScopeState` describes `has_earlier_rules`. Raises MustHold, MustReorder and
-    ProgramChanged.
+    unless the result has a change. Without a `logger`, the result has no log. `ScopeState` describes
+    `has_earlier_rules`. Raises MustHold, MustReorder and ProgramChanged.
     """
     if state.aliases is not None and not state.aliases.claim():
         raise ProgramChanged
@@ -140,7 +139,7 @@ def activate_in_stages(
             set_recording(True)
         try:
             if activation is None:
-                activation = _Activation(state, request, validated, holds)
+                activation = _Activation(state, request, holds)
             activation.context.run(_Activation.advance, activation, pauses)
         finally:
             if is_large:
@@ -168,19 +167,16 @@ def catch_up(state: RunState, request: ActivationRequest) -> None:
 class _Activation:
     """One activation in progress. It takes over the current scope, which must be empty."""
 
-    def __init__(
-        self, state: RunState, request: ActivationRequest, validated: Sequence[Parameter] = (), holds: Holds = NO_HOLDS
-    ) -> None:
+    def __init__(self, state: RunState, request: ActivationRequest, holds: Holds = NO_HOLDS) -> None:
         self._state = state
         self._request = request
-        self._validated = validated
         self._program = state.program
         self._loop = state.loop
         self._masks = Masks(state.program, state.notes)
         self.host = RunHost(state.program, request, self._masks)
         self._variables = Variables(state, request, self._masks)
         self._shortcuts = Shortcuts(state, request, self._variables, self._masks)
-        self._delivery = Delivery(state, request, self._masks, holds)
+        self._delivery = Delivery(state, request, self.host, holds)
         self._outcomes: Sequence[OperationOutcome] = ()
         self._entered: Sequence[Operation] = ()
         self._is_over = False
@@ -197,6 +193,8 @@ class _Activation:
         now_ms = request.now_ms
         current.now = (now_ms if now_ms >= state.notes.get("clock", 0) else state.time_of(now_ms)) / 1000
         current.began = time.monotonic()
+        if state.loop.conditions and watch_of(state.loop) is not None:
+            self.host.needed_watcher()
         self.context = contextvars.copy_context()
         """The context variables with which its methods must be called."""
         self.context.run(decimal.setcontext, state.program.decimal_context.copy())
@@ -240,8 +238,6 @@ class _Activation:
             require_own_contexts(self._state, self._request)
         if "pieced" in notes:
             self._variables.remember_pieced()
-        if self._validated:
-            validate_inputs(self._request.variables, self._validated)
         if variables := self._request.variables[:]:
             self._bind_variables(variables)
         if delivery.repairs is not None:
@@ -275,8 +271,10 @@ class _Activation:
             self._entered = steps.entered
             if self._is_over:
                 self._add_last_step(result, main)
-            elif not (loop.operations or loop.conditions or self._scope.paused):
+            elif not (loop.operations or len(loop.conditions) > bool(self.host.watcher) or self._scope.paused):
                 self._report_deadlock(main)
+        if self.host.watcher is not None:
+            add_to_result(self.host.watcher, result, self._is_over)
         if delivery.repairs is not None and not self._is_over:
             result.postponed.extend(delivery.repairs.still_postponed())
             result.has_caught_children = bool(self._entered) and delivery.repairs.release_failed_children()
@@ -364,13 +362,15 @@ class _Activation:
                 continue
             variable = self._program.plan.variables[written.name]
             cell = cells.get(variable.name)
-            value = self._variables.read(variable, written, cell)
+            value = self._variables.read(variable, written, cell, is_input=inputs is not None)
             if inputs is not None:
                 mark_changed(inputs)[variable.name] = value
             elif cell is not None:
                 mark_changed(cell).cell_contents = value
             if written.is_corrected and variable.name in (assignments := self._request.assignments):
                 scope.pinned[variable.name, assignments[variable.name]] = value
+        if self.host.watcher is not None and any(written.is_corrected for written in variables):
+            self.host.watcher.on_corrected()
 
     def _suspend(self, result: ActivationResult) -> None:
         """Completes the result of a run that continues."""
@@ -485,6 +485,9 @@ class _Activation:
             operations = [number for number in operations if number not in given_up]
         result.failure.operations.extend(operations)
         result.failure.call_path.extend(call_path(scope.task, self._program))
+        if self.host.watcher is not None:
+            result.signed_changes.extend(self.host.watcher.changes)
+            result.failure.unsigned_values.update(error.values if isinstance(error, UnsignedCall) else {})
         if has_failed_call():
             result.call_trace = call_trace(self._program, self._masks)
         scope.fault = None

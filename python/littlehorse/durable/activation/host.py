@@ -20,8 +20,9 @@ from littlehorse._values.converter.reflection import field_annotations
 from littlehorse._values.notes.classes import class_sources
 from littlehorse._values.notes.constants import VersionConstants, version_sources
 from littlehorse._values.passing.annotations import plain_annotation
-from littlehorse._values.passing.conditions import has_validators, require_conditions, require_validators
+from littlehorse._values.passing.conditions import has_validators, validated_argument
 from littlehorse._values.passing.contents import NotedContent, read_data
+from littlehorse._values.passing.entrances import read_entering_content
 from littlehorse._values.readers.form_files import with_files
 from littlehorse._values.readers.schema_values import screened
 from littlehorse._values.registry.hooks import SentChanges
@@ -30,7 +31,11 @@ from littlehorse.durable.activation.excused_calls import excuse_interrupted_call
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.activation.read_only_requests import HandlerSnapshot
 from littlehorse.durable.activation.requests import OWN_FUNCTIONS, REQUESTS
+from littlehorse.durable.activation.signed_values.calls import CHECKED_KINDS, check_call
+from littlehorse.durable.activation.signed_values.forms import bind_signature
+from littlehorse.durable.activation.signed_values.watcher import Watcher
 from littlehorse.durable.activation.skipped_results import gathering_of, ignores_result, may_use_results
 from littlehorse.durable.machine.failures import UNREADABLE
 from littlehorse.durable.machine.frames import Frame
@@ -62,6 +67,9 @@ class RunHost:
     opens_signed_form = False
     """Whether this activation has called `ask_signed`."""
 
+    watcher: Watcher | None = None
+    """None unless the run has signed forms or signed inputs."""
+
     cancellation_for: Callable[[Fault], BaseException | None] = staticmethod(lambda _: None)
     """See `Host`. The activation of a cancelled run sets it."""
 
@@ -79,6 +87,7 @@ class RunHost:
         self.answer_authors: list[tuple[object, AnswerAuthor]] = []
         self.sent_changes: SentChanges | None = None
         self.has_unreadable_event = False
+        self.before_requests: dict[str, HandlerSnapshot] = {}
         self.log: TaskLog | None = None
         """What the workflow has logged in this activation, if anything."""
 
@@ -117,11 +126,26 @@ class RunHost:
         if self._repeats_calls:
             return self.plan.call(call.kind, call.target, call.place).node, b""
         try:
-            return REQUESTS[call.kind](call, self)
+            request = REQUESTS[call.kind](call, self)
         except (TypeError, ValueError) as error:
             if call.kind in OWN_FUNCTIONS and self.forbids_losses:
                 raise Fault(refusal_text(OWN_FUNCTIONS[call.kind], error)) from None
+            if isinstance(call.target, Definition) and self.forbids_losses:
+                raise Fault(f"The call is invalid: {error}") from None
             raise
+        if self.watcher is not None and call.kind in CHECKED_KINDS:
+            check_call(self.watcher, call, request[0])
+        return request
+
+    def needed_watcher(self) -> Watcher:
+        """See `Host`."""
+        if self.watcher is None:
+            self.watcher = scope.watcher = Watcher(self.program, self._request, self.masks)
+        return self.watcher
+
+    def bind_signature(self, signer: str) -> dict[str, object]:
+        """See `Host`."""
+        return {} if self.watcher is None else bind_signature(self.watcher, signer)
 
     def read_content(self, content: Any, annotation: Any, what: str) -> Any:
         """See `Host`."""
@@ -130,11 +154,10 @@ class RunHost:
             return content
         try:
             data = with_files(content, annotation, self.forbids_losses) if what == _ANSWER else content
-            value = read_data(data, annotation, what.capitalize())
+            is_validated = self.forbids_losses and has_validators(annotation)
+            value = (read_entering_content if is_validated else read_data)(data, annotation, what.capitalize())
             if what in self.plan.unchecked_events and annotation not in (Any, object):
-                _require_fit(content.data if is_noted else content, value, annotation, what)
-            elif self.forbids_losses:
-                require_validators(value, annotation, what.capitalize())
+                _require_fit(content.data if is_noted else content, value, annotation, what, is_validated)
         except Exception as error:  # the code of a class may raise anything
             if what not in self.plan.unchecked_events and self.program.has_worker_supplied_classes():
                 leave_to_newer_worker(error, what[0].lower() + what[1:], annotation)
@@ -229,7 +252,7 @@ class_sources.append(_classes_of_version)
 version_sources.append(_constants_of_version)
 
 
-def _require_fit(content: Any, value: Any, annotation: Any, what: str) -> None:
+def _require_fit(content: Any, value: Any, annotation: Any, what: str, is_validated: bool) -> None:
     """Checks an event for which the server has no schema, because only the run knows its type (03/E-1550).
 
     The converter is more lenient than a schema. This raises SerdeException for what the server would have refused.
@@ -238,7 +261,10 @@ def _require_fit(content: Any, value: Any, annotation: Any, what: str) -> None:
     try:
         # Of the unknown fields, only those in another spelling remain.
         screened(screened(content, [schema], schema, drops_unknown=True), [schema], schema)
-        require_conditions(value, inspect.Parameter("content", inspect.Parameter.KEYWORD_ONLY, annotation=annotation))
+        if not is_validated:
+            validated_argument(
+                value, inspect.Parameter("content", inspect.Parameter.KEYWORD_ONLY, annotation=annotation)
+            )
     except ValueMismatch as mismatch:
         raise SerdeException(f"{what} is not valid: {mismatch}") from mismatch
 

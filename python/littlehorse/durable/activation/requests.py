@@ -12,14 +12,14 @@ from typing import Any, Protocol
 from littlehorse._connection.admin.inbox_pb2 import AnswerAuthor
 from littlehorse._connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse._definitions.calls import BINDING_INPUT, PLAIN_CALLS
-from littlehorse._definitions.spec_extensions import REPLY_PREFIX
+from littlehorse._definitions.spec_extensions import ONLY_READ, REPLY_PREFIX
 from littlehorse._text.keys import id_of_key, key_text
 from littlehorse._text.run_ids import run_id_of
 from littlehorse._values.compiled.wire import VARINTS, tag
 from littlehorse._values.converter.type_hints import json_value
 from littlehorse._values.notes.format import Kind, encode_notes, with_notes
 from littlehorse._values.passing.booleans import written_with_numbers
-from littlehorse._values.passing.contents import form_name, recipient
+from littlehorse._values.passing.contents import NotedContent, form_name, recipient
 from littlehorse._values.passing.saved_rows import SentRows, write_for_other_run
 from littlehorse._values.passing.sending import send_from_workflow
 from littlehorse._values.registry.hooks import SentChanges
@@ -28,7 +28,10 @@ from littlehorse.durable.activation.arguments.bound_calls import inputs_by_rules
 from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS, converting, raise_conversion_fault
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.plan import CallPlan, VersionPlan
-from littlehorse.durable.activation.shown_values import declared_values, require_same_values
+from littlehorse.durable.activation.read_only_requests import HandlerSnapshot
+from littlehorse.durable.activation.signed_values import forms
+from littlehorse.durable.activation.signed_values.shown_values import unwatched_values
+from littlehorse.durable.activation.signed_values.watcher import Watcher
 from littlehorse.durable.declared_keys import declared_key
 from littlehorse.durable.format.flows import OPTIONS
 from littlehorse.durable.machine import operations as kinds
@@ -61,6 +64,8 @@ class RequestContext(Protocol):
     answer_authors: list[tuple[object, AnswerAuthor]]
     sent_changes: SentChanges | None
     opens_signed_form: bool
+    before_requests: dict[str, HandlerSnapshot]
+    watcher: Watcher | None
 
 
 def _task(call: Call, context: RequestContext) -> Request:
@@ -206,14 +211,16 @@ def _reply(call: Call, context: RequestContext) -> Request:
     request_id, *outcome = _given(call)
     address = VariableValue(str=REPLY_PREFIX + id_of_key(request_id))
     is_masked = outcome[:1] == ["result"] and context.masks.hides_reply(call.target, outcome[1])
-    return name, _addressed("to", address, argument(_reply_content(context.masks, *outcome), is_masked))
+    before = context.before_requests.pop(request_id, None)
+    marks = {ONLY_READ: True} if before is not None and before.is_unchanged() else {}
+    return name, _addressed("to", address, argument(_reply_content(context.masks, marks, *outcome), is_masked))
 
 
 def _addressed(function: str, address: VariableValue, content: VariableAssignment) -> bytes:
     return Node(throw_event={"content": server_call(function, literal(address), content)}).SerializeToString()
 
 
-def _reply_content(masks: Masks, kind: str = "", value: Any = None) -> VariableValue:
+def _reply_content(masks: Masks, marks: dict[str, bool], kind: str = "", value: Any = None) -> VariableValue:
     """Returns the content of a reply: a result, an exception, or nothing.
 
     A result that cannot be converted is replaced by a TypeError for the caller.
@@ -221,11 +228,11 @@ def _reply_content(masks: Masks, kind: str = "", value: Any = None) -> VariableV
     if not kind:
         return json_value({})
     if kind == "failure" and masks.hides_error(value):
-        return json_value({kind: failure_of_class(type(value), MASK)})
+        return json_value({kind: failure_of_class(type(value), MASK), **marks})
     try:
-        return send_from_workflow({kind: failure_of(value) if kind == "failure" else value})
+        return send_from_workflow({kind: failure_of(value) if kind == "failure" else value, **marks})
     except CONVERSION_ERRORS as error:
-        return _reply_content(masks, "failure", TypeError(f"The reply cannot be sent: {error}"))
+        return _reply_content(masks, marks, "failure", TypeError(f"The reply cannot be sent: {error}"))
 
 
 def _ask(call: Call, context: RequestContext) -> Request:
@@ -234,11 +241,14 @@ def _ask(call: Call, context: RequestContext) -> Request:
     if any(answers is masked for masked in context.masked_answers):  # another user may get the new task
         prefill = UserTaskPrefill(is_masked=True)
     else:
-        prefill = UserTaskPrefill(results=prefilled_results(call.target, answers))
+        data = answers.data if type(answers) is NotedContent else answers
+        prefill = UserTaskPrefill(results=prefilled_results(call.target, data))
         prefill.is_masked = bool(prefill.results) and context.masks.hides_argument(name, "prefill", answers)
     for given, author in context.answer_authors:
         if given is answers:  # only `ask` itself has this object, and passes it when a validator has refused it
             prefill.refused.CopyFrom(author)
+    form = forms.running_form(context.watcher) if rules and context.watcher is not None else None
+    notes = notes if form is None else forms.repeated_notes(form, notes)
     options = {"user": user, "group": group, "notes": notes, "reassign_to": reassign_to}
     texts = {
         option: argument(_text(text, option), context.masks.hides_argument(name, option, text))
@@ -248,14 +258,12 @@ def _ask(call: Call, context: RequestContext) -> Request:
     if rules:
         context.opens_signed_form = True
         prefill.signing.CopyFrom(signing_rules(*rules))
-        if paths := context.plan.shows.get(name):
-            frame = scope.loop.frame
-            cells = {} if frame is None else frame.cells()
-            prefill.shows.extend(declared_values(paths, cells, context.plan))
-            if helper := context.plan.showing_helpers.get(name):
-                require_same_values(paths, helper, cells, context.plan)
+        if form is not None and context.watcher is not None:
+            forms.open_form(context.watcher, form, name, str(group or user), prefill)
+        elif name in context.plan.shows:
+            prefill.shows.extend(unwatched_values(name, context.plan))
         # A server that would ignore the rules or the values lacks this function, and fails the step (06/E-4706).
-        function = "shows" if paths else "ask_signed"
+        function = "watched" if prefill.watch_id else "shows" if prefill.shows else "ask_signed"
         texts["notes"] = server_call(function, texts.get("notes", literal(VariableValue())))
     return name, user_task_node(texts, reassign_after).SerializeToString() + prefill.SerializeToString()
 
@@ -283,4 +291,4 @@ REQUESTS: dict[str, Callable[[Call, RequestContext], Request]] = {
 """Each function raises what its call raises for wrong arguments, and Fault for a value that cannot be stored."""
 
 OWN_FUNCTIONS = {kinds.RECEIVE: "receive", kinds.SEND: "send_event", kinds.ASK: "ask"}
-"""The functions of this package whose wrong arguments only a request finds. Other calls raise as in plain Python."""
+"""The functions of this package whose wrong arguments only a request finds."""

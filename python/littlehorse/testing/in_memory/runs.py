@@ -75,7 +75,6 @@ class ServedRun(MemoryRun):
         super().__init__(version.program, run_id)
         self._engine = engine
         self.version = version
-        self.validated = version.validated
         self.parent = parent
         self.starter = ""
         self.first_inputs: dict[str, object] = {}
@@ -112,6 +111,8 @@ class ServedRun(MemoryRun):
         self.key_events: list[tuple[int, Event]] = []
         """The events that correlation keys have given to this run alone, with their sequence numbers."""
         self.signed_forms = SignedForms(lambda: engine.now_ms)
+        self.signed_inputs = b""
+        """See `ActivationRequest.signed_values`."""
         self.emitted: list[Event] = []
         self.replies: dict[str, VariableValue] = {}
         self.calls: dict[int, OpenCall] = {}

@@ -11,7 +11,7 @@ use crate::{
     limits::run_start,
     pb::{self, node_run::NodeType, run_child_wf_node::WfSpec, variable_value::Value},
     run::{
-        NodeRunRef, Run,
+        NodeRunRef, Run, activation,
         call_keys::{self, CallDigest},
         control::retention,
         failure, related_runs,
@@ -83,10 +83,11 @@ fn checked_inputs(
             .and_then(|()| entrances::with_defaults(&spec, values, context.definitions, &run.tenant, version)),
         values => entrances::inputs(&spec, values, context.definitions, &run.tenant, version),
     };
-    let values = values
+    let mut values = values
         .map(|values| with_expected_result(values, &spec, run.spec_of(thread), version))
         .and_then(|values| start::initial_values(&spec, entrypoint, values, &context.definitions.of(&run.tenant)))
         .map_err(|rejected| invalid(VarSubError::new(rejected.message)))?;
+    entrances::note_own_inputs(run.spec_of(thread), &spec, &mut values, version);
     Ok(CheckedInputs { spec, values, masked: inputs.masked, shown })
 }
 
@@ -227,6 +228,7 @@ pub(super) fn arrive(
     child.history.trace = trace::of_child(run, node_ref, context.now_ms);
     child.history.unsampled_trace.clone_from(&run.history.unsampled_trace);
     child.history.starter.clone_from(&run.history.starter);
+    child.history.signed_inputs = activation::signed_values_of_step(run, node_ref.thread);
     if let Some(key) = given_key(node, context.machine_version) {
         child.history.given_key = key;
     }

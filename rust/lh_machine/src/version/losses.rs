@@ -23,3 +23,6 @@ pub const FAILED_CLEANUPS: BehaviorChange = BehaviorChange::since(23);
 
 /// An event for a handler that is closed for good is refused, since version 23 (05/E-8011).
 pub const CLOSED_HANDLERS: BehaviorChange = BehaviorChange::since(23);
+
+/// A child without a retention goes with its parent. Before version 23, it was kept forever (03/E-8150).
+pub const CASE_RETENTION: BehaviorChange = BehaviorChange::since(23);

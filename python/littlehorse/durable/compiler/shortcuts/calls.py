@@ -27,7 +27,8 @@ from littlehorse._definitions.spec_extensions import NOW
 from littlehorse._values.classes import is_pydantic_model
 from littlehorse._values.converter.reflection import field_annotations
 from littlehorse._values.notes.annotations import has_aliases
-from littlehorse.durable.compiler.freezing.constants import call_rules
+from littlehorse._values.passing.conditions import has_validators
+from littlehorse.durable.compiler.freezing.constants import call_rules, has_validated_result
 from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE, is_json, plain
 from littlehorse.durable.compiler.shortcuts.conversions import Conversions
 from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
@@ -53,7 +54,6 @@ from littlehorse.durable.compiler.spec.graph import Graph, Step, is_void
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.format.nodes import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
-from littlehorse.durable.primitives import ask_signed
 from littlehorse.durable.values.assignments import argument_binding
 from littlehorse.durable.values.user_tasks import user_task_node
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
@@ -77,16 +77,15 @@ class Input(NamedTuple):
 def is_plain(step: Step) -> bool:
     """Returns whether awaiting a call does nothing but execute its node."""
     call = step.call_site.call
-    if call is None:
+    if call is None or step.call_site.may_sign:
         return False
     if step.kind in (TASK, CHILD):
-        return static_value(call.func) is step.target and not step.definition.overrides
+        is_converted = step.definition.overrides or has_validated_result(step.definition)
+        return static_value(call.func) is step.target and not is_converted
     if any(isinstance(argument, ast.Starred) for argument in call.args):
         return False
     keywords = {keyword.arg for keyword in call.keywords}
     if step.kind == ASK:
-        if static_value(call.func) is ask_signed:
-            return False
         is_assigned = len(call.args) == 1 and bool(keywords & {"user", "group"})
         return is_assigned and keywords <= _OPTIONS_OF_ASK and _is_always_readable(step.target)
     if step.kind == SLEEP:
@@ -117,7 +116,8 @@ def result_annotation(step: Step) -> Annotation:
         return step.target
     call_site = step.call_site
     if step.kind == RECEIVE and call_site.call and call_site.unit and len(call_site.call.args) > 1:
-        return evaluated(call_site.call.args[1], call_site.unit)
+        exact = evaluated(call_site.call.args[1], call_site.unit, with_bounds=True)
+        return exact if has_validators(exact) else evaluated(call_site.call.args[1], call_site.unit)
     return NoneType
 
 

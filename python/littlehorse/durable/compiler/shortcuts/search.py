@@ -100,12 +100,14 @@ def add_shortcuts(
     graph: Graph,
     variable_names: Mapping[str, str],
     annotations: Mapping[str, Annotation],
+    *,
     only_corrects: bool,
+    needs_worker: bool,
 ) -> ShortcutsResult:
     """Adds the shortcuts and the inputs for corrections to the WfSpec.
 
     With an `expansion`, it raises NeedsWorker unless shortcuts execute the whole function. With `only_corrects`, it
-    adds no shortcuts.
+    adds no shortcuts. With `needs_worker`, the server also computes no argument after a correction.
     """
     function = lowered[workflow.tree]
     first_block = _split_off_definitions(function)
@@ -118,7 +120,8 @@ def add_shortcuts(
     gap = plan.first_gap() if variables.is_standalone else None
     if gap is not None:
         raise NeedsWorker(gap)
-    variables.worker_defaults = call_rules(workflow.definition).worker_defaults
+    worker_defaults = call_rules(workflow.definition).worker_defaults
+    variables.left_to_worker = tuple(variables.stored) if needs_worker else worker_defaults
     add_corrections(graph, function, lowered, survey, variables)
     found = dict(annotations)
     found |= {
