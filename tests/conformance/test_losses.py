@@ -688,8 +688,10 @@ async def test_a_sender_learns_that_a_handler_is_closed(lh_server: Server, end: 
         return pytest.raises((Conflict, RunFailed), match=refusal) if end == "pass" else contextlib.nullcontext()
 
     async with lh_server.workers(module.main, module.sender), AsyncClient() as client:
-        run = await client.start(module.main, True)
+        run = await client.start(module.main, True, key="cart")
         await async_until(lambda: run.waits_for("packed"), "the handler is closed")
+        with outcome():
+            await client.workflow(module.main, key="cart").prepare(True).start_with_event("added", 1)
         with outcome():
             await run.send_event("added", 1)
         with outcome():
@@ -706,6 +708,7 @@ async def test_a_sender_learns_that_a_handler_is_closed(lh_server: Server, end: 
 FORGOTTEN = {
     "pool": "with ThreadPoolExecutor() as pool: pool.map(CALLEE, ARGUMENTS)",
     "submit": "with ThreadPoolExecutor() as pool: pool.submit(CALLEE, *ARGUMENTS).result()",
+    "thread": "(thread := threading.Thread(target=CALLEE, args=ARGUMENTS)).start(); thread.join()",
     "map": "len(list(map(CALLEE, ARGUMENTS)))",
 }
 MADE = {

@@ -42,7 +42,7 @@ use crate::{
     placement,
     run::{
         Run,
-        activation::{abandoned_children, unfinished_events},
+        activation::{abandoned_children, closed_handlers, unfinished_events},
         failure,
     },
     version::{DROPPED_EVENT_RECORDS, START_EVENT_CHECK, START_OPTIONS, UNIFORM_CLEANUP},
@@ -116,6 +116,9 @@ impl CommandBehavior for StartWfRun {
         let is_new = !is_redelivered && current.map_or(Ok(true), |run| is_followed(run, request))?;
         if let Some(run) = current.filter(|_| !is_new) {
             require_same_inputs(state, run, request, MachineVersion::from_stamp(stamp))?;
+            if let Some(event) = &request.event {
+                closed_handlers::require_open(run, event_name(event), MachineVersion::from_stamp(stamp))?;
+            }
         }
         let earlier = current.filter(|run| is_new && request.event.is_some() && !is_over(run));
         let inherited = earlier.map(|run| (run.key.clone(), unclaimed_events(run)));
