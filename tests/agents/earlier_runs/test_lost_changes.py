@@ -2,6 +2,7 @@
 
 import asyncio
 import csv
+import gc
 import io
 import itertools
 import json
@@ -12,7 +13,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
@@ -44,6 +45,13 @@ from tests.agents.runs import (
 )
 
 pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def collected_resources() -> Iterator[None]:
+    """Collects the files and connections that these tests leave open, whose warnings would fail a later test."""
+    yield
+    gc.collect()
 
 
 class Sample:
