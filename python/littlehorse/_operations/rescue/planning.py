@@ -21,7 +21,6 @@ from littlehorse._connection.admin.admin_pb2 import (
 )
 from littlehorse._connection.reads import UNIMPLEMENTED, Call, if_permitted, ignoring
 from littlehorse._connection.rpc_table import RPC
-from littlehorse._definitions.spec_extensions import RAISE
 from littlehorse._operations.rescue.requests import (
     planned_request,
     refusal_of_request,
@@ -40,11 +39,6 @@ from littlehorse.model import (
 )
 
 Skip = Literal["origin", "own"]
-
-_OWN_ERROR = (
-    "The error is in the workflow's own code, so there is no step to skip. Correct a variable, or deploy a fix and "
-    "rescue the run with the latest version."
-)
 
 ResultWriter = Callable[[RescuePlan, TypeDefinition], VariableValue]
 """Converts what an operator has given to the declared result of the task that has failed."""
@@ -120,8 +114,6 @@ def decide(id: WfRunId, failure: RescuePlan, options: Options) -> Plan:
     may_force = failure.reason == RescuePlan.LATER_STEPS or not options.forces_only_later_steps
     # The server itself refuses a Python workflow that cannot be forced.
     refusal = "" if options.force and may_force else refusal_of_request(failure, request)
-    if failure.node_name == RAISE and request == planned_request(failure, skips=True) and not options.migrate:
-        refusal = refusal or _OWN_ERROR  # 03/E-8280
     is_unrelated = _names_own_thread(options) and options.skip is None
     return Plan(id, options, RescuePlan() if is_unrelated else failure, request, refusal)
 

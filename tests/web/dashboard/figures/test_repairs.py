@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from littlehorse._web.dashboard.response import RequestError
 from littlehorse.client import Client
 from littlehorse.durable import task, workflow
 from littlehorse.testing import Server, until
@@ -90,12 +89,3 @@ def test_a_repair_names_its_cause_in_words(pages: Pages, client: Client) -> None
     selection = {"workflow": "order", "status": "ERROR", "cause": cause["causeId"]}
     repair = ended(pages, pages.press("CreateRepair", does="rescue", filter=selection)["id"])
     assert (repair["good"], repair["cause"]) == (1, "ConnectionError")
-
-
-def test_an_error_in_the_code_cannot_be_skipped(pages: Pages, client: Client) -> None:
-    """03/E-8280: the code would only raise it again."""
-    run = client.start(order, "ann", parts=0)
-    assert run.wait(DEADLINE_SECONDS) == "ERROR"
-    assert not pages.view("run", id=run.id)["rescue"]["canSkip"]
-    with pytest.raises(RequestError, match="in the workflow's own code"):
-        pages.press("RescueThreadRun", wfRunId={"id": run.id}, skipsOrigin=True)
