@@ -127,7 +127,8 @@ class Loop(Tracked):
         if self.main.cancelled() or not isinstance(self.main.error, Renewing | None) or not scope.host.forbids_losses:
             for future in [each for each in self.neglected if isinstance(each, Future)]:
                 name = future.get_name() if isinstance(future, Task) else "a future"
-                _log.error("Task exception was never retrieved: %s", name, exc_info=future.error)
+                error = future.error if scope.host.forbids_losses else future.exception()  # which marks it as read
+                _log.error("Task exception was never retrieved: %s", name, exc_info=error)
 
     def count_handlers(self, change: int) -> None:
         """Records that the handler of an event begins (1) or ends (-1). A handler that begins is the next new task."""
