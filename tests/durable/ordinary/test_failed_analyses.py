@@ -16,7 +16,7 @@ from tests.durable.values.modules import module_of, result_of
 
 PROGRAM = """
 from pydantic import SecretStr
-from littlehorse.durable import external_task
+from littlehorse.durable import ask_signed, external_task
 class Card(BaseModel):
     pin: SecretStr
 @task
@@ -35,6 +35,12 @@ async def secret() -> str:
 @workflow
 async def standalone(n: int) -> int:
     return await triple(n)
+class SignOff(BaseModel):
+    approved: bool
+@workflow
+async def signed(n: int) -> int:
+    await ask_signed(SignOff, group="finance", shows="n")
+    return await double(n)
 """
 
 PASSES = [
@@ -45,7 +51,7 @@ PASSES = [
 ]
 """All that the pipeline calls, apart from the analyses with a safe answer."""
 
-UNUSED = {"add_index", "declares_masks", "handled_nodes", "location_of", "annotate_as_any", "unknown_names"}
+UNUSED = {"add_index", "declares_masks", "handled_nodes", "location_of", "annotate_as_any"}
 """These workflows do not need them."""
 
 
@@ -54,7 +60,7 @@ def test_a_failed_pass_refuses_the_workflow(name: str, tmp_path: Path) -> None:
     flows = module_of(PROGRAM, tmp_path)
     planted = mock.patch.object(pipeline, name, side_effect=KeyError("planted"))
     with planted, pytest.raises(CompileError, match=r"flows.py:\d+: .*KeyError: 'planted'") as refusal:
-        [workflow.compile() for workflow in (flows.plain, flows.standalone)]
+        [workflow.compile() for workflow in (flows.plain, flows.standalone, flows.signed)]
     assert refusal.value.source_line == "@workflow"
 
 

@@ -87,6 +87,7 @@ def test_each_generation_keeps_its_values_and_its_changes(client: Client, server
     for signer in ("ann", "bob", "cleo"):
         open_form(run, "finance").complete(signer, SignOff(True))
         if signer == "bob":
+            eventually(lambda: run.waits_for("renew"), "it has taken the answer")  # or else it would ask again
             run.set_variable("euros", 50, override_signatures=True)
         run.send_event("renew")
         server.skip(DAY)

@@ -17,7 +17,7 @@ from littlehorse.testing import Server
 from tests.durable.background_workers import served
 from tests.durable.signed_forms.forms import open_form
 from tests.durable.signed_forms.programs import Consent
-from tests.support.driver import DEADLINE_SECONDS
+from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.web.api.conftest import ok, serving
 
 YES = Consent(True)
@@ -200,6 +200,7 @@ def test_a_forced_change_does_not_hide_a_later_one(client: Client, api: httpx.Cl
     """06/E-5771."""
     run = client.start(amended, 900, "1234", "net")
     open_form(run, "a").complete("ann", YES)
+    eventually(lambda: run.waits_for("amended"), "it has taken the answer")
     run.set_variable("euros", 950, force=True)
     correction = ("correction", "euros", 900, 950)
     assert changes_of(exported(api, run)[0]) == [correction]

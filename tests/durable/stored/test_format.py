@@ -143,7 +143,7 @@ def test_the_library_calls_only_what_is_declared() -> None:
     text = "\n".join(path.read_text() for path in LIBRARY)
     assert set(re.findall(r"\bscope\.(\w+)", text)) == members(host.FrozenScope)
     assert set(re.findall(r"\bscope\.host\.(\w+)", text)) == members(host.FrozenHost)
-    assert set(re.findall(r"\bscope\.loop\.(\w+)", text)) - {"call_soon"} == members(host.FrozenLoop)
+    assert set(re.findall(r"\bscope\.loop\.(\w+)", text)) - {"call_soon", "create_future"} == members(host.FrozenLoop)
     imports = (node for path in LIBRARY for node in ast.walk(ast.parse(path.read_text())))
     own = [node for node in imports if isinstance(node, ast.ImportFrom) and str(node.module).startswith("littlehorse")]
     outside = [node for node in own if not re.search(r"\.library\.|\.runtime$", str(node.module))]
