@@ -10,6 +10,7 @@ import ast
 import functools
 import inspect
 import linecache
+import threading
 from collections import ChainMap
 from collections.abc import Mapping
 from itertools import islice
@@ -17,6 +18,7 @@ from types import CodeType, FrameType
 from typing import Any
 
 from littlehorse._text.forgotten_awaits import explanation, unawaited_calls
+from littlehorse.worker.plain_calls import is_recording
 
 _Position = tuple[int | None, int | None]
 """The line and the column at which a call ends. The start is not used, as it varies between versions of Python."""
@@ -65,6 +67,8 @@ def require_await(definition: Any, caller: FrameType) -> None:
     code = caller.f_code
     callee = _unawaited_callee(code, code.co_filename, caller.f_lasti)
     if callee is None:
+        return
+    if code is threading.Thread.run.__code__ and is_recording():  # an exception would not fail the attempt
         return
     # The instruction may call the task only indirectly, as in `extend(map(task, items))`. So its callee is checked.
     called = _value_of(callee, ChainMap(dict(caller.f_locals), caller.f_globals))
