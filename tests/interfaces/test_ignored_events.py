@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
+from functools import partial
 
 import grpc
 import httpx
@@ -124,6 +125,16 @@ def test_an_id_cannot_send_other_content(
         run.send_event("entered", Entry(2), event_id="bank/1")
     assert main(["events", "send", run.id, "entered", '{"cents": 2}', "--event-id", "bank/1"]) == 1
     assert "already sent an event with other content" in capsys.readouterr().err
+
+
+def test_a_repetition_may_omit_defaults_but_not_other_values(run: Run[int]) -> None:
+    """09/E-6314: only a worker knows the defaults of this model."""
+    send = partial(run.send_event, "instalment-paid", correlation_key="first")
+    assert send(Instalment(amount=Decimal(5)), event_id="1")
+    assert not send({"amount": "5"}, event_id="1")
+    assert send(Instalment(amount=Decimal(5), fee=Decimal(1)), event_id="2")
+    with pytest.raises(InvalidRequest, match="other content"):
+        send({"amount": "5"}, event_id="2")
 
 
 def test_an_id_cannot_send_to_another_correlation_key(

@@ -17,7 +17,10 @@ use crate::{
     },
     schema::{entrances, event_types},
     spec::CompiledWfSpec,
-    value::{self, compare::same_data},
+    value::{
+        self,
+        compare::{same_common_data, same_data},
+    },
     version::{DEFAULTS_AT_CLAIM, REPEATED_VALUE_CHECK},
 };
 
@@ -175,14 +178,14 @@ pub(super) fn accept(
             let delivery = entrances::EventDelivery { has_run: true, definitions: &state.definitions, tenant };
             entrances::event(std::iter::once(&run.spec), name, content, None, delivery, version)?;
         }
-        let is_other = run.is_some_and(|run| has_other_content(state, run, request, version).unwrap_or(false));
+        let is_other = run.is_some_and(|run| has_conflicting_content(state, run, request, version));
         return Err(if is_other { rejection.because("OTHER_CONTENT", &[]) } else { rejection });
     }
     let content = content(state, tenant, &definition, request.content.clone().unwrap_or_default(), receiver, version)?;
     Ok(AcceptedEvent { definition, id, content })
 }
 
-/// Returns whether a run certainly has the event of a request with other content. Unlike the sender, this sees masked
+/// Returns whether a run has the event of a request with other content. Unlike the sender, this sees masked
 /// values. A run that was migrated may have stored another form, so it is not compared.
 ///
 /// # Errors
@@ -193,6 +196,27 @@ pub(super) fn has_other_content(
     request: &pb::PutExternalEventRequest,
     version: MachineVersion,
 ) -> Result<bool, Rejection> {
+    differs(state, run, request, version, same_data)
+}
+
+/// Like [`has_other_content`], but only for members that both contents have. An absent one may stand for a default
+/// that the server does not fill in, so the sender compares those (09/E-6314).
+pub(super) fn has_conflicting_content(
+    state: &State,
+    run: &Run,
+    request: &pb::PutExternalEventRequest,
+    version: MachineVersion,
+) -> bool {
+    differs(state, run, request, version, same_common_data).unwrap_or(false)
+}
+
+fn differs(
+    state: &State,
+    run: &Run,
+    request: &pb::PutExternalEventRequest,
+    version: MachineVersion,
+    is_same: fn(&pb::VariableValue, &pb::VariableValue) -> bool,
+) -> Result<bool, Rejection> {
     let name = request.external_event_def_id.as_ref().map_or("", |id| id.name.as_str());
     let event = run.events.external(name, request.guid()).filter(|_| run.wf_run.old_wf_spec_versions.is_empty());
     let Some(stored) = event.and_then(|event| event.content.as_ref()) else { return Ok(false) };
@@ -201,8 +225,8 @@ pub(super) fn has_other_content(
     let sent = content(state, &run.tenant, &definition, sent, Some(&run.spec), version)?;
     // An event from before machine version 22 was stored with its defaults.
     let claimed = |content| entrances::claimed_event(&run.spec, name, content, std::iter::empty(), version).content;
-    let has_same_meaning = || same_data(&claimed(stored.clone()), &claimed(sent.clone()));
-    Ok(!(same_data(stored, &sent) || version.is_at_least(DEFAULTS_AT_CLAIM) && has_same_meaning()))
+    let has_same_meaning = || is_same(&claimed(stored.clone()), &claimed(sent.clone()));
+    Ok(!(is_same(stored, &sent) || version.is_at_least(DEFAULTS_AT_CLAIM) && has_same_meaning()))
 }
 
 fn check_new(

@@ -162,6 +162,25 @@ pub fn same_data(left: &VariableValue, right: &VariableValue) -> bool {
     has_same_json && super::type_notes::have_same_secrets(left, right)
 }
 
+/// Like [`same_data`], but ignores the members that only one of the values has.
+pub fn same_common_data(left: &VariableValue, right: &VariableValue) -> bool {
+    let has_same_json = exactly_equal(left, right)
+        || matches!((json::from_value(left), json::from_value(right)), (Ok(left), Ok(right)) if agrees(&left, &right));
+    has_same_json && super::type_notes::have_same_secrets(left, right)
+}
+
+fn agrees(left: &Json, right: &Json) -> bool {
+    match (left, right) {
+        (Json::Array(left), Json::Array(right)) => {
+            left.len() == right.len() && left.iter().zip(right).all(|(left, right)| agrees(left, right))
+        }
+        (Json::Object(left), Json::Object(right)) => {
+            left.iter().all(|(key, item)| right.get(key).is_none_or(|other| agrees(item, other)))
+        }
+        _ => same_json(left, right),
+    }
+}
+
 /// Compares JSON by value.
 fn same_json(left: &Json, right: &Json) -> bool {
     match (left, right) {

@@ -74,7 +74,7 @@ pub(in crate::command) fn post(
     if let Some(earlier) = earlier.filter(|earlier| **earlier != wf_run_id) {
         let text = format!("ExternalEvent {id} was sent before, to WfRun {earlier} of the same key.");
         let version = crate::MachineVersion::from_stamp(stamp);
-        let differs = |run| put_external_event::has_other_content(state, run, request, version).unwrap_or(false);
+        let differs = |run| put_external_event::has_conflicting_content(state, run, request, version);
         let is_other = state.run(&key::run(tenant, &key_runs::root(earlier))).is_some_and(differs);
         let reason = if is_other { "OTHER_CONTENT" } else { "SENT_BEFORE" };
         return Err(Rejection::new(RejectionCode::AlreadyExists, text).because(reason, &[("run", earlier)]));
