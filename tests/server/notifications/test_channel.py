@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from littlehorse._connection.admin.task_queue_pb2 import FailingTask
+from littlehorse._runs.outages import outages_of
 from littlehorse._server.notifications.channel import (
     ABSENCE_MS,
     InvalidChannel,
@@ -14,7 +15,7 @@ from littlehorse._server.notifications.channel import (
     check,
     sender_of,
 )
-from littlehorse._server.notifications.problems import Problem, Topic, _failing_task
+from littlehorse._server.notifications.problems import Problem, Topic, _outage
 
 HOUR_MS = 3_600_000
 SMTP = "smtps://ann%40example.com:top%20secret@mail.example.com"
@@ -114,7 +115,7 @@ def test_each_outage_of_a_task_is_reported_once() -> None:
     channel = NotificationChannel("on-call", "https://example.com/")
     reported = []
     for minute in (*range(60), *range(90, 120)):
-        present = [_failing_task(FailingTask(task="charge", runs=["a"]), minute * 60_000)]
+        present = [_outage(it, minute * 60_000) for it in outages_of([FailingTask(task="charge", runs=["a"])])]
         if channel.new_problems(present):
             channel.on_sent(present, minute * 60_000)
             reported.append(minute)

@@ -340,7 +340,7 @@ def test_what_the_client_compiles_is_accepted(client: Client) -> None:
         thread.wait_for_event(event, correlation_id=key, mask_correlation_id=False)
         thread.wait_for_event(event, correlation_id="literal")
         thread.wait_for_event(event, correlation_id=thread.format("{0}-x", key))
-        thread.throw_event(thrown_event, key, return_type=str)
+        thread.throw_event(thrown_event, thread.declare_str("text"), return_type=str)
         thread.add_interrupt_handler(stop, lambda body: None).with_event_type(str)
 
     workflow = Workflow(client.name("names"), entrypoint)
@@ -358,8 +358,15 @@ def test_what_the_client_compiles_is_accepted(client: Client) -> None:
         None, None, None, "variable_name", "variable_name", "literal_value", "format_string",
     ]  # fmt: skip
     assert [node.mask_correlation_key for node in nodes] == [False] * 3 + [True] + [False] * 3
-    thrown = thread.nodes[f"8-throw-{thrown_event}-THROW_EVENT"].throw_event
-    assert (thrown.event_def_id.name, thrown.content.variable_name) == (thrown_event, "key")
+    throwing = f"8-throw-{thrown_event}-THROW_EVENT"
+    thrown = thread.nodes[throwing].throw_event
+    assert (thrown.event_def_id.name, thrown.content.variable_name) == (thrown_event, "text")
+
+    # Our builder refuses a masked value in an event, but the contract allows it.
+    request = workflow.compile()
+    request.thread_specs["entrypoint"].nodes[throwing].throw_event.content.variable_name = "key"
+    thrown = client.stub.PutWfSpec(request).thread_specs["entrypoint"].nodes[throwing].throw_event
+    assert thrown.content.variable_name == "key"
 
 
 def test_events_wait_for_a_child_to_come(client: Client) -> None:
